@@ -22,11 +22,10 @@ use operator_plan::security::agent_files::HTTPS_PORT;
 /// Time limit for all queries of one agent in one observation.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Time limit for a request that changes something. A graceful leave takes longest and stays well
-/// below.
+/// Time limit for a mutating request. The slowest one, a graceful leave, takes much less.
 const CALL_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Path at which a token reads itself.
+/// The API path that returns the caller's own ACL token.
 pub(super) const TOKEN_SELF: &str = "/v1/acl/token/self";
 
 /// How agents are reached.
@@ -34,7 +33,7 @@ pub(super) const TOKEN_SELF: &str = "/v1/acl/token/self";
 pub enum Reach {
     /// By pod IP.
     Direct,
-    /// Through the API server's pod proxy, which needs the right to use `pods/proxy`.
+    /// Through the API server's pod proxy, which needs permission for `pods/proxy`.
     Proxy,
 }
 
@@ -67,7 +66,7 @@ impl Target {
         }
     }
 
-    /// An error of this agent, other than status 403.
+    /// Builds an error for this agent that is neither a 403 nor a 500.
     fn error(&self, reason: impl ToString) -> AgentError {
         AgentError {
             node: self.node.clone(),
@@ -77,7 +76,7 @@ impl Target {
         }
     }
 
-    /// The same agent, with only this token for requests that the servers answer.
+    /// A copy of this target that uses only `token` for requests that the servers answer.
     fn with_token(&self, token: &str) -> Target {
         let credentials = AgentCredentials {
             management: Some(token.to_owned()),
@@ -99,7 +98,7 @@ pub struct AgentCredentials {
     pub https: Option<(String, String)>,
     /// Token for requests that the servers answer.
     pub management: Option<String>,
-    /// The operator's own token, which is tried before that one. A restored snapshot may lack it.
+    /// The operator's own token, which is tried before the management token. A restored snapshot may lack it.
     pub operator: Option<String>,
     /// Token for requests that the agent answers itself, even without a leader.
     pub recovery: Option<String>,
@@ -130,8 +129,8 @@ impl AgentCredentials {
         }
     }
 
-    /// The token for a path. The agent's own token is sufficient to make it leave, but not to
-    /// remove others or to read about its machine.
+    /// The token for a path. The agent's recovery token is sufficient for a leave, but not for a force-leave of other members or
+    /// for reading host information.
     fn token(&self, path: &str) -> Option<&str> {
         let alone = path.starts_with("/v1/agent/")
             && !path.starts_with("/v1/agent/force-leave/")
@@ -196,7 +195,8 @@ impl Agents {
         self
     }
 
-    /// Whether the agent cannot be reached because its certificate has expired. The API server's proxy verifies none.
+    /// Whether the agent is unreachable because its certificate has expired. Always false through the API server's proxy, which
+    /// does not verify certificates.
     pub(super) async fn has_expired(&self, target: &Target) -> bool {
         if let Some(probe) = &self.expiry_probe {
             return probe(target);
@@ -207,9 +207,8 @@ impl Agents {
         target.credentials.https.is_some() && Box::pin(client.has_expired_certificate()).await
     }
 
-    /// Queries all agents and returns the answers of those that respond. The leader is queried
-    /// first: a server that then has its last entry has everything that was acknowledged at that
-    /// time.
+    /// Queries all agents and returns the answers of those that respond. The leader is queried first, so a server that has the
+    /// leader's last log entry has every write that was acknowledged at that time.
     pub async fn ask_all(
         &self,
         targets: &[Target],
@@ -218,7 +217,7 @@ impl Agents {
         self.ask_all_with_silences(targets, leader).await.0
     }
 
-    /// As [`Agents::ask_all`], and why the others do not respond.
+    /// Like [`Agents::ask_all`], but also returns why the other agents did not respond.
     pub(super) async fn ask_all_with_silences(
         &self,
         targets: &[Target],
@@ -232,7 +231,8 @@ impl Agents {
         for group in [first, others] {
             all.extend(self.ask(&group, &mut silences).await);
         }
-        // The leader is not the expected one, so the answers of the others are older than its own.
+
+        // If another server is the leader, some answers may be older than the leader's. Query the others again.
         let found = agent_query::leader(&all);
         if let Some(found) = found.filter(|found| Some(found.as_str()) != leader) {
             let again: Vec<_> = targets
@@ -241,6 +241,7 @@ impl Agents {
                 .collect();
             all.extend(self.ask(&again, &mut silences).await);
         }
+
         silences.retain(|node, _| !all.contains_key(node));
         (all, silences)
     }
@@ -261,6 +262,7 @@ impl Agents {
                 Ok((target.node.clone(), Ok(answers)))
             })
         });
+
         let mut answered = Vec::new();
         for result in join_all(asked).await {
             let failed =
@@ -340,9 +342,10 @@ impl Agents {
         Box::pin(own).await.is_ok()
     }
 
-    /// The same agent with the operator's own token. None if that does not exist, for example just after a restore.
+    /// A copy of the target that uses the operator's own token. `None` if that token does not exist, for example just after a
+    /// restore.
     ///
-    /// For Jobs and connections, which keep one token. Single requests save this round trip, and retry after a 403.
+    /// Meant for Jobs and connections, which keep one token. Single requests skip this check and retry after a 403 instead.
     pub async fn with_own_token(&self, target: &Target) -> Option<Target> {
         let token = target.credentials.operator.as_ref()?;
         let is_known = self.knows_token(target, token).await;
@@ -360,15 +363,15 @@ impl Agents {
     }
 }
 
-/// The request that makes the server with this node ID the leader.
+/// The API path that transfers leadership to the server with this node ID.
 pub fn transfer_path(node_id: &str) -> String {
     let id = agent_client::escape_path(node_id);
     format!("/v1/operator/raft/transfer-leader?id={id}")
 }
 
-/// The reason for an agent's silence as the status shows it, with the remedy if the operator's credentials are wrong.
+/// Formats the error of an unresponsive agent for the status, and adds a remedy if the operator's credentials are wrong.
 fn silence(reason: &str) -> String {
-    // The current time would change the status in every reconcile.
+    // Cut off the verification time, which would change the status in every reconcile.
     let reason = reason.split(": verification time").next().unwrap_or(reason);
     let text: String = operator_plan::problem::one_line(reason)
         .chars()
@@ -465,7 +468,7 @@ impl Way {
 /// A request to an agent through the API server's pod proxy.
 ///
 /// # Errors
-/// The path or the token cannot be part of a request.
+/// The path or the token contains characters that are invalid in an HTTP request.
 pub fn proxy_request(
     target: &Target,
     method: Method,
@@ -485,7 +488,7 @@ pub fn proxy_request(
     };
     let port = credentials.port();
     let uri = format!("/api/v1/namespaces/{namespace}/pods/{scheme}{pod}:{port}/proxy{path}");
-    // The agent's answer may take longer than that of the API server itself.
+    // Use the agents' time limit, because an agent may respond more slowly than the API server itself.
     let mut request = Request::builder()
         .method(method)
         .uri(uri)
@@ -556,6 +559,7 @@ mod tests {
                 "{text}"
             );
         }
+
         let at = |time: u32, what: &str| {
             silence(&format!(
                 "invalid peer certificate: certificate {what}: verification time {time} (UNIX)"
@@ -581,15 +585,18 @@ mod tests {
             address: "10.0.0.1".to_owned(),
             credentials: Arc::default(),
         };
+
         let began = Instant::now();
         let answers = agents.ask_all(std::slice::from_ref(&target), None).await;
         assert!(answers.is_empty());
         assert_eq!(began.elapsed().as_secs(), ANSWER_TIME_MAX.as_secs());
+
         let began = Instant::now();
         let left = agents.tell(&target, Method::PUT, "/v1/agent/leave").await;
         let error = left.unwrap_err().to_string();
         assert!(error.contains("within 30 s"), "{error}");
         assert_eq!(began.elapsed().as_secs(), CALL_TIME_MAX.as_secs());
+
         let connection = agents.connect(target).unwrap();
         let read = connection.exchange(Method::GET, "/v1/config/mesh/mesh", String::new());
         let error = read.await.unwrap_err().to_string();

@@ -174,12 +174,14 @@ impl Kube {
         if observe::bootstrap_state(&self.cluster) != BootstrapState::Open {
             return changed("the bootstrap is already recorded");
         }
-        // The claim would be left behind if the cluster needs another name, so it comes last.
+
+        // Create the claim only after these checks. It would be left behind if the cluster has to be renamed.
         let set = names::server(&self.name);
         self.find_own(Kind::StatefulSet, &set).await?;
         self.check_claim(number).await?;
         // The Secret exists before the first pod, so the cluster is never without its protection.
         self.create_initial_secrets().await?;
+
         let mut record = BootstrapRecord {
             name: server.to_owned(),
             ..BootstrapRecord::default()
@@ -193,6 +195,7 @@ impl Kube {
                 .await?;
             record.pvc_uid = claim.metadata.uid;
         }
+
         let mut status = self.cluster.status.clone().unwrap_or_default();
         status.bootstrap_server = Some(record);
         status.phase = Some(Phase::Preparing);
@@ -235,9 +238,10 @@ impl Kube {
             )));
         }
         if self.objects.servers.is_some() {
-            // Somebody scaled the StatefulSet to 0 before the cluster was formed.
+            // The StatefulSet was scaled to 0 before the cluster was formed.
             return self.stop_unformed().await;
         }
+
         let image = self.image()?;
         self.stop_former_clients().await?;
         self.put(&objects::permit(&self.cluster)).await?;
@@ -245,7 +249,7 @@ impl Kube {
         self.apply_workload(&set, None).await
     }
 
-    /// One apply sets the template without `-bootstrap` and the number of replicas. No pod that is
+    /// Starts servers. A single apply sets both the replica count and the template without `-bootstrap`, so no pod that is
     /// created later has the flag.
     async fn start(&mut self, launches: &[Launch], at_least: usize) -> Result<(), Error> {
         let mut replicas = self.objects.replicas(Mode::Server).max(at_least);
@@ -255,8 +259,7 @@ impl Kube {
         self.apply_servers(replicas).await
     }
 
-    /// Number of replicas that includes all wanted servers with a volume, or all that were stopped
-    /// together.
+    /// The replica count that covers all desired servers that have a volume, or else all servers that were hibernated.
     pub(super) fn with_volumes(&self) -> usize {
         if let Some(hibernation) = self.objects.hibernation() {
             return hibernation.servers;
@@ -292,9 +295,9 @@ impl Kube {
 
     /// Restarts the first server without `-bootstrap`.
     ///
-    /// A server that is the only voter is deleted, not evicted: surplus servers that never joined
-    /// would count against the budget for ever, and this server is the whole quorum. The same holds if
-    /// another pod is not ready, for example because of a sidecar.
+    /// If the server is the only voter, its pod is deleted instead of evicted: it is the whole quorum, and surplus servers that
+    /// never joined would count against the disruption budget forever. The pod is also deleted if another pod is not ready, for
+    /// example because of a sidecar.
     async fn restart_first(&mut self, server: &str, leave: bool) -> Result<(), Error> {
         let own = self.number(server)?;
         if self.objects.has_bootstrap_template() || (leave && !self.is_budget_spent(own)) {
@@ -303,8 +306,8 @@ impl Kube {
         self.recreate_pod(own).await
     }
 
-    /// Whether the disruption budget refuses to evict this server: another one is not ready, or there are two. Then no
-    /// drain can evict one either.
+    /// Whether the disruption budget would refuse to evict this server, because another server is not ready or there are only
+    /// two. A node drain then cannot evict a server either.
     fn is_budget_spent(&self, own: usize) -> bool {
         let pods = self.objects.server_pods(&self.name);
         let others: Vec<_> = pods.filter(|(number, _)| *number != own).collect();
@@ -327,7 +330,8 @@ impl Kube {
         changed("the StatefulSet does not have the latest template yet")
     }
 
-    /// Takes the lock for stopping this server. The plugin stops none while one runs with `-bootstrap`.
+    /// Takes the lock for stopping this server. Skipped for a pod with `-bootstrap`, because the kubectl plugin stops no server
+    /// while such a pod runs.
     async fn lock_stop(&mut self, number: usize) -> Result<(), Error> {
         let pod = self
             .pod(number)
@@ -357,11 +361,12 @@ impl Kube {
             }
             return changed("the StatefulSet was deleted");
         };
+
         if pod_status::has_bootstrap_template(set) {
-            // A cluster with one server, which had no reason to apply the template without the flag
-            // yet.
+            // In a single-server cluster, the template without the flag has not been applied yet.
             return self.apply_servers(replica_count(set)).await;
         }
+
         self.check_template_written(Mode::Server)?;
         self.check_template_processed(set).await?;
         let Some(pod) = &self.pod(number).cloned() else {
@@ -370,25 +375,27 @@ impl Kube {
         if !stays(&pod) {
             return Ok(());
         }
+
         let has_expired = self.facts.has_expired(server);
-        // The budget would wait for pods that only become ready when they can reach this one.
+        // An eviction could block forever: the budget waits for pods that only become ready once they can reach this server.
         let is_unreachable = has_expired || self.facts.balancers.has_lost(number, pod);
         // The disruption budget does not allow the eviction of a pod that is not ready.
         let down = pod_status::agent_address(pod).is_none() || !pod_status::is_ready(pod);
         let keeps_address = objects::advertising(pod.spec.as_ref())
             == objects::advertising(pod_status::template_pod(set));
-        // A new pod of the same revision loses the flag, and gets the current certificate and address.
+        // Recreating the pod at the same revision is enough to drop the flag and pick up the current certificate and address.
         let needs_restart_only =
             (is_unreachable && keeps_address) || pod_status::has_bootstrap_flag(pod.spec.as_ref());
+
         self.lock_stop(number).await?;
         if needs_restart_only {
             self.remove_pod(pod, down || is_unreachable).await
         } else if down || is_unreachable {
-            // The gate first, because such a pod may be gone at once.
+            // Open the rollout gate first, because a deleted pod may be gone immediately.
             self.give_turn(Mode::Server, server, number).await?;
             self.remove_pod(pod, true).await
         } else {
-            // The eviction first, because the StatefulSet controller would ignore the budget.
+            // Evict first: once the gate is open, the StatefulSet controller would delete the pod regardless of the budget.
             self.remove_pod(pod, false).await?;
             self.give_turn(Mode::Server, server, number).await
         }
@@ -402,6 +409,7 @@ impl Kube {
         if set.metadata.deletion_timestamp.is_some() {
             return Ok(());
         }
+
         // Claims that are deleted with the StatefulSet have it as their owner. They may have data
         // that is not visible here.
         let claims = self.objects.claims.iter();
@@ -411,7 +419,9 @@ impl Kube {
                 "the StatefulSet still owns volume claims that would be deleted with it",
             );
         }
-        // Only a server that runs can say that it has no data. Without this record, it would be started again.
+
+        // Only a running server can report that it has no data. Annotate the claims, or these servers would be started again to
+        // check.
         let note =
             json!({"metadata": {"annotations": {names::RESERVED_BY: self.cluster.metadata.uid}}});
         let uid = set.metadata.uid.clone();
@@ -421,14 +431,14 @@ impl Kube {
                 self.patch_claim(&claim, note.clone()).await?;
             }
         }
+
         let name = names::server(&self.name);
         let policy = PropagationPolicy::Foreground;
         self.delete(Kind::StatefulSet, &name, uid.as_ref(), policy)
             .await
     }
 
-    /// Asks the agent to move the folder aside at its next start, because only the agent can access
-    /// its disk.
+    /// Tells the agent to move its data directory aside at its next start. Only the agent can access its volume.
     async fn set_aside(&mut self, server: &str, cluster: Uuid) -> Result<(), Error> {
         let number = self.number(server)?;
         self.write_order(names::SET_ASIDE, cluster.to_string())
@@ -436,8 +446,8 @@ impl Kube {
         self.recreate_pod(number).await
     }
 
-    /// Deletes the pod of a server that no disruption budget needs to protect: no quorum depends on
-    /// it, or it is the whole quorum.
+    /// Deletes a server's pod, bypassing the disruption budget. Only for a server that no quorum depends on, or that is the whole
+    /// quorum.
     pub(super) async fn recreate_pod(&mut self, number: usize) -> Result<(), Error> {
         let live = self.objects.servers.as_ref();
         let Some(set) = live.filter(|set| !pod_status::has_bootstrap_template(set)) else {
@@ -451,8 +461,8 @@ impl Kube {
         }
     }
 
-    /// Lets the server leave and removes its pod in the same step. The agent lingers until then: the kubelet
-    /// would restart one that exits, and it would vote again. A StatefulSet only removes the highest ordinal.
+    /// Makes the server leave and removes its pod in the same step. The agent lingers after the leave: if it exited, the kubelet
+    /// would restart it and it would vote again. A StatefulSet can only remove the highest ordinal.
     async fn remove(&mut self, server: &str) -> Result<(), Error> {
         let number = self.number(server)?;
         let replicas = self.objects.replicas(Mode::Server);
@@ -461,6 +471,7 @@ impl Kube {
                 "{server} does not have the highest ordinal of {replicas} servers"
             ));
         }
+
         self.lock_stop(number).await?;
         if let Ok(target) = self.target(server) {
             self.check_leadership()?;
@@ -477,8 +488,7 @@ impl Kube {
         self.scale(Mode::Client, replicas).await
     }
 
-    /// Surplus clients are removed by the number of replicas, others are restarted from the latest
-    /// template.
+    /// Stops a client. A surplus client is removed by scaling down; any other is restarted with the latest template.
     async fn stop_client(&mut self, client: &str) -> Result<(), Error> {
         let Some(set) = &self.objects.clients else {
             return Ok(());
@@ -487,6 +497,7 @@ impl Kube {
         let Some(number) = wanted.iter().position(|slot| slot.name == client) else {
             return self.start_clients().await;
         };
+
         self.check_template_written(Mode::Client)?;
         self.check_template_processed(set).await?;
         if !self.facts.has_expired(client) {

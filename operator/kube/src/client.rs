@@ -17,13 +17,13 @@ use tokio::time::timeout;
 
 /// Time limit for a call of the controller, from connecting to the end of the response.
 ///
-/// It is longer than the 10 s that Kubernetes gives an admission webhook by default. Otherwise no
-/// write would succeed while a webhook does not respond, and the API server's message that names
-/// the webhook would never arrive. So this limit is not what keeps a late write away from the next
-/// leader: the controller ends with its Lease, and all its calls with it (`controller::lease`).
+/// It is longer than the default admission webhook timeout of 10 s. Otherwise no write would succeed while a webhook is
+/// unresponsive, and the API server's error that names the webhook would never arrive. This limit therefore does not prevent late
+/// writes under the next leader. The Lease does: when it ends, the controller stops and cancels all its calls
+/// (`controller::lease`).
 pub const CALL_TIME_MAX: Duration = Duration::from_secs(12);
 
-/// Time limit for a call of a command, including the client library's retries. Somebody is waiting.
+/// Time limit for a call of an interactive command, including the client library's retries.
 const COMMAND_CALL_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Duration of a watch in seconds, after which it is renewed. A watch whose connection died counts
@@ -35,7 +35,7 @@ const WATCH_SECONDS: u32 = 120;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TimeLimit(pub(super) Duration);
 
-/// Marks a request whose response has no end. Only its head is awaited within the limit.
+/// Marks a request with a streaming response. The time limit applies only to the response headers.
 #[derive(Debug, Clone, Copy)]
 pub struct Endless;
 
@@ -48,7 +48,7 @@ pub fn for_controller(mut config: Config) -> Result<Client, Error> {
     Ok(limited(Client::try_from(config)?, CALL_TIME_MAX))
 }
 
-/// The client of commands that a person runs.
+/// The client for interactive commands.
 ///
 /// # Errors
 /// The configuration is invalid.
@@ -79,6 +79,7 @@ async fn send(
     let is_stream = request.extensions().get::<Endless>().is_some() || is_stream(request.uri());
     let method = request.method().clone();
     let uri = request.uri().clone();
+
     let call = async {
         let response = client.send(request).await?;
         if is_stream {
@@ -89,6 +90,7 @@ async fn send(
         let body = body.collect_bytes().await?;
         Ok::<_, Error>(Response::from_parts(head, Body::from(body)))
     };
+
     let reason = match timeout(limit, call).await {
         Ok(Err(Error::Service(error))) => with_causes(&*error),
         Ok(Err(Error::HyperError(error))) => with_causes(&error),
@@ -99,8 +101,7 @@ async fn send(
     Err(Error::Service(reason.into()))
 }
 
-/// Whether the response goes on for as long as there is something to report. This is the case for
-/// watches, for logs, which somebody may read slowly, and for connections to a pod.
+/// Whether the response is an open-ended stream: a watch, a log (which may be read slowly), or a port-forward.
 fn is_stream(uri: &Uri) -> bool {
     let mut parameters = uri.query().unwrap_or_default().split('&');
     let end: Vec<_> = uri.path().rsplit('/').take(3).collect();

@@ -1,7 +1,8 @@
 //! The defaults of release 0.4.0, which a cluster gets when it is created. Pure.
 //!
-//! A new operator must restart nothing, so an older cluster only gets them when somebody annotates it. The record is an
-//! annotation of the server pods. The defaults are filled into the resource in memory, before any object is made from it.
+//! An operator upgrade must not restart pods, so an older cluster gets these defaults only when the user annotates it. An
+//! annotation on the server pods records that they are in use. They are filled into the in-memory resource before any object is
+//! built from it.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -37,18 +38,21 @@ pub(super) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
     if !has_them && !are_noted(&cluster.metadata) {
         return;
     }
+
     let annotations = cluster.annotations_mut();
     annotations.insert(names::DEFAULTS.to_owned(), RELEASE.to_owned());
     let spec = &mut cluster.spec;
     if spec.resources.is_none() {
-        // Without a request, a server gets almost no CPU time beside busy pods. No limit, because its state can be large.
+        // Without a request, a server gets almost no CPU time next to busy pods. There is no limit, because a server's state can
+        // be large.
         let requests = json!({"requests": {"cpu": "100m", "memory": "128Mi"}});
         spec.resources = serde_json::from_value(requests).ok();
     }
+
     let affinity = spec.affinity.as_ref();
     let has_own = affinity.is_some_and(|affinity| affinity.pod_anti_affinity.is_some());
     if spec.topology_spread_constraints.is_empty() && !has_own {
-        // Only preferred: a volume binds its server to a zone, and a Kubernetes cluster may have none.
+        // Zone spread is only a preference: a volume binds its server to a zone, and a Kubernetes cluster may have no zones.
         let zones = json!({
             "maxSkew": 1,
             "topologyKey": "topology.kubernetes.io/zone",

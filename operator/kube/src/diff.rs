@@ -6,8 +6,8 @@ use serde_json::Value;
 use super::names;
 use operator_api::crd::quantity;
 
-/// Fields of pods that the API server leaves out when they are `false`, 0 or an empty text. Others it
-/// keeps: they have another default, or are labels and annotations.
+/// Pod fields that the API server omits when they are `false`, 0 or an empty string. It keeps other fields with such values,
+/// because they have a different default or are labels or annotations.
 const OMITTED: [&str; 8] = [
     "initialDelaySeconds",
     "medium",
@@ -66,8 +66,8 @@ fn is_omitted(field: &str, value: &Value) -> bool {
     is_zero && OMITTED.contains(&field)
 }
 
-/// The fields that the operator has set, as the API server records them for each kind of request:
-/// `f:` and the name for each field, and an empty object for a whole value.
+/// The operator's `managedFields` entries, one for each kind of request. Each field appears as `f:NAME`, and an empty object
+/// stands for a whole value.
 pub(super) fn own_fields(live: &ObjectMeta) -> impl Iterator<Item = &Value> {
     let entries = live.managed_fields.iter().flatten();
     entries
@@ -114,7 +114,7 @@ mod tests {
         assert!(!holds(&json!({}), &wanted));
     }
 
-    /// Otherwise an object that a user wrote this way would be updated for ever.
+    /// Otherwise the operator would endlessly update an object whose spec uses these forms.
     #[test]
     fn values_that_the_api_server_rewrites_are_equal() {
         let wanted = json!({"name": "x", "readOnly": false, "value": "", "cpu": 1, "memory": 0.5, "initialDelaySeconds": 0});

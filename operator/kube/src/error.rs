@@ -1,5 +1,5 @@
-//! Why observations and steps fail, and what follows from it: whether to wait, to report it, or to go
-//! on with other objects. Pure.
+//! Errors of observations and steps, and their classification: whether to retry, to report, or to continue with other objects.
+//! Pure.
 
 use std::time::Duration;
 
@@ -9,13 +9,11 @@ use super::agents::AgentError;
 use operator_plan::plan::{Outcome, Refusal, RefusedObjects, Stall, Step};
 use operator_plan::problem::Problem;
 
-/// Number of consecutive failures to reach the API server that are not reported. With the delays
-/// between them they take about 15 s.
+/// Number of consecutive failures to reach the API server before they are reported. With backoff, this takes about 15 s.
 const OUTAGE_FAILURES: u32 = 5;
-/// Number of consecutive refused evictions that are not reported. With the delays between them they
-/// take about eight minutes.
+/// Number of consecutive refused evictions before they are reported. With backoff, this takes about eight minutes.
 const REFUSED_EVICTIONS: u32 = 100;
-/// Longest delay that the API server can ask for.
+/// Upper limit for a retry delay that the API server requests.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// Why an observation or a step failed.
@@ -36,10 +34,10 @@ pub enum Error {
     /// An administrator has to complete or correct something.
     #[error("{0}")]
     Incomplete(String),
-    /// Something is missing that may arrive by itself, such as a Secret that the spec names.
+    /// A dependency is missing but may still appear, such as a Secret that the spec names.
     #[error("{0}")]
     NotYet(String),
-    /// One object is impossible until somebody changes something. Others do not need it.
+    /// One object cannot be applied until the user changes something. Other objects can still be applied.
     #[error("{0}")]
     Impossible(Box<Problem>),
     /// Another operator is the leader.
@@ -70,8 +68,7 @@ impl Error {
         None
     }
 
-    /// Whether the error is expected to pass on its own. Such errors are retried soon and not
-    /// reported.
+    /// Whether the error is transient. Such errors are retried soon and not reported.
     pub fn is_passing(&self) -> bool {
         match self {
             Error::Changed(_) | Error::Gone | Error::Deposed => true,
@@ -84,15 +81,16 @@ impl Error {
         }
     }
 
-    /// The message of the API server if it will refuse the request again until somebody changes
-    /// something. Timeouts, conflicts and errors of the server pass by themselves.
+    /// The API server's message, if the request will be refused again until the user changes something. `None` for transient
+    /// errors such as timeouts, conflicts and server errors.
     pub fn refusal(&self) -> Option<&str> {
         let status = self.status()?;
         let is_refusal = matches!(status.code, 400 | 403 | 405 | 406 | 415) || is_invalid(status);
         is_refusal.then_some(&status.message)
     }
 
-    /// Whether the error proves that a person must act. Webhooks and quotas refuse with 400 or 403, and may relent.
+    /// Whether the error certainly needs user action. 400 and 403 do not count, because webhooks and quotas return them and may
+    /// accept the request later.
     pub(super) fn is_permanent(&self) -> bool {
         match self {
             Error::Api(_) => self.status().is_some_and(is_invalid),
@@ -106,7 +104,7 @@ impl Error {
         }
     }
 
-    /// What the error of this step means for the status, after that many consecutive failures before it.
+    /// The outcome of `step` for the status, given this error and the number of consecutive failures before it.
     pub fn outcome(&self, step: &Step, failures: u32) -> Outcome {
         if self.is_permanent() {
             Outcome::Failed(Stall::refused(step, self.to_string()))
@@ -142,8 +140,8 @@ impl Error {
         }
     }
 
-    /// Whether administrators should see the error, after that many consecutive failures before it.
-    /// The API server usually recovers by itself, and nobody has to act on that.
+    /// Whether the error should be shown to administrators, given the number of consecutive failures before it. Short outages of
+    /// the API server are hidden, because they need no action.
     pub fn is_reported(&self, failures: u32) -> bool {
         if self.status().is_some_and(|status| status.code == 429) {
             // A disruption budget may refuse an eviction for ever.
@@ -152,7 +150,7 @@ impl Error {
         !self.is_passing() && (!self.is_outage() || failures >= OUTAGE_FAILURES)
     }
 
-    /// The error as the planner knows it, if it [is reported](Self::is_reported).
+    /// Converts the error into the planner's [`Refusal`], if it [is reported](Self::is_reported).
     pub fn for_planner(&self, failures: u32) -> Option<Refusal> {
         self.is_reported(failures).then(|| Refusal {
             error: self.to_string(),
@@ -179,7 +177,7 @@ impl Error {
             return Duration::from_secs(u64::from(status.code == 429));
         };
         if is_about_budget(status) {
-            // This is about one pod, not about the API server, and mostly passes at once.
+            // This 429 concerns one pod, not API server load, and usually clears immediately.
             return Duration::ZERO;
         }
         Duration::from_secs(details.retry_after_seconds.into()).min(RETRY_AFTER_MAX)
@@ -189,7 +187,7 @@ impl Error {
 /// Whether the API server rejects the object itself.
 fn is_invalid(status: &Status) -> bool {
     matches!(status.code, 413 | 422)
-        // An unknown field, for which the API server has no better code than 500.
+        // The API server reports an unknown field with status 500.
         || status.message.starts_with("failed to create typed patch object")
 }
 

@@ -20,7 +20,7 @@ mod observe;
 mod apply;
 mod status;
 
-// Subjects that span several stages, and their tools.
+// Modules that several stages use.
 pub mod agents;
 pub mod client;
 mod defaults;
@@ -74,7 +74,7 @@ pub use security::{
 pub use snapshot::Snapshot;
 pub use targets::{find_secrets, find_server, is_running, is_serving, target};
 
-/// What all reconciliations share.
+/// Clients and settings that all reconciles share.
 pub struct Shared {
     /// Client of the API server.
     pub client: Client,

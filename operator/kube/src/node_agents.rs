@@ -1,4 +1,4 @@
-//! The DaemonSet in a rollout. Kubernetes replaces its pods, and stops when `maxUnavailable` of them are not ready.
+//! Rollouts of the DaemonSet. Kubernetes replaces its pods, and pauses while `maxUnavailable` of them are not ready.
 
 mod pods;
 mod strategy;
@@ -30,7 +30,7 @@ pub(super) use strategy::{POD_GENERATION, Progress, generation_label};
 const PAGE_SIZE: u32 = 250;
 
 impl Reader<'_> {
-    /// Reads the pods of the DaemonSet, unless its status says all that is needed.
+    /// Lists the pods of the DaemonSet, unless the DaemonSet's status is sufficient.
     pub(super) async fn node_agents(
         &self,
         set: &DaemonSet,
@@ -41,7 +41,7 @@ impl Reader<'_> {
             return Ok(agents);
         }
 
-        // No selector finds the pods that are not ready.
+        // List all pods, because there is no selector for pods that are not ready.
         let changed = changed_containers(set);
         let role = PodRole::ClientAgents.role();
         let mut params = targets::pods_of_role(self.name, role).limit(PAGE_SIZE);
@@ -64,8 +64,8 @@ impl Reader<'_> {
         Ok(agents)
     }
 
-    /// Whether a change may be under way. Otherwise a large Kubernetes cluster, in which some node is always down, would
-    /// cost a listing in every reconcile.
+    /// Whether the pods must be listed, which is only the case while a change may be in progress. Otherwise a large Kubernetes
+    /// cluster, in which some node is always down, would need a listing in every reconcile.
     fn needs_node_agent_pods(&self, set: &DaemonSet, objects: &KubeObjects) -> bool {
         let status = set.status.clone().unwrap_or_default();
         let is_updating = stored_record(set).is_some()
@@ -81,7 +81,8 @@ impl Reader<'_> {
             || (has_unavailable_pods && !has_reached_spec && self.are_servers_ready(objects))
     }
 
-    /// Until then the operator polls the servers, and does not wait for node agents. Sidecars do not count.
+    /// Whether the agent containers of all servers are ready; sidecars are ignored. Until they are, the operator polls the
+    /// servers and does not wait for node agents.
     fn are_servers_ready(&self, objects: &KubeObjects) -> bool {
         let ready = objects.server_pods(self.name).filter(|(_, pod)| {
             pod.metadata.deletion_timestamp.is_none()
@@ -92,7 +93,8 @@ impl Reader<'_> {
     }
 }
 
-/// The DaemonSet as its rollout sees it. None if there is no template to return to, so that a change gets no trial.
+/// The rollout planner's view of the DaemonSet. `None` if there is no template to roll back to, in which case a change gets no
+/// trial.
 pub(super) fn workload(set: &DaemonSet, agents: &NodeAgents, wanted: &Wanted) -> Option<Workload> {
     let status = set.status.clone().unwrap_or_default();
     let good = match former_template(set) {
@@ -108,7 +110,7 @@ pub(super) fn workload(set: &DaemonSet, agents: &NodeAgents, wanted: &Wanted) ->
     if tried != good {
         sample = agents.sample(set, &tried);
 
-        // A pod that was refused has no name, so it goes by that of the DaemonSet.
+        // A pod that could not be created has no name, so use the DaemonSet's name.
         if let Some(refusal) = &agents.refusal {
             let agent = running_agent(Running {
                 revision: tried.clone(),
@@ -134,7 +136,7 @@ pub(super) fn workload(set: &DaemonSet, agents: &NodeAgents, wanted: &Wanted) ->
 }
 
 impl Kube {
-    /// Stores the rollout on the DaemonSet, with the template to return to.
+    /// Stores the rollout's state and the rollback template in annotations of the DaemonSet.
     pub(super) async fn store_node_rollout(&self) -> Result<(), Error> {
         let Some(set) = &self.objects.daemon_set else {
             return Ok(());
@@ -164,7 +166,7 @@ impl Kube {
             .map(drop)
     }
 
-    /// The DaemonSet to apply over `live`. None if it has to stay as it is.
+    /// The DaemonSet to apply over `live`, or `None` if it must not be changed now.
     pub(super) fn wanted_daemon(
         &self,
         live: Option<&DaemonSet>,

@@ -1,5 +1,5 @@
-//! The Kubernetes objects of a cluster. Pure: they only depend on the resource and the arguments,
-//! not on the time or the version of the operator, so a new operator restarts nothing.
+//! Builds the Kubernetes objects of a cluster. Pure: the objects depend only on the resource and the arguments, not on the time
+//! or the operator's version, so an operator upgrade restarts nothing.
 
 mod client_data;
 mod config_files;
@@ -111,7 +111,7 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// Identity of the pods, without any rights.
+    /// Identity of the pods. It has no permissions.
     ServiceAccount,
     /// Configuration of the agents, and the permit to bootstrap.
     ConfigMap,
@@ -131,16 +131,15 @@ kinds! {
     StatefulSet,
     /// Client agents, one per Kubernetes node.
     DaemonSet,
-    /// Checks another image, or copies the data of another cluster.
+    /// Checks a change in advance, or copies the data of another cluster.
     Job,
     /// Created for `spec.restoreFrom`.
     ConsulRestore,
 }
 
 impl Kind {
-    /// Agents that must neither start nor restart while the cluster cannot have this object. They
-    /// can do without the others. Somebody else's ServiceAccount is as good as the cluster's own,
-    /// because pods get no token of it.
+    /// The agents that must not start or restart while this object cannot be applied. A ServiceAccount with another owner blocks
+    /// none, because pods do not mount its token.
     pub(super) fn blocks(self, name: &str, cluster: &str) -> Blocks {
         match self {
             Kind::ConfigMap if name == names::permit(cluster) => Blocks::Servers,
@@ -149,7 +148,7 @@ impl Kind {
             Kind::Secret if name == names::agent_secrets(cluster, true) => Blocks::Servers,
             Kind::Secret if name == names::agent_secrets(cluster, false) => Blocks::Clients,
             Kind::Secret => Blocks::AllAgents,
-            // All agents look for others there, and would join those of somebody else.
+            // All agents discover servers through this Service, and would join the wrong ones if it had another owner.
             Kind::Service if name == names::server(cluster) => Blocks::AllAgents,
             Kind::StatefulSet if name == names::client(cluster) => Blocks::Clients,
             Kind::StatefulSet => Blocks::Servers,

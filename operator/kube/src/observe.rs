@@ -40,19 +40,19 @@ const REFUSAL_SECONDS_MAX: i64 = 600;
 /// an old claim is being deleted.
 const REFUSAL_SECONDS_MIN: i64 = 5;
 
-/// Time in which a new agent opens its ports.
+/// Time allowed for a new agent to open its ports.
 const START_TIME: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// Part of the message with which OpenShift refuses a pod, among others because of its user.
+/// Part of the message with which OpenShift rejects a pod, for example because of its user ID.
 const OPENSHIFT_REFUSAL: &str = "security context constraint";
 
-/// Everything that follows from a [`Snapshot`].
+/// Everything that is derived from a [`Snapshot`].
 pub struct Observation {
-    /// What the spec asks for.
+    /// The desired state, from the spec.
     pub desired: Desired,
-    /// What exists.
+    /// The observed state.
     pub observed: Observed,
-    /// What only the apply stage needs.
+    /// Additional facts that only the apply stage needs.
     pub facts: Facts,
 }
 
@@ -62,7 +62,7 @@ pub struct Facts {
     pub(super) wanted: Vec<Wanted>,
     /// Labels of server pods that differ from the spec in the agent's resources alone.
     pub(super) resizable: Vec<String>,
-    /// Whether the spec has yet to pass its check. No template and no configuration file gets the change until then.
+    /// Whether the spec's check is still pending. Until it passes, templates and configuration files are not changed.
     pub(super) is_unchecked: bool,
     pub(super) checks: Checks,
     /// Load balancers of the servers.
@@ -91,7 +91,7 @@ pub fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
     let wanted = desired::wanted_revisions(snapshot)?;
     let foreign_volumes = foreign_volumes::observe(snapshot);
 
-    // No agent runs on the volumes of another cluster, so there is none to protect from a change.
+    // Skip checks and rollouts on another cluster's volumes: no agent runs there, so there is nothing to protect.
     let mut checks = Checks::default();
     let mut image_check = None;
     let mut workloads = BTreeMap::new();
@@ -211,7 +211,7 @@ fn servers(
             {
                 running.start_problem = format!("{why} ({})", running.start_problem);
             }
-            // Kubernetes deletes pods that are no replicas any more in a moment.
+            // Kubernetes is about to delete the pods beyond the replica count.
             running.stopping |= is_hibernated && number >= objects.replicas(Mode::Server);
             let is_replaced = pod.is_some_and(|pod| lost_nodes::is_replaced(snapshot, pod));
             if is_replaced || addresses.lost.contains(&slot.name) {
@@ -281,7 +281,7 @@ fn clients(snapshot: &Snapshot) -> BTreeMap<String, Agent> {
     clients
 }
 
-/// Why an agent does not respond, once it has had the time to start.
+/// Why an agent does not respond. Empty until the agent has had time to start.
 fn silence(snapshot: &Snapshot, process: &Process, node: &str) -> String {
     let has_started =
         matches!(process, Process::Running(running) if running.uptime() >= START_TIME);
@@ -320,8 +320,8 @@ impl KubeObjects {
         })
     }
 
-    /// State of a pod, or of one that the StatefulSet has yet to create. The latter counts as
-    /// running: it need not be started, and it must not be counted as stopped.
+    /// The process state of a pod, or of a pod that the StatefulSet has yet to create. The latter counts as running, so that the
+    /// planner neither starts it nor treats it as stopped.
     fn process(
         &self,
         set: Option<&StatefulSet>,
@@ -345,7 +345,7 @@ impl KubeObjects {
             return Process::Absent;
         };
         let revision = trial::revision_of_missing(set, number);
-        // The refusal of another pod may be about another revision.
+        // The refusal may concern another pod, with a different revision.
         let pod = format!("{}-{number} ", name(&set.metadata.name));
         let refusal = self
             .pod_refusal(set)
@@ -359,7 +359,8 @@ impl KubeObjects {
         })
     }
 
-    /// Adds to what is known of an agent that does not start.
+    /// For an agent that fails to start, adds the pod name to the problem, and marks the agent as stale if the configuration has
+    /// changed since it exited.
     fn complete_problem(&self, process: &mut Process, node: &str, pod: Option<&Pod>) {
         let (Process::Running(running), Some(pod)) = (process, pod) else {
             return;
@@ -370,8 +371,8 @@ impl KubeObjects {
         if let (Some(ended), Some(changed)) = (pod_status::ended_at(pod), self.config_changed)
             && ended < changed
         {
-            // It may have ended because of a setting that the label does not cover. A new pod reads
-            // the changed one at once, and not after the kubelet's delays.
+            // The agent may have exited because of a setting that the revision label does not cover. A new pod reads the changed
+            // setting immediately, without the kubelet's delays.
             running.is_stale = true;
         }
         let pod = pod_name(pod);
@@ -387,8 +388,8 @@ impl KubeObjects {
         token.into_iter().cloned().collect()
     }
 
-    /// What the claim says about the data on the volume: it may have data, unless it was created
-    /// for a bootstrap that is not complete. `is_formed`: whether an agent reports a cluster.
+    /// Infers from the claim whether the volume has Raft data. It is assumed to, unless the claim was created for a bootstrap
+    /// that is not complete. `is_formed` says whether any agent reports a cluster.
     fn raft_data(
         &self,
         cluster: &ConsulCluster,
@@ -407,13 +408,11 @@ impl KubeObjects {
         let uid = cluster.metadata.uid.as_ref();
         let was_empty = uid.is_some() && claim.annotations().get(names::RESERVED_BY) == uid;
         match bootstrap_state {
-            // No client had access before the cluster ID was recorded, so data that the first
-            // server lost is not missed.
+            // No client has access before the cluster ID is recorded, so the first server has no data worth keeping.
             BootstrapState::Reserved(reserved) if reserved == slot => RaftData::Blank,
-            // Its server was stopped without data, and there is no cluster from which it could get any.
+            // The server was stopped without data, and no cluster exists that could have replicated any to it.
             BootstrapState::Reserved(_) if was_empty && !is_formed => RaftData::Blank,
-            // Created by an operator that ended before it recorded the bootstrap; no pod has used
-            // it.
+            // The operator created the claim and exited before it recorded the bootstrap, so no pod has used the claim.
             BootstrapState::Open if self.servers.is_none() && was_empty => RaftData::Blank,
             _ => RaftData::Present,
         }
@@ -434,7 +433,7 @@ pub(super) fn refusal(
     Some(message)
 }
 
-/// Whether the failure did not pass within seconds, and was reported lately.
+/// Whether the failure has lasted more than a few seconds and was reported recently.
 pub(super) fn is_lasting(event: &Event, now: Timestamp) -> bool {
     let Some(last) = last_told(event) else {
         return false;

@@ -1,4 +1,4 @@
-//! Tells the objects of a cluster from those of others with the same names. Pure.
+//! Distinguishes a cluster's objects from foreign objects with the same names. Pure.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
@@ -10,14 +10,14 @@ use operator_plan::problem::{Blocks, Problem};
 /// Annotation of Helm: name of the release that installed an object.
 const HELM_RELEASE: &str = "meta.helm.sh/release-name";
 
-/// Whom an object belongs to.
+/// The owner of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Ownership {
     /// This cluster.
     Ours,
-    /// An earlier resource with the same name. Kubernetes is about to delete it.
+    /// An earlier ConsulCluster with the same name. Kubernetes is about to delete the object.
     Earlier,
-    /// Somebody else, whose kind and name are in the object's metadata or not.
+    /// Another owner, with its kind and name if the object's metadata has them.
     Foreign(Option<String>),
 }
 
@@ -32,11 +32,12 @@ pub(super) fn is_controlled(object: &ObjectMeta, cluster: &ConsulCluster) -> boo
     uid.is_some() && controller(object).map(|owner| &owner.uid) == uid
 }
 
-/// Whom an object belongs to that has the name of one of the cluster's objects.
+/// Determines the owner of an object that has the name of one of the cluster's objects.
 pub(super) fn ownership(object: &ObjectMeta, cluster: &ConsulCluster) -> Ownership {
     if is_controlled(object, cluster) {
         return Ownership::Ours;
     }
+
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     if let Some(owner) = controller(object) {
         let is_cluster =
@@ -47,6 +48,7 @@ pub(super) fn ownership(object: &ObjectMeta, cluster: &ConsulCluster) -> Ownersh
             Ownership::Foreign(Some(format!("{} {}", owner.kind, owner.name)))
         };
     }
+
     // The Secret and the volumes that outlive a resource have these labels and no controller. So do
     // objects that were restored from a backup, or whose resource was deleted without them.
     if object
@@ -56,6 +58,7 @@ pub(super) fn ownership(object: &ObjectMeta, cluster: &ConsulCluster) -> Ownersh
     {
         return Ownership::Ours;
     }
+
     let release = object
         .annotations
         .as_ref()
@@ -66,8 +69,8 @@ pub(super) fn ownership(object: &ObjectMeta, cluster: &ConsulCluster) -> Ownersh
 /// Checks that an existing object belongs to this cluster.
 ///
 /// # Errors
-/// It belongs to somebody else, or is about to be deleted with an earlier resource of the same
-/// name. Until then it must not be used.
+/// The object has another owner, or belongs to an earlier ConsulCluster of the same name and is about to be deleted. It must not
+/// be used in either case.
 pub(super) fn check(
     cluster: &ConsulCluster,
     kind: Kind,
@@ -89,12 +92,12 @@ pub(super) fn check(
     }
 }
 
-/// How claims and volumes name the ConsulCluster that owns their data.
+/// The owner name, `NAMESPACE/NAME`, that is recorded on claims and volumes.
 pub(super) fn volume_owner(namespace: &str, cluster: &str) -> String {
     format!("{namespace}/{cluster}")
 }
 
-/// The problem if a Service with the name of one of the cluster's belongs to somebody else.
+/// Returns a problem if this Service, which has the name of one of the cluster's Services, has another owner.
 pub fn foreign_service(service: &ObjectMeta, cluster: &ConsulCluster) -> Option<Problem> {
     let Ownership::Foreign(owner) = ownership(service, cluster) else {
         return None;
@@ -107,9 +110,8 @@ pub fn foreign_service(service: &ObjectMeta, cluster: &ConsulCluster) -> Option<
     ))
 }
 
-/// Whether a server of the cluster may use this volume claim. A StatefulSet labels its claims, so
-/// other labels are those of another application. A claim without any was created by hand for the
-/// server.
+/// Whether a server of the cluster may use this volume claim. A StatefulSet labels its claims, so a claim with other labels
+/// belongs to another application. A claim without labels was created manually for the server.
 pub(super) fn is_usable_claim(claim: &ObjectMeta, cluster: &str) -> bool {
     let labels = claim.labels.clone().unwrap_or_default();
     labels.is_empty() || labels.get(names::CLUSTER).map(String::as_str) == Some(cluster)

@@ -17,7 +17,7 @@ use operator_plan::observe::{Crash, Running, Start};
 /// volume alone takes seconds.
 const UNSCHEDULED_SECONDS_MAX: f64 = 10.0;
 
-/// How long the kubelet of a pod has been missed before the pod counts as lost.
+/// How long a pod's kubelet must be unresponsive before the pod counts as lost.
 const LOST_SECONDS_MIN: f64 = 15.0;
 
 /// Annotation that `kubectl rollout restart` sets on a pod template.
@@ -26,7 +26,7 @@ const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 /// Number of restarts after which a container in `CrashLoopBackOff` counts as a problem.
 const RESTARTS_MAX: i32 = 3;
 
-/// What to do about an agent that ends again and again, if it is not a matter of its node or volume.
+/// Advice for an agent in a crash loop whose cause is not its node or volume.
 const SETTINGS: &str =
     "if a setting is the cause, correct spec.config or spec.extraArgs and the pod restarts";
 
@@ -109,7 +109,7 @@ pub(super) fn condition<'a>(pod: &'a Pod, kind: &str, status: &str) -> Option<&'
     conditions.find(|condition| condition.type_ == kind && condition.status == status)
 }
 
-/// The state of a container that waits.
+/// The container's `waiting` state, if it is waiting.
 pub(super) fn waiting(status: &ContainerStatus) -> Option<&ContainerStateWaiting> {
     status.state.as_ref()?.waiting.as_ref()
 }
@@ -120,7 +120,7 @@ fn last_exit(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
     states.find_map(|state| state.terminated.as_ref())
 }
 
-/// The latest crash of the agent or one of these sidecars. A deletion, an eviction and a reboot of the node are none.
+/// The latest crash of the agent or one of these sidecars. Deletions, evictions and node reboots are not crashes.
 pub(super) fn last_crash(pod: &Pod, sidecars: &[String]) -> Option<Crash> {
     let is_disrupted = pod.status.as_ref()?.reason.is_some()
         || condition(pod, "DisruptionTarget", "True").is_some();
@@ -128,7 +128,7 @@ pub(super) fn last_crash(pod: &Pod, sidecars: &[String]) -> Option<Crash> {
         return None;
     }
 
-    // An init container is meant to exit.
+    // Init containers are expected to exit, so only a non-zero exit code counts.
     let init = pod
         .status
         .as_ref()?
@@ -201,7 +201,7 @@ pub(super) fn ended_at(pod: &Pod) -> Option<Timestamp> {
     Some(last_exit(status)?.finished_at.as_ref()?.0)
 }
 
-/// When the agent was killed for its memory, if that is how it last ended.
+/// When the agent was OOM-killed, if that was its last exit.
 pub(super) fn out_of_memory_at(pod: &Pod) -> Option<Timestamp> {
     let ended = last_exit(agent_container(pod)?)?;
     let at = ended.finished_at.as_ref()?.0;
@@ -227,8 +227,8 @@ pub(super) fn uses_config_file(pod: &Pod, file: &str) -> bool {
     args.is_some_and(|args| args.iter().any(|arg| arg.rsplit('/').next() == Some(file)))
 }
 
-/// Whether the pod is ready, as a disruption budget counts it: its agent is a caught-up voter, and
-/// all other containers are ready, too. What is known about an agent does not depend on this.
+/// Whether the pod is ready, as a disruption budget counts it: its agent is a caught-up voter, and all other containers are
+/// ready. The agent's observed state does not depend on this.
 pub fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready", "True").is_some()
 }
@@ -304,8 +304,8 @@ fn wait_reason(status: &ContainerStatus) -> Option<String> {
     ))
 }
 
-/// Whether `kubectl rollout restart` was run after the pod was created, and within the last hour: release 0.2.0 ignored
-/// it, and a new operator restarts no server.
+/// Whether `kubectl rollout restart` was run after the pod was created, and within the last hour. Older requests are ignored,
+/// because release 0.2.0 ignored them and an operator upgrade must not restart servers.
 pub(super) fn is_restart_due(set: &StatefulSet, pod: &Pod, now: Timestamp) -> bool {
     let is_recent = |asked: &String| {
         asked
@@ -319,8 +319,8 @@ pub(super) fn is_restart_due(set: &StatefulSet, pod: &Pod, now: Timestamp) -> bo
         .is_some_and(|asked| Some(asked) != at(&pod.metadata))
 }
 
-/// The remedy for a pod whose kubelet no longer reports. The operator may not read nodes, but the node controller
-/// marks such a pod as not ready and leaves its containers ready, and nobody ends it when it is deleted.
+/// The remedy for a pod whose kubelet no longer reports. Detected without reading nodes, which may be forbidden: the node
+/// controller marks such a pod as not ready while its containers stay ready, and the pod never terminates when deleted.
 fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
     let spec = pod.spec.as_ref()?;
     let status = pod.status.as_ref()?;
@@ -329,9 +329,9 @@ fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
     let is_marked = since.is_some_and(is_long_ago)
         && condition(pod, "ContainersReady", "True").is_some()
         && spec.readiness_gates.as_ref().is_none_or(Vec::is_empty);
-    // The time of deletion is the end of the grace period.
+    // `deletionTimestamp` is the end of the grace period.
     let deleted = pod.metadata.deletion_timestamp.as_ref();
-    // A kubelet gives a deleted pod a final phase, also one whose container was not running.
+    // A live kubelet moves a deleted pod to a final phase, even if its container was not running.
     let has_ended = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
     let never_ends = deleted.is_some_and(is_long_ago) && !has_ended;
     let node = spec
@@ -358,7 +358,7 @@ pub(super) fn is_delayed(pod: &Pod, now: Timestamp) -> bool {
         && since.is_some_and(|at| age_seconds(at, now) >= UNSCHEDULED_SECONDS_MAX)
 }
 
-/// Never negative, because clocks differ.
+/// Seconds since `at`. Clamped at zero because of clock skew.
 pub(super) fn age_seconds(at: &Time, now: Timestamp) -> f64 {
     (now.as_millisecond() - at.0.as_millisecond()).max(0) as f64 / 1000.0
 }
@@ -369,7 +369,7 @@ pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
         return None;
     }
     if let Some(status) = agent_container(pod) {
-        // An init container may run beside the agent, so it only counts before the agent starts.
+        // An init container may run next to the agent, so it only counts before the agent starts.
         return container_problem(status)
             .or_else(|| init_problem(pod).filter(|_| is_delayed(pod, now)));
     }
@@ -385,7 +385,7 @@ pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
     })
 }
 
-/// Why an init container fails. It is from the spec, or admission has added it.
+/// Why an init container fails, whether it comes from the spec or was injected by admission.
 fn init_problem(pod: &Pod) -> Option<String> {
     let all = pod.status.as_ref()?.init_container_statuses.as_ref()?;
     let failing = all.iter().find(|one| container_problem(one).is_some())?;

@@ -64,7 +64,7 @@ pub fn rules() -> Vec<PolicyRule> {
             ],
             &["update"],
         ),
-        // Consul's own objects. Their finalizers are part of the resource itself.
+        // Config entries and ACL objects. `patch` is needed for their finalizers, which are part of the resource.
         custom_rule(
             &[
                 "consulconfigentries",
@@ -86,7 +86,8 @@ pub fn rules() -> Vec<PolicyRule> {
             ],
             &["update"],
         ),
-        // `spec.catalogSync` creates a sync. Without `catalog_sync_rules`, its status says what is missing.
+        // `spec.catalogSync` creates a ConsulCatalogSync. Without `catalog_sync_rules`, its status reports the missing
+        // permissions.
         custom_rule(
             &["consulcatalogsyncs"],
             &with(&["create", "update", "patch", "delete"]),
@@ -94,9 +95,9 @@ pub fn rules() -> Vec<PolicyRule> {
         custom_rule(&["consulcatalogsyncs/status"], &["update"]),
         rule("batch", &["jobs"], &MANAGE),
         rule("apps", &["statefulsets", "daemonsets"], &MANAGE),
-        // `currentRevision` is what a pod comes back with before its turn in a rollout.
+        // Needed to set `currentRevision`, the revision of a pod that is recreated before its turn in a rollout.
         rule("apps", &["statefulsets/status"], &["patch"]),
-        // Servers get changed resources while they run, and then another label.
+        // `patch` is needed to relabel a server after an in-place resize.
         rule("", &["pods"], &with(&["patch", "delete"])),
         rule("", &["pods/log"], &["get"]),
         rule("", &["pods/resize"], &["patch"]),
@@ -104,8 +105,8 @@ pub fn rules() -> Vec<PolicyRule> {
         // A volume claim is only deleted to replace a lost server, if the spec allows that.
         rule("", &["persistentvolumeclaims"], &MANAGE),
         rule("", &["configmaps"], &MANAGE),
-        // Secrets of the clusters, and those that a spec refers to. They are never listed, watched
-        // or deleted. OpenShift's API server lets only those change an owner who may delete the object.
+        // The clusters' Secrets and those that a spec refers to. They are never listed, watched or deleted, but OpenShift
+        // requires `delete` to change an object's owner.
         rule("", &["secrets"], &["get", "create", "patch", "delete"]),
         rule("", &["services"], &MANAGE),
         rule("", &["serviceaccounts"], &MANAGE),
@@ -117,7 +118,7 @@ pub fn rules() -> Vec<PolicyRule> {
     ]
 }
 
-/// What catalog sync also needs in every watched namespace.
+/// Additional rules that catalog sync needs in every watched namespace.
 pub fn catalog_sync_rules() -> Vec<PolicyRule> {
     let verbs = ["list", "watch", "create", "patch", "delete"];
     vec![
@@ -126,8 +127,8 @@ pub fn catalog_sync_rules() -> Vec<PolicyRule> {
     ]
 }
 
-/// What catalog sync needs outside of namespaces: the addresses of nodes for NodePort Services, and the
-/// UID that identifies the Kubernetes cluster.
+/// The cluster-scoped rules that catalog sync needs: node addresses for NodePort Services, and the UID that identifies the
+/// Kubernetes cluster.
 pub fn catalog_sync_role() -> ClusterRole {
     let identity = PolicyRule {
         resource_names: Some(vec!["kube-system".to_owned()]),
@@ -157,9 +158,9 @@ fn namespaced_rules(proxy: bool) -> Vec<PolicyRule> {
 /// The rules for all namespaces.
 pub fn cluster_role(proxy: bool) -> ClusterRole {
     let mut rules = namespaced_rules(proxy);
-    // Namespaces ask for a CA ConfigMap with a label.
+    // Namespaces request a CA ConfigMap with a label.
     rules.push(rule("", &["namespaces"], &["list", "watch"]));
-    // Whether the node of a server is lost, and whether its volume can move.
+    // Needed to check whether a server's node is lost, and whether its volume can move.
     rules.push(rule("", &["nodes"], &["get", "list"]));
     rules.push(rule("", &["persistentvolumes"], &["get"]));
     ClusterRole {

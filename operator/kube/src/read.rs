@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
             nodes: Default::default(),
         };
 
-        // The rest is only read if the part above shows a need for it.
+        // The remaining objects are only read if the snapshot so far shows that they are needed.
         if self.cluster.spec.hibernate || foreign_volumes::observe(&snapshot).is_some() {
             snapshot.objects.client_agents = self.daemon_pods().await?;
         }
@@ -139,8 +139,8 @@ impl<'a> Reader<'a> {
         Ok((services, map.and_then(|map| map.data).unwrap_or_default()))
     }
 
-    /// An older ConsulCluster with the cluster ID of claims that name no owner. Only searched before
-    /// servers start, so that a new operator stops none.
+    /// Finds an older ConsulCluster that has the cluster ID of claims without an owner annotation. Only searched before servers
+    /// start, so that an operator upgrade stops no running server.
     async fn original(&self, objects: &KubeObjects) -> Result<Option<String>, Error> {
         let has_servers = objects.server_pods(self.name).next().is_some();
         if has_servers || self.cluster.spec.hibernate {
@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
         let resource = ApiResource::erase::<ConsulCluster>(&());
         let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &resource);
         let Ok(all) = or_refusal(api.list(&ListParams::default()).await)? else {
-            // The operator serves single namespaces.
+            // The operator may only list single namespaces.
             return Ok(None);
         };
 
@@ -179,8 +179,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Events with these fields. They only explain what is seen elsewhere, so the operator can do
-/// without the permission to list them.
+/// Lists the Events that match a field selector. Events only add explanations, so a missing permission yields an empty list.
 async fn events(api: Api<Event>, fields: &str) -> Result<Vec<Event>, Error> {
     let found = api.list(&ListParams::default().fields(fields)).await;
     Ok(or_refusal(found)?.map_or(Vec::new(), |list| list.items))
@@ -210,7 +209,7 @@ async fn failed_creates(api: Api<Event>, uid: &str) -> Result<Vec<Event>, Error>
 /// Why the controller of a Job or DaemonSet last failed to create a pod, for example because of a quota.
 ///
 /// # Errors
-/// The API server's, if it may pass.
+/// Transient API errors.
 pub async fn pod_refusal(api: Api<Event>, workload: &ObjectMeta) -> Result<Option<String>, Error> {
     let found = failed_creates(api, workload.uid.as_deref().unwrap_or_default()).await?;
     let latest = found.into_iter().max_by_key(observe::last_told);
@@ -247,6 +246,7 @@ impl Reader<'_> {
             names::DATA_COPY
         );
         let agents = ListParams::default().labels(&agents);
+
         let sets = self.api::<StatefulSet>();
         let pods = self.api::<Pod>();
         let claims = self.api();
@@ -261,6 +261,7 @@ impl Reader<'_> {
         let pods = pods?;
         let claims = claims?;
         let config_maps = or_refusal(maps)?.map_or(Vec::new(), |list| list.items);
+
         let pods = pods.items.into_iter();
         let (checks, pods): (Vec<Pod>, Vec<Pod>) = pods.partition(is_check);
         let (copies, pods) = pods.into_iter().partition(data_copy::is_copy);
@@ -271,6 +272,7 @@ impl Reader<'_> {
                 .get(names::ROLE)
                 .is_none_or(|role| role != "client")
         });
+
         let mut found = KubeObjects {
             pods,
             checks,
@@ -281,6 +283,7 @@ impl Reader<'_> {
             daemon_set: self.daemon_set().await?,
             ..KubeObjects::default()
         };
+
         for set in sets.items {
             let name = set.metadata.name.clone().unwrap_or_default();
             let place = if name == names::server(self.name) {
@@ -292,11 +295,12 @@ impl Reader<'_> {
             };
             match ownership::check(self.cluster, Kind::StatefulSet, &name, &set.metadata) {
                 Ok(()) => *place = Some(set),
-                // Reported when the cluster needs the name.
+                // A foreign StatefulSet is reported later, when the cluster needs its name.
                 Err(Error::Impossible(_)) => {}
                 Err(error) => return Err(error),
             }
         }
+
         if let Some(set) = &found.daemon_set {
             found.node_agents = self.node_agents(set, &found).boxed().await?;
         }
@@ -310,7 +314,7 @@ impl Reader<'_> {
         Ok(found)
     }
 
-    /// When the agents' configuration last changed. An agent may have ended because of the former one.
+    /// When the agents' configuration last changed. An agent may have exited because of the previous configuration.
     fn config_changed(&self, maps: &[ConfigMap]) -> Option<Timestamp> {
         let name = names::config(self.name);
         let maps = maps.iter().filter(|map| map.name_any().starts_with(&name));
@@ -321,8 +325,8 @@ impl Reader<'_> {
         own.filter_map(|write| Some(write.time.as_ref()?.0)).max()
     }
 
-    /// Why the StatefulSet cannot create pods, for example because of a quota. Only its Events
-    /// tell, so they are read when pods are missing.
+    /// Why the StatefulSet cannot create pods, for example because of a quota. The reason is only in its Events, which are read
+    /// when pods are missing.
     async fn refusal(
         &self,
         found: &KubeObjects,
@@ -349,8 +353,7 @@ impl Reader<'_> {
         Ok(observe::refusal(events, spec, self.now()))
     }
 
-    /// Why claims have no volume, for example because of a missing storage class. Only their Events
-    /// tell.
+    /// Why claims have no volume, for example because of a missing StorageClass. The reason is only in their Events.
     async fn claim_refusals(&self, found: &KubeObjects) -> Result<BTreeMap<String, String>, Error> {
         let pending = found.claims_pending();
         if pending.is_empty() {
@@ -361,8 +364,7 @@ impl Reader<'_> {
         Ok(observe::latest_messages(&pending, events))
     }
 
-    /// Why pods do not get their volumes, for example because of a missing ConfigMap. Only their
-    /// Events tell.
+    /// Why pods cannot mount their volumes, for example because of a missing ConfigMap. The reason is only in their Events.
     async fn mount_refusals(&self, found: &KubeObjects) -> Result<BTreeMap<String, String>, Error> {
         let now = self.now();
         let delayed = found.pods_delayed(now);
@@ -373,7 +375,7 @@ impl Reader<'_> {
         let mut failures = events(self.api(), fields).await?;
         failures.retain(|event| observe::is_lasting(event, now));
         if !found.checks.is_empty() {
-            // Reported once, if an agent on another node has the volume.
+            // If an agent on another node has the volume, this Event is emitted only once, so it need not be lasting.
             let fields = "involvedObject.kind=Pod,reason=FailedAttachVolume";
             let attach = events(self.api(), fields).await?;
             let is_of_check = |event: &Event| {

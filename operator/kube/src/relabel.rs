@@ -1,10 +1,10 @@
-//! Gives existing objects a changed `spec.commonMetadata`, without restarting a pod.
+//! Applies a changed `spec.commonMetadata` to existing objects, without restarting a pod.
 //!
-//! New objects get it when they are written, and Services whenever they are applied. This runs after the step of a
-//! reconcile, because it outdates the observation.
+//! New objects get the metadata when they are created, and Services whenever they are applied. Relabeling runs after the step of
+//! a reconcile, because it makes the observation outdated.
 //!
-//! Kubernetes takes the pods of a changed template for outdated, and its rollout alerts fire. So pods that have the
-//! template's revision also get the label by which their controller counts them as updated.
+//! Kubernetes considers the pods of a changed template outdated, which fires its rollout alerts. So pods that have the template's
+//! revision also get the label by which their controller counts them as updated.
 
 use kube::ResourceExt as _;
 use kube::api::{ListParams, Patch};
@@ -23,14 +23,14 @@ use operator_api::typed;
 use operator_plan::common_metadata;
 use operator_plan::problem::{Blocks, Problem};
 
-/// Maximum number of patches in one reconcile, so that thousands of node agents delay no repair.
+/// Maximum number of patches in one reconcile, so that thousands of node agents do not delay a repair.
 const PATCHES_MAX: usize = 100;
 
-/// While this stays the same, objects outside of the observation need not be listed again.
+/// The inputs of relabeling. While they are unchanged, objects outside the observation need not be listed again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RelabelState {
     common: CommonMetadata,
-    /// UIDs of the pods. A new one may have a claim from an older template.
+    /// UIDs of the pods. A new pod may have a claim from an older claim template.
     pods: Vec<Option<String>>,
     /// Until its template is updated, the DaemonSet creates pods with the former metadata.
     daemon_generation: Option<i64>,
@@ -42,7 +42,7 @@ struct Relabel {
     patch: Value,
 }
 
-/// The changes of a pod template's metadata. None if it is up to date.
+/// The patch for a pod template's metadata. `None` if it is up to date.
 pub(super) fn template_changes(
     cluster: &ConsulCluster,
     template: &PodTemplateSpec,
@@ -50,7 +50,7 @@ pub(super) fn template_changes(
     pod_changes(cluster, template.metadata.as_ref()?)
 }
 
-/// The changes of a pod's metadata, except for the keys of `spec.podMetadata`.
+/// The patch for a pod's metadata, ignoring the keys of `spec.podMetadata`.
 fn pod_changes(cluster: &ConsulCluster, live: &ObjectMeta) -> Option<Value> {
     let spec = &cluster.spec;
     let own = spec.pod_metadata.clone().unwrap_or_default();
@@ -58,10 +58,11 @@ fn pod_changes(cluster: &ConsulCluster, live: &ObjectMeta) -> Option<Value> {
 }
 
 impl Kube {
-    /// Updates the objects. `done` is the state in which all of them were last up to date. Returns the next such state.
+    /// Updates the metadata of all objects. `done` is the result of the previous call. Returns the state in which all objects are
+    /// up to date, if there is one to remember.
     ///
     /// # Errors
-    /// Transient API errors, or more objects are left.
+    /// Transient API errors, or more objects need a patch than one reconcile may send.
     pub async fn relabel(
         &mut self,
         done: Option<RelabelState>,
@@ -80,6 +81,7 @@ impl Kube {
                 .as_ref()
                 .and_then(|set| set.metadata.generation),
         };
+
         let templates = self.template_patches();
         let pods = self
             .objects
@@ -96,7 +98,8 @@ impl Kube {
             .any(|(kind, live)| self.metadata_patch(kind, live).is_some());
         let daemon_set = self.objects.daemon_set.as_ref();
         let awaits_labels = daemon_set.and_then(generation_label).is_some();
-        // Pods and claims show that keys were removed from the spec. Before the first pod, nothing does.
+
+        // Keys removed from the spec are detected on pods and claims. Before the first pod exists, all objects must be listed.
         let shows_removal = !self.objects.pods.is_empty() || !self.objects.claims.is_empty();
         let is_unchanged = match done {
             Some(done) => done == state,
@@ -133,7 +136,8 @@ impl Kube {
 
     /// Patches of the pod templates that can change now without a restart.
     fn template_patches(&self) -> Vec<Relabel> {
-        // A key can break the creation of pods, for example through an injector, and no trial would show that.
+        // Wait for the check: a label or annotation can break pod creation, for example through an injector, and no trial would
+        // show that.
         if self.facts.is_unchecked {
             return Vec::new();
         }
@@ -172,7 +176,7 @@ impl Kube {
         let mut pods = self.objects.pods.iter();
         let pod = pods.find(|observed| observed.metadata.uid == pod.uid)?;
 
-        // The revision covers neither `-bootstrap` nor a resize or restart that is under way.
+        // The revision label reflects neither `-bootstrap` nor a resize or restart in progress.
         let is_due = pod_status::has_bootstrap_flag(pod.spec.as_ref())
             || pod.annotations().contains_key(names::RESIZING)
             || pod_status::is_restart_due(set, pod, self.now());
@@ -187,7 +191,7 @@ impl Kube {
 
     fn template_patch(&self, set: &dyn Workload) -> Option<Relabel> {
         let template = template_changes(&self.cluster, set.template()?)?;
-        // Admission may demand the labels in both places at once.
+        // Patch the workload and its template together, because admission may require the labels on both.
         let own = self.changes(set.kind(), set.metadata());
         let patch = json!({"metadata": own, "spec": {"template": {"metadata": template}}});
         Some(Relabel {
@@ -197,8 +201,8 @@ impl Kube {
         })
     }
 
-    /// Patches of all outdated objects. Pods and claims come last: every observation has those of the servers, and so
-    /// shows that an update was interrupted.
+    /// Patches for all outdated objects. Pods and claims come last: every observation includes the servers' pods and claims, so
+    /// an interrupted update is noticed.
     async fn metadata_patches(&self) -> Result<Vec<Relabel>, Error> {
         let mut all = Vec::new();
         let mounted = [true, false].map(|server| names::agent_secrets(&self.name, server));
@@ -212,6 +216,7 @@ impl Kube {
                 all.extend(self.metadata_patch(Kind::Secret, &found.metadata));
             }
         }
+
         for kind in [
             Kind::ServiceAccount,
             Kind::ConfigMap,
@@ -262,7 +267,7 @@ impl Kube {
         })
     }
 
-    /// The changes of an object's metadata, except for keys that have a more specific source.
+    /// The patch for an object's metadata, ignoring keys that have a more specific source.
     fn changes(&self, kind: Kind, live: &ObjectMeta) -> Option<Value> {
         if kind == Kind::Pod {
             return pod_changes(&self.cluster, live);
@@ -279,7 +284,8 @@ impl Kube {
         common_metadata::patch(live, &self.cluster.spec.common_metadata, &own)
     }
 
-    /// Returns the problem if the patch is refused. Agents work without the metadata, so it blocks none.
+    /// Sends a patch, and returns a problem if it is refused. The problem blocks no agent, because agents work without the
+    /// metadata.
     async fn send_patch(
         &self,
         Relabel { kind, name, patch }: &Relabel,
@@ -293,8 +299,8 @@ impl Kube {
         Ok(refusal.map(|why| Problem::refused(format!("{kind:?} {name}"), &why, Blocks::Nothing)))
     }
 
-    /// Creates the claims that a StatefulSet needs now. Its claim template cannot change, and admission may refuse the
-    /// outdated metadata.
+    /// Creates the claims that a StatefulSet is about to need. Its claim template is immutable, and admission may refuse claims
+    /// with the outdated metadata.
     async fn create_missing_claims(&self, set: &StatefulSet) -> Result<(), Error> {
         let kind = Kind::PersistentVolumeClaim;
         let outdated =
@@ -312,6 +318,7 @@ impl Kube {
             .labels
             .get_or_insert_default()
             .extend(selector.unwrap_or_default());
+
         for ordinal in 0..replica_count(set) {
             let name = format!("{}-{}-{ordinal}", template.name_any(), set.name_any());
             if self.objects.pod_of(set, ordinal).is_none()

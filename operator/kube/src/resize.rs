@@ -1,9 +1,8 @@
-//! Gives running servers changed `spec.resources` without a restart, where Kubernetes can do that.
+//! Resizes running servers in place when `spec.resources` changes, where Kubernetes supports that.
 //!
-//! The label [`names::REVISION`] of a pod only covers its resources until they are changed. So the pod
-//! is annotated before the request, and gets the new label when its containers have the resources. All
-//! of this is on the pod, so nothing has to be remembered. If Kubernetes refuses the request or does not
-//! carry it out, the server restarts as for any other change.
+//! Once a pod is resized, its label [`names::REVISION`] no longer describes its resources. So the pod is annotated before the
+//! request, and gets the new label when its containers have the new resources. All state is on the pod, so the operator remembers
+//! nothing. If Kubernetes refuses the request or does not complete it, the server restarts as for any other change.
 
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -20,29 +19,29 @@ use super::{Error, Kube, names, patch_params, pod_status};
 use operator_plan::observe::{Resize, Running};
 use operator_plan::problem::{Blocks, Problem};
 
-/// How long Kubernetes may take. A node gets room when other pods leave it, and a memory limit is only
-/// set when less is in use.
+/// Maximum time for a resize. It can be slow: the node may have to wait for other pods to leave, and a memory limit is only
+/// applied once usage is below it.
 const RESIZE_SECONDS_MAX: f64 = 180.0;
 
 /// Parts of the messages with which a quota or a LimitRange refuses resources. They would refuse a new
 /// pod, too, so the server must not stop.
 const LIMIT_REFUSALS: [&str; 3] = ["quota: ", " usage per ", " ratio per "];
 
-/// What a server needs to have the resources in the spec.
+/// The action that gives a server the resources in the spec.
 #[derive(Debug, Clone, PartialEq)]
 enum Need {
-    /// Nothing, or a restart for other reasons: its label tells.
+    /// No action. The revision label shows whether the pod needs a restart for other reasons.
     Nothing,
-    /// The label of the spec, because it has the resources.
+    /// Update the revision label, because the resize is complete.
     Label,
-    /// A change without a restart.
+    /// An in-place resize.
     Resize(Resize),
     /// A restart.
     Restart,
 }
 
-/// What a server needs. `wanted` is the label of the spec, and pods with a label in `resizable` only
-/// differ from it in the agent's resources.
+/// The action that a server pod needs. `wanted` is the spec's revision label. Pods with a label in `resizable` differ from it
+/// only in the agent's resources.
 fn need(pod: &Pod, wanted: &str, resizable: &[String], now: Timestamp) -> Need {
     let label = pod_status::revision(&pod.metadata);
     let note = pod.annotations().get(names::RESIZING);
@@ -53,6 +52,7 @@ fn need(pod: &Pod, wanted: &str, resizable: &[String], now: Timestamp) -> Need {
     if !is_resizable {
         return Need::Restart;
     }
+
     let accepted = note
         .and_then(|note| note.split_once(' '))
         .filter(|(asked, _)| *asked == wanted)
@@ -60,6 +60,7 @@ fn need(pod: &Pod, wanted: &str, resizable: &[String], now: Timestamp) -> Need {
     let Some(since) = accepted else {
         return Need::Resize(Resize::Due);
     };
+
     let is_late = pod_status::age_seconds(&Time(since), now) > RESIZE_SECONDS_MAX;
     match open_condition(pod) {
         None if has_resources(pod) => Need::Label,
@@ -78,7 +79,7 @@ fn need(pod: &Pod, wanted: &str, resizable: &[String], now: Timestamp) -> Need {
     }
 }
 
-/// The condition of a change that is not complete.
+/// The pod condition of a pending or running resize.
 fn open_condition(pod: &Pod) -> Option<&PodCondition> {
     let find = |kind| pod_status::condition(pod, kind, "True");
     find("PodResizePending").or_else(|| find("PodResizeInProgress"))
@@ -92,20 +93,21 @@ fn is_infeasible(pod: &Pod, open: &PodCondition) -> bool {
         && (seen.is_none() || seen >= pod.metadata.generation)
 }
 
-/// Whether the kubelet has applied the resources of the pod, if no condition says otherwise.
+/// Whether the kubelet has applied the pod's resources. Only meaningful if no resize condition is set.
 fn has_resources(pod: &Pod) -> bool {
     let seen = pod.status.as_ref().and_then(|s| s.observed_generation);
     if seen.is_some() {
         return seen >= pod.metadata.generation;
     }
-    // Kubernetes 1.33. The generation is more reliable: some runtimes report rounded values.
+    // Fallback for Kubernetes 1.33, which reports no generation. It is less reliable, because some runtimes report rounded
+    // values.
     let used = pod_status::agent_container(pod).and_then(|status| status.resources.as_ref());
     let given =
         pod_status::agent_spec(pod.spec.as_ref()).and_then(|agent| agent.resources.as_ref());
     holds(&json!(used), &json!(given))
 }
 
-/// Adds to what is known of a running server how it gets changed resources.
+/// Records the pod's resize state in `running`.
 pub(super) fn observe(
     running: &mut Running,
     pod: &Pod,
@@ -123,7 +125,7 @@ pub(super) fn observe(
         Need::Restart => None,
     };
     if pod.annotations().contains_key(names::RESIZING) {
-        // The label no longer covers the resources, also after a revert or a rollback.
+        // The label no longer describes the resources, even after a revert or a rollback.
         running.is_stale = true;
     }
 }
@@ -140,11 +142,13 @@ impl Kube {
         let Some(pod) = self.objects.pod(&set, number).map(Pod::name_any) else {
             return Ok(());
         };
+
         let wanted = self.desired.revision.clone();
         let note = |text: &str| json!({"metadata": {"annotations": {names::RESIZING: text}}});
         self.patch_pod(&pod, None, note(&wanted)).await?;
+
         let mut resources = json!(self.cluster.spec.resources);
-        // What the spec no longer has must not stay. Kubernetes may refuse that.
+        // Replace the resources, so that entries removed from the spec disappear. Kubernetes may refuse such a removal.
         resources["$patch"] = json!("replace");
         let agent = json!({"name": names::CONTAINER, "resources": resources});
         let patch = json!({"spec": {"containers": [agent]}});
@@ -159,14 +163,15 @@ impl Kube {
             }
             error
         })?;
+
         let accepted = format!("{wanted} {}", self.now());
         self.patch_pod(&pod, None, note(&accepted)).await
     }
 
-    /// Labels the servers that have got changed resources. Returns what is impossible.
+    /// Updates the revision label of servers whose resize is complete. Returns problems for the pods that cannot be patched.
     ///
     /// # Errors
-    /// The API server's, if it may pass.
+    /// Transient API errors.
     pub(super) async fn label_resized(&mut self) -> Result<Vec<Problem>, Error> {
         let wanted = self.desired.revision.clone();
         let now = self.now();
@@ -174,8 +179,10 @@ impl Kube {
         let servers = self.objects.server_pods(&self.name);
         let resized = servers.filter(|(_, pod)| need(pod, &wanted, resizable, now) == Need::Label);
         let resized: Vec<_> = resized.map(|(_, pod)| pod.name_any()).collect();
+
         let mut labels = json!({names::REVISION: wanted});
-        // Otherwise the StatefulSet counts the pod as not updated, and KubeStatefulSetUpdateNotRolledOut fires.
+        // Also set the controller's revision label. Otherwise the StatefulSet counts the pod as not updated, and
+        // KubeStatefulSetUpdateNotRolledOut fires.
         if let Some(set) = &self.objects.servers {
             // A resize can be complete before the trial of its template has begun.
             if set.revision() != wanted || !pod_status::is_processed(set) {
@@ -187,6 +194,7 @@ impl Kube {
                 labels[CONTROLLER_REVISION] = json!(revision);
             }
         }
+
         let mut attempts = Attempts::default();
         for pod in resized {
             let patch = json!({"metadata": {
@@ -213,6 +221,7 @@ impl Kube {
         let Some(pod) = found else {
             return Err(Error::Changed(format!("Pod {name} does not exist")));
         };
+
         patch["metadata"]["uid"] = json!(pod.metadata.uid);
         patch["metadata"]["resourceVersion"] = json!(pod.metadata.resource_version);
         let patch = Patch::Strategic(&patch);
@@ -222,7 +231,7 @@ impl Kube {
         };
         match stored {
             Ok(stored) => {
-                // The next patch is based on this one, and so is a restart.
+                // Keep the result, because the next patch or a restart needs the new resource version.
                 *pod = stored;
                 Ok(())
             }

@@ -19,11 +19,11 @@ pub(super) struct Wanted {
     pub role: PodRole,
     /// Label of its pods.
     pub revision: String,
-    /// Labels of pods that differ from it in the agent's resources alone.
+    /// Labels of pods that differ from this revision only in the agent's resources.
     pub resizable: Vec<String>,
     /// Name of its ConfigMap. None while the role reads the shared one.
     pub files: Option<String>,
-    /// Hash of what its check examines.
+    /// Hash of the inputs of this revision's check.
     pub check: String,
     /// Whether the check is for an automatic retry.
     pub is_retry: bool,
@@ -49,7 +49,8 @@ impl Kube {
         set.is_some_and(|set| self.objects.node_agents.is_rolling(set))
     }
 
-    /// Label and ConfigMap of each pod, and of each revision with which a pod would come back before its turn.
+    /// The revision label and ConfigMap of each pod, and of each revision that a pod would get if it were recreated before its
+    /// turn.
     fn revisions_in_use(&self) -> Vec<(String, Option<String>)> {
         let files = |pod: &Option<PodSpec>| mounted_files(pod.as_ref()).map(str::to_owned);
         let mut in_use = Vec::new();
@@ -81,7 +82,7 @@ impl Kube {
             || (readers.is_empty() && self.daemon_is_rolling())
     }
 
-    /// Completes the shared ConfigMap from the live one.
+    /// Adds the live configuration that must be kept, and the files of a pending check, to the shared ConfigMap.
     pub(super) fn complete_shared_config(&self, object: &mut ConfigMap, live: Option<&ConfigMap>) {
         if let Some(live) = live.filter(|_| self.keeps_shared_config()) {
             objects::keep_config(object, live);
@@ -91,7 +92,7 @@ impl Kube {
         }
     }
 
-    /// Takes settings that only some servers have got out of the files of a revision.
+    /// Reverts settings that only some servers have received in a revision's ConfigMap.
     async fn withdraw_settings(&self, map: &ConfigMap) -> Result<(), Error> {
         if let Some(data) = &map.data
             && (0..MAX_SERVERS).any(|ordinal| objects::is_ahead(data, ordinal))
@@ -104,7 +105,8 @@ impl Kube {
         Ok(())
     }
 
-    /// Writes the files of the wanted revisions, and deletes those that no pod can need. Returns what is impossible.
+    /// Writes the ConfigMaps of the desired revisions, and deletes those that no pod can need. Returns problems for those that
+    /// cannot be written.
     pub(super) async fn apply_config_files(
         &self,
         observed: &Observed,
@@ -124,6 +126,7 @@ impl Kube {
         } else {
             &self.facts.wanted[..]
         };
+
         for wanted in wanted_revisions {
             let Some(name) = &wanted.files else { continue };
             let is_in_use = !needed.insert(name.clone());
@@ -146,6 +149,7 @@ impl Kube {
                 attempts.note(self.write(&object, live.map(|live| &live.metadata)).await)?;
             }
         }
+
         let sets = self.objects.servers.iter().chain(&self.objects.clients);
         needed.extend(sets.filter_map(Workload::files).map(str::to_owned));
         for map in &self.objects.config_maps {
@@ -165,7 +169,7 @@ impl Kube {
                 attempts.note(self.withdraw_settings(map).await)?;
             } else if ownership::is_controlled(&map.metadata, &self.cluster) {
                 match self.delete_found(Kind::ConfigMap, &map.metadata).await {
-                    // A ConfigMap that may not be deleted holds up no agent.
+                    // A refused deletion must not block any agent.
                     Err(Error::Impossible(problem)) => {
                         tracing::debug!(%problem, "unused files are kept")
                     }

@@ -1,4 +1,4 @@
-//! What annotations say about a rollout. Pure.
+//! Reads the state of a rollout from annotations. Pure.
 
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use kube::{Resource, ResourceExt as _};

@@ -45,12 +45,12 @@ impl SecurityOutcome {
     }
 }
 
-/// Maximum length of the status field.
+/// Maximum length of the security message in the status.
 const MESSAGE_CHARS_MAX: usize = 1024;
 
-/// Delay after a change.
+/// Requeue delay after a security change.
 pub(super) const SOON: Duration = Duration::from_secs(1);
-/// Delay while waiting, for example for files to reach the pods, which takes a minute or two.
+/// Requeue delay while waiting, for example for files to reach the pods, which takes a minute or two.
 pub(super) const LATER: Duration = Duration::from_secs(4);
 
 impl Kube {
@@ -93,7 +93,7 @@ impl Kube {
         };
 
         let (message, delay) = match (self.carry_out_action(&action, observed).await, &action) {
-            // Nothing depends on it immediately, so it is retried.
+            // Not urgent, so report the agent's error and retry later.
             (Err(Error::Agent(refused)), _) => (Some(refused.to_string()), Some(LATER)),
             (Err(error), _) => return Err(error),
             (_, Action::Nothing) => (security::unapplied(cluster, secrets, user_secrets), None),
@@ -128,12 +128,12 @@ impl Kube {
     }
 }
 
-/// Credentials for agents, by what their pods were started with.
+/// Returns a function that selects the credentials for an agent from its pod's ports and arguments.
 pub fn credentials_by_pod(
     cluster: &ConsulCluster,
     secrets: Option<&ClusterSecrets>,
 ) -> impl Fn(&Pod, bool) -> Arc<AgentCredentials> + use<> {
-    // The operator's token is created after that.
+    // The operator's own token only exists after the bootstrap.
     let is_bootstrapped = cluster
         .status
         .as_ref()
@@ -159,13 +159,14 @@ pub fn credentials_by_pod(
             }),
         })
     };
+
     const EITHER: [bool; 2] = [false, true];
     let all = EITHER
         .map(|server| EITHER.map(|https| EITHER.map(|gets_tokens| of(server, https, gets_tokens))));
     move |pod, server| {
         let https = pod_status::has_port(pod, names::HTTPS);
-        // Before the last stage, a server may not know the token yet, and it accepts all requests. A client denies as
-        // soon as its servers do.
+        // Before the last ACL stage, a server accepts all requests and may not know the token yet. A client enforces ACLs as soon
+        // as its servers do, so it gets the token earlier.
         let has_stage = |stage| pod_status::uses_config_file(pod, &agent_files::acl_file(stage));
         let gets_tokens = has_stage(Stage::Full) || (!server && has_stage(Stage::Prepared));
         Arc::clone(&all[usize::from(server)][usize::from(https)][usize::from(gets_tokens)])

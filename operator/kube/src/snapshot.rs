@@ -24,7 +24,7 @@ use operator_plan::security::{ClusterSecrets, UserSecrets, federation};
 
 /// Everything that one reconcile has read about a cluster. Nothing changes it afterwards.
 pub struct Snapshot {
-    /// When the agents had answered.
+    /// The time of the snapshot, taken after the agents had answered.
     pub(super) now: Timestamp,
     pub(super) namespace: String,
     pub(super) name: String,
@@ -42,9 +42,9 @@ pub struct Snapshot {
     pub(super) secrets: Secrets,
     /// The agents that run and have an address.
     pub(super) targets: Vec<Target>,
-    /// Their answers, by node name.
+    /// The agents' answers, by node name.
     pub(super) answers: BTreeMap<String, Answers>,
-    /// Why the others do not respond, by node name.
+    /// Why the other agents did not respond, by node name.
     pub(super) silences: BTreeMap<String, Silence>,
     /// A snapshot or restore that is running. Only read before a hibernation.
     pub(super) running_backup: Option<String>,
@@ -69,7 +69,7 @@ pub(super) struct KubeObjects {
     pub client_agents: Vec<Pod>,
     /// Pods of a rollout's checks.
     pub checks: Vec<Pod>,
-    /// Their Jobs.
+    /// Jobs of a rollout's checks.
     pub check_jobs: CheckJobs,
     /// The last log lines of crashed containers that have no termination message, by pod name.
     pub crash_logs: BTreeMap<String, String>,
@@ -77,7 +77,7 @@ pub(super) struct KubeObjects {
     pub config_maps: Vec<ConfigMap>,
     /// The DaemonSet of client agents, if the spec asks for one.
     pub daemon_set: Option<DaemonSet>,
-    /// The state of its pods.
+    /// The state of the DaemonSet's pods.
     pub node_agents: NodeAgents,
     /// Pods that copy the data of another cluster.
     pub copies: Vec<Pod>,
@@ -95,11 +95,11 @@ pub(super) struct KubeObjects {
     pub config_changed: Option<Timestamp>,
 }
 
-/// The Jobs of a rollout's checks. Not read for a cluster at rest.
+/// The Jobs of a rollout's checks. Not read for a steady cluster.
 #[derive(Debug, Clone, Default)]
 pub(super) struct CheckJobs {
     pub jobs: Vec<Job>,
-    /// Why the operator may not list them.
+    /// The API server's message if the operator may not list Jobs.
     pub list_refusal: Option<String>,
     /// Why Jobs cannot create their pods, by Job name.
     pub pod_refusals: BTreeMap<String, String>,
@@ -110,25 +110,25 @@ pub(super) struct CheckJobs {
 pub(super) struct Secrets {
     /// Keys, certificates and tokens, if the cluster has any.
     pub own: Option<ClusterSecrets>,
-    /// Resource version of their Secret. None if it was lost, and is only rebuilt in memory.
+    /// Resource version of the cluster's Secret. `None` if it was lost and has only been rebuilt in memory.
     pub version: Option<String>,
-    /// Owners of their Secret.
+    /// Owner references of the cluster's Secret.
     pub owners: Vec<OwnerReference>,
     /// The Secrets that the spec names.
     pub user: UserSecrets,
     /// Resource versions of all Secrets that the security settings depend on.
     pub watched: Versions,
-    /// Why no change is allowed.
+    /// A problem with the cluster's Secret that blocks all changes.
     pub problem: Option<SecretProblem>,
 }
 
 /// Why the cluster's Secret cannot be used until an administrator acts.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum SecretProblem {
-    /// A Secret with its name belongs to somebody else.
+    /// A Secret with this name exists but has another owner.
     #[error("{0}")]
     Foreign(Box<Problem>),
-    /// It is damaged, does not fit the spec, or is lost and cannot be rebuilt.
+    /// The Secret is damaged, does not match the spec, or is lost and cannot be rebuilt.
     #[error("{0}")]
     Unusable(String),
 }
@@ -137,27 +137,27 @@ pub(super) enum SecretProblem {
 #[derive(Default)]
 pub(super) struct CopyObjects {
     pub job: Option<Job>,
-    /// Those of the source's Secrets that exist.
+    /// The existing Secrets with the credentials for the source cluster.
     pub secrets: Vec<Secret>,
 }
 
 /// The result of the search for the `ConsulSnapshot` that comes before a change.
 pub(super) enum SafetySnapshotLookup {
-    /// No change asks for one, so nothing was read.
+    /// No change needs a snapshot, so nothing was read.
     Skipped,
     Found(Box<ConsulSnapshotStatus>),
-    /// There is none yet. Schedules are only read while no server has the change.
+    /// The snapshot does not exist yet. Schedules are only read while no server has been changed.
     Absent {
         has_schedule: bool,
     },
-    /// The error of a request.
+    /// The lookup failed with this error.
     Failed(String),
 }
 
-/// What the leader says about the other datacenters.
+/// The leader's view of the other datacenters.
 #[derive(Default)]
 pub(super) struct FederationAnswers {
-    /// The datacenters in the WAN pool, each with the result of a request. None if the leader does not say.
+    /// The datacenters in the WAN pool, each with the result of a test request. `None` if the leader did not respond.
     pub datacenters: Option<BTreeMap<String, Datacenter>>,
     /// Replication of ACLs from the primary.
     pub replication: Replication,
@@ -209,7 +209,7 @@ impl KubeObjects {
         servers.is_some_and(pod_status::has_bootstrap_template)
     }
 
-    /// Keeps the result of a write, on which the next one is based.
+    /// Stores the result of a write, so that the next write uses the new resource version.
     pub(super) fn store_set(&mut self, mode: Mode, set: StatefulSet) {
         match mode {
             Mode::Server => self.servers = Some(set),
@@ -260,14 +260,14 @@ impl KubeObjects {
         pods.find(|pod| pod.owner_references().iter().any(is_job))
     }
 
-    /// Hashes of the checks that are over, separated by spaces.
+    /// Hashes of the completed checks, separated by spaces.
     pub(super) fn checked(&self) -> &str {
         let set = self.servers.as_ref();
         let note = set.and_then(|set| set.annotations().get(names::CHECKED));
         note.map_or("", String::as_str)
     }
 
-    /// Whether the check of this revision is over.
+    /// Whether the check of this revision is complete.
     pub(super) fn is_checked(&self, wanted: &Wanted) -> bool {
         self.checked().split(' ').any(|hash| hash == wanted.check)
     }

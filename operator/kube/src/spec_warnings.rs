@@ -81,7 +81,7 @@ fn restricted_writes(cluster: &ConsulCluster) -> Option<String> {
     })
 }
 
-/// An anti-affinity replaces the default one, so it has to select the servers.
+/// Warns if a custom anti-affinity, which replaces the default one, does not select the servers.
 fn foreign_anti_affinity(cluster: &ConsulCluster) -> Option<String> {
     let spec = &cluster.spec;
     let name = cluster.name_any();
@@ -98,12 +98,14 @@ fn foreign_anti_affinity(cluster: &ConsulCluster) -> Option<String> {
         .chain(preferred.map(|one| &one.pod_affinity_term))
         .peekable();
     terms.peek()?;
+
     let mut labels = spec.pod_metadata.clone().unwrap_or_default().labels;
     labels.extend(
         names::labels(&name)
             .into_iter()
             .chain(names::pods(&name, "server")),
     );
+
     let spread = spec
         .topology_spread_constraints
         .iter()

@@ -12,11 +12,13 @@ impl Kube {
     pub fn status(&self, observed: &Observed, step: &Step, now: Timestamp) -> ConsulClusterStatus {
         let mut status =
             operator_plan::status::status(&self.cluster, &self.desired, observed, step, now);
+
         // Only steps write these records, and the observation is older than the step.
         let written = self.cluster.status.as_ref();
         status.bootstrap_server = written.and_then(|status| status.bootstrap_server.clone());
         status.replaced_servers =
             written.map_or(Vec::new(), |status| status.replaced_servers.clone());
+
         let set = names::server(&self.name);
         for member in &mut status.members {
             let number = self.slot_number(&member.name);
@@ -24,7 +26,7 @@ impl Kube {
             member.pod_uid = pod.and_then(|pod| pod.metadata.uid.clone());
             member.pod = pod.and_then(|pod| pod.metadata.name.clone());
         }
-        // A server that only has a volume left is not listed: the scale subresource counts pods.
+        // Omit a surplus server that has only a volume left, because the scale subresource counts pods.
         status.members.retain(|member| {
             let number = self.slot_number(&member.name);
             member.pod.is_some() || number.is_some_and(|number| number < self.desired.servers)
@@ -32,6 +34,7 @@ impl Kube {
         let pods = status.members.iter().filter(|member| member.pod.is_some());
         status.servers = i32::try_from(pods.count()).unwrap_or(i32::MAX);
         status.selector = Some(names::pod_selector(&self.name, "server"));
+
         let warnings = spec_warnings::all(&self.cluster, self.secrets.as_ref());
         let failure = self.rollouts.failure().filter(|_| !step.reports_failure());
         for note in self
@@ -43,6 +46,7 @@ impl Kube {
             add_note(&mut status, &note);
             status.message = status.message.map(|text| format!("{text}; {note}"));
         }
+
         if self.rollouts.awaits_server_restart()
             && matches!(
                 step,
@@ -61,6 +65,7 @@ impl Kube {
             add_note(&mut status, text);
             status.message = Some(format!("{step}; {text}"));
         }
+
         status.copied.clone_from(&self.facts.copied);
         if let (Some(wanted), Some(copied)) = (&self.desired.copies_from, &status.copied)
             && copied.from.as_ref().is_some_and(|source| source != wanted)
@@ -71,14 +76,15 @@ impl Kube {
         status
     }
 
-    /// Adds the condition that shows what is impossible.
+    /// Adds the condition that lists the objects that cannot be applied.
     pub fn add_problem_status(&self, status: &mut ConsulClusterStatus) {
         let before = self.stored.as_ref();
         operator_plan::status::add_problems(status, before, self.problems.as_deref(), self.now());
     }
 }
 
-/// Adds a text to the message of the condition `Reconciling`, and to that of a stall, which is read for the remedy.
+/// Appends a text to the message of the condition `Reconciling`, and to that of an active `Stalled`, where users look for the
+/// remedy.
 pub(crate) fn add_note(status: &mut ConsulClusterStatus, text: &str) {
     for found in &mut status.conditions {
         let is_stall = found.type_ == condition::STALLED && found.status == "True";

@@ -24,7 +24,7 @@ use operator_plan::observe::Answers;
 /// Resource version of each Secret by name. None if it does not exist.
 pub(super) type Versions = BTreeMap<String, Option<String>>;
 
-/// What to query, and the expected result.
+/// The requests of a quick check, and their expected results.
 #[derive(Debug, Clone)]
 pub struct SteadyCheck {
     secrets: Api<Secret>,
@@ -33,7 +33,7 @@ pub struct SteadyCheck {
     leader: Option<String>,
     /// Digest of all answers, because they are only compared.
     digest: u64,
-    /// The token of the agents, if they have ACLs. The snapshot of another cluster lacks it.
+    /// The agents' token, if ACLs are enabled. It disappears when a snapshot of another cluster is restored.
     agent_token: Option<Token>,
 }
 
@@ -69,7 +69,7 @@ impl SteadyCheck {
         agents.knows_token(leader, &token.0).await
     }
 
-    /// An error counts as a change; the full reconciliation reports it.
+    /// Whether the Secrets are unchanged. An error counts as a change; the full reconcile then reports it.
     async fn secrets_last(&self) -> bool {
         let now = versions_of(&self.secrets, self.versions.keys()).await;
         now.is_ok_and(|now| now == self.versions)
@@ -91,7 +91,7 @@ pub(super) async fn versions_of(
     Ok(try_join_all(looks).await?.into_iter().collect())
 }
 
-/// Ignores log indexes, which grow with every write.
+/// Hashes the agents' answers. Ignores log indexes, which grow with every write.
 fn digest(answers: &BTreeMap<String, Answers>) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (name, answers) in answers {

@@ -1,8 +1,8 @@
-//! Admits one server at a time to be stopped, by the operator or by the plugin.
+//! A lock that lets only one server be stopped at a time, whether by the operator or by the kubectl plugin.
 //!
-//! Each of them decides from an observation, which is outdated if another one has stopped a server since. So the decision
-//! is recorded on the StatefulSet, on the condition that the record has not changed since the observation. It keeps
-//! others out until its pod is being deleted: from then on, every observation shows that server as down.
+//! Each of them decides from an observation, which is outdated if the other has stopped a server since. So the decision is
+//! recorded on the StatefulSet, with a write that fails if the record has changed since the observation. The lock blocks others
+//! until the pod is being deleted. From then on, every observation shows that server as down.
 
 use std::time::Duration;
 
@@ -16,19 +16,20 @@ use serde_json::{Value, json};
 use super::apply::api_writes::patch_despite_status;
 use super::{Error, names};
 
-/// Time in which a holder has to delete its pod, or give up.
+/// Time within which a holder must delete its pod or release the lock.
 pub const HOLD_TIME_MAX: Duration = Duration::from_secs(40);
 
-/// Age at which the lock of a holder that has ended is ignored. It leaves room for clocks that differ.
+/// Age at which a lock is considered abandoned. It includes a margin for clock skew.
 const EXPIRY: Duration = Duration::from_secs(120);
 
-/// Not the field manager that applies the StatefulSet, which would remove the annotation.
+/// Field manager of the lock. It differs from the manager that applies the StatefulSet, whose applies would remove the
+/// annotation.
 const MANAGER: &str = "consul-operator-stop-lock";
 
-/// Who stops a server.
+/// The party that holds the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Holder {
-    /// The operator. Its Lease admits only one, so it may take over its own lock.
+    /// The operator. Its Lease allows only one active operator, so it may take over its own lock.
     Operator,
     /// A command of the plugin.
     Plugin,
@@ -41,11 +42,11 @@ struct Record {
     since: Timestamp,
 }
 
-/// Takes the lock for stopping `pod`, and returns the StatefulSet with it. `set` and `pods` are those of the observation,
-/// and were read before the servers were queried.
+/// Takes the lock for stopping `pod`, and returns the updated StatefulSet. `set` and `pods` come from the observation, and must
+/// have been read before the servers were queried.
 ///
 /// # Errors
-/// [`Error::Changed`] if somebody else is stopping a server, or has done so since the observation.
+/// [`Error::Changed`] if another holder is stopping a server, or has done so since the observation.
 pub async fn acquire(
     api: &Api<StatefulSet>,
     set: &StatefulSet,
@@ -60,7 +61,7 @@ pub async fn acquire(
         let is_pending =
             |pod: &&Pod| pod.metadata.uid == last.uid && pod.metadata.deletion_timestamp.is_none();
         if (last.holder, holder) == (Holder::Operator, Holder::Operator) {
-            // A write for each refused eviction would trigger the next reconcile at once.
+            // Reuse a recent lock. A write for each refused eviction would trigger the next reconcile immediately.
             if last.uid == pod.metadata.uid && age < HOLD_TIME_MAX {
                 return Ok(set.clone());
             }
@@ -74,6 +75,7 @@ pub async fn acquire(
             )));
         }
     }
+
     let record = Record {
         holder,
         uid: pod.uid(),
@@ -82,12 +84,12 @@ pub async fn acquire(
     write(api, set, json!(serde_json::to_string(&record)?)).await
 }
 
-/// Gives up a lock under which nothing was deleted.
+/// Releases a lock whose pod was not deleted.
 ///
 /// # Errors
-/// The API server's. The lock expires then.
+/// An API error. The lock then expires by itself.
 pub async fn release(api: &Api<StatefulSet>, locked: &StatefulSet) -> Result<(), Error> {
-    // Not removed: that could restore the record which somebody else has observed.
+    // Overwrite the annotation instead of removing it. Removal could restore the state that another holder has observed.
     write(
         api,
         locked,

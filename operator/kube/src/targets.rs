@@ -1,4 +1,4 @@
-//! The agents that can be queried, by their pods.
+//! Finds the agents that can be queried, from their pods.
 
 use std::sync::Arc;
 
@@ -80,23 +80,23 @@ pub fn is_running(pod: &Pod) -> bool {
     pod_status::agent_address(pod).is_some()
 }
 
-/// Whether the agent serves. Other containers of its pod may be down.
+/// Whether the agent's container is ready. Other containers of its pod may be down.
 pub fn is_serving(pod: &Pod) -> bool {
     let agent = pod_status::agent_container(pod);
     is_running(pod) && agent.is_some_and(|container| container.ready)
 }
 
-/// Any server whose agent is ready. It forwards what only the leader can answer.
+/// Picks any server whose agent is ready. That server forwards requests to the leader where needed.
 ///
 /// # Errors
-/// The API server's, the Secret of the cluster is damaged, or no server is ready.
+/// An API error, the cluster's Secret is damaged, or no server is ready.
 pub async fn find_server(
     client: &Client,
     namespace: &str,
     cluster: &ConsulCluster,
 ) -> Result<Target, Error> {
     let (targets, _) = ready_servers(client, namespace, cluster).await?;
-    // Not always the same one: a server that has just failed counts as ready for a while.
+    // Choose at random, because a server that has just failed still counts as ready for a while.
     let chosen = targets.choose(&mut rand::rng()).cloned();
     chosen.ok_or_else(|| {
         Error::Agent(AgentError {

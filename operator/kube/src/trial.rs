@@ -1,6 +1,6 @@
-//! Lets a pod that has not had its turn come back with the last good template. Pure.
+//! The rollout gate: a pod that is recreated before its turn gets the last good template. Pure.
 //!
-//! The StatefulSet controller enforces that, so it also holds while no operator runs. It creates pods below
+//! The StatefulSet controller enforces the gate, so it also works while no operator runs. The controller creates pods below
 //! `updateStrategy.rollingUpdate.partition` from `status.currentRevision`, and all others from the template.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -24,17 +24,17 @@ const CLOSED: usize = 1000;
 /// Largest template that is recorded. All annotations of an object share 256 KiB.
 const TEMPLATE_BYTES_MAX: usize = 200_000;
 
-/// The last good template of a StatefulSet that has another one, in the annotation [`names::TRIAL`].
+/// The last good revision of a StatefulSet whose template has changed. Stored in the annotation [`names::TRIAL`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Fallback {
     /// Label of the last revision that was ready.
     pub revision: String,
-    /// Its image.
+    /// Agent image of that revision.
     pub image: Option<String>,
-    /// Its ConfigMap. None if it reads the shared one.
+    /// ConfigMap of that revision. `None` if it reads the shared ConfigMap.
     pub files: Option<String>,
-    /// Where it advertises the address of a load balancer.
+    /// The gossip pools in which that revision advertises a load balancer's address.
     pub balancer: Option<Pools>,
     /// The pod for which the gate was last [`Gate::Open`].
     turn: Option<Turn>,
@@ -50,14 +50,15 @@ struct Turn {
     since: Timestamp,
 }
 
-/// Which new pods get the template.
+/// Which newly created pods get the current template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Gate {
-    /// None.
+    /// No pod gets the current template.
     Closed,
-    /// Those from this ordinal on.
+    /// Pods from this ordinal on get the current template.
     From(usize),
-    /// All. In a trial only until one pod is created: a partition cannot single out a lower ordinal.
+    /// All pods get the current template. During a trial, this lasts only until one pod is created, because a partition cannot
+    /// select a single lower ordinal.
     Open,
 }
 
@@ -109,8 +110,8 @@ impl Fallback {
         }
     }
 
-    /// Records that the pod with this ordinal is replaced, and returns the gate for that. None while that gate would let
-    /// another pod through.
+    /// Records that the pod with this ordinal is being replaced, and returns the gate that lets it through. `None` while that
+    /// gate would also let another pod through.
     pub(super) fn give_turn(
         &mut self,
         objects: &KubeObjects,
@@ -125,7 +126,7 @@ impl Fallback {
         };
         match Gate::of(set) {
             Gate::From(first) if first <= ordinal => return Some(Gate::From(first)),
-            // The controller would delete any other pod above the partition.
+            // Use a partition only if all higher pods are updated, because the controller deletes outdated pods above it.
             _ if (ordinal + 1..replica_count(set)).all(is_updated) => {
                 return Some(Gate::From(ordinal));
             }
@@ -141,7 +142,7 @@ impl Fallback {
         Some(Gate::Open)
     }
 
-    /// The gate between turns. It is never wider than the present one.
+    /// The gate to use between turns. It is never wider than the current gate.
     pub(super) fn gate(&self, objects: &KubeObjects, set: &StatefulSet, now: Timestamp) -> Gate {
         let is_pending = |turn: &Turn| {
             let pod = objects.pod_of(set, turn.ordinal);
@@ -156,8 +157,8 @@ impl Fallback {
         }
     }
 
-    /// The ControllerRevision of the pods that await their turn, if the StatefulSet no longer falls back to it. The restore
-    /// of a backup drops the status.
+    /// The ControllerRevision of the pods that await their turn, if `status.currentRevision` no longer names it. This happens
+    /// when a backup is restored, which drops the status.
     pub(super) fn lost_fallback(&self, objects: &KubeObjects, set: &StatefulSet) -> Option<String> {
         let status = set.status.as_ref()?;
         if !pod_status::is_processed(set)
@@ -199,8 +200,9 @@ fn is_other_due(objects: &KubeObjects, set: &StatefulSet, ordinal: usize, now: T
         .any(|other| other != ordinal && !is_refused(other) && is_due(objects, set, other, now))
 }
 
-/// Whether all turns from ordinal `first` on are over, and one of those pods is ready while another pod is down. After any
-/// edit of the template, the controller deletes the pods above the partition, and ignores the disruption budget.
+/// Whether an open partition would endanger a needed pod: all pods from ordinal `first` on are updated, and one of them is ready
+/// while another pod is down. After any template edit, the controller deletes the pods above the partition regardless of the
+/// disruption budget.
 fn exposes_needed_pod(
     objects: &KubeObjects,
     set: &StatefulSet,
@@ -222,7 +224,8 @@ fn exposes_needed_pod(
     is_one_down && updated.into_iter().any(pod_status::is_ready)
 }
 
-/// The revision that a pod counts as having while it does not exist: the former one if a turn could help it.
+/// The revision attributed to a pod that does not exist: the previous revision if the pod still awaits its turn, else the
+/// template's.
 pub(super) fn revision_of_missing(set: &StatefulSet, ordinal: usize) -> String {
     let awaits_turn = |fallback: &Fallback| match Gate::of(set) {
         Gate::Open => false,

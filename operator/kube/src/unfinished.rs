@@ -17,7 +17,7 @@ pub(super) fn has_reached_spec(
 }
 
 impl Kube {
-    /// What is left of the spec when the servers and clients match it.
+    /// What the cluster still waits for once the servers and clients match the spec.
     pub fn unfinished(&self) -> Option<Waiting> {
         let stages = security::stages(&self.cluster);
         let rotates = self.secrets.as_ref().is_some_and(|secrets| {
@@ -39,7 +39,7 @@ impl Kube {
             return None;
         }
 
-        // Nodes come and go, so a cluster that has reached its spec stays ready while any agent is.
+        // Nodes come and go, so a cluster that has reached its spec stays ready as long as any node agent is ready.
         let status = set.status.clone().unwrap_or_default();
         if has_reached_spec(&self.cluster, self.stored.as_ref()) && status.number_ready > 0 {
             return None;

@@ -1,7 +1,7 @@
 //! Compares the sizes of the volumes with `spec.storage.size`. Pure.
 //!
-//! Volumes grow by their claims. The claim template of a StatefulSet cannot change, so the volume
-//! of a new server first has the size from the creation of the StatefulSet.
+//! Volumes are expanded through their claims. A StatefulSet's claim template is immutable, so a new server's volume starts with
+//! the size from when the StatefulSet was created.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const GROWTH_TIME_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// Requested size of each volume, by the name of its claim.
 pub(super) type VolumeSizes = BTreeMap<String, String>;
 
-/// A claim that the API server did not let grow.
+/// A claim whose expansion the API server refused.
 pub(super) struct RefusedGrowth {
     /// Name of the claim.
     pub claim: String,
@@ -34,7 +34,7 @@ fn requested_size(claim: &PersistentVolumeClaim) -> Option<&str> {
 }
 
 impl KubeObjects {
-    /// Sizes of the servers' volumes. Without claims that have no volume yet, which cannot change.
+    /// Sizes of the servers' volumes. Pending claims are omitted, because they cannot be resized.
     pub(super) fn volume_sizes(&self, cluster: &str) -> VolumeSizes {
         let set = format!("data-{}", names::server(cluster));
         let size = |claim: &PersistentVolumeClaim| {
@@ -50,7 +50,7 @@ impl KubeObjects {
     }
 }
 
-/// The claims that an earlier resource left without a volume, and with another StorageClass than the spec's.
+/// Problems for unbound claims that an earlier resource left behind with a StorageClass other than the spec's.
 pub(super) fn unusable(live: &KubeObjects, cluster: &ConsulCluster) -> Vec<Problem> {
     let wanted = objects::storage(cluster).storage_class_name;
     let stale_set = live.servers.as_ref().and_then(|set| {
@@ -79,7 +79,7 @@ pub(super) fn unusable(live: &KubeObjects, cluster: &ConsulCluster) -> Vec<Probl
     live.claims.iter().filter_map(problem).collect()
 }
 
-/// The claims whose new size was accepted, and whose volumes have not followed for [`GROWTH_TIME_MAX`].
+/// Problems for claims whose new size was accepted, but whose volume has not grown within [`GROWTH_TIME_MAX`].
 pub(super) fn not_grown(claims: &[PersistentVolumeClaim], now: Timestamp) -> Vec<Problem> {
     let problem = |claim: &PersistentVolumeClaim| {
         let status = claim.status.as_ref()?;
@@ -113,7 +113,7 @@ pub(super) fn to_grow(sizes: &VolumeSizes, wanted: &str) -> Vec<String> {
     smaller.map(|(claim, _)| claim.clone()).collect()
 }
 
-/// What is impossible about the sizes. `class` is the StorageClass of the volumes.
+/// Problems for volumes that cannot grow or would have to shrink. `class` is the StorageClass of the volumes.
 pub(super) fn problems(
     sizes: &VolumeSizes,
     wanted: &str,
@@ -121,7 +121,7 @@ pub(super) fn problems(
     class: Option<&str>,
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
-    // The first one of several with the same size.
+    // If several volumes have the largest size, take the first.
     let largest = sizes.iter().rev().max_by_key(|(_, size)| quantity(size));
     if let Some(first) = refused.first() {
         let claims: Vec<_> = refused.iter().map(|one| one.claim.clone()).collect();
@@ -197,7 +197,7 @@ mod tests {
         let claims = "data-web-server-0, data-web-server-1, data-web-server-2: cannot grow to 20Gi";
         assert!(text.contains(claims), "{text}");
         assert!(text.ends_with("set storage.size back to 10Gi"), "{text}");
-        // Back at that size, nothing is left to say.
+        // With the previous size, there is no problem.
         for same in ["10Gi", "10240Mi"] {
             assert!(found(&volumes, same).is_empty(), "{same}");
         }
@@ -212,7 +212,7 @@ mod tests {
         };
         assert!(text.contains("data-web-server-1: has 30Gi"), "{text}");
         assert!(text.ends_with("set storage.size to at least 30Gi"));
-        // One has grown before, so the spec cannot return to the size of the other.
+        // Some volumes have already grown, so the spec cannot return to the smaller size.
         let kinds: Vec<_> = found(&volumes, "20Gi");
         assert_eq!(kinds.len(), 2, "{kinds:?}");
         assert!(!kinds[0].1.contains("back to"), "{kinds:?}");

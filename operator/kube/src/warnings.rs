@@ -1,4 +1,4 @@
-//! Risks that the pods of a cluster show, as Warning Events. Pure.
+//! Warning Events about risks that are visible on a cluster's pods. Pure.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -7,11 +7,11 @@ use kube::ResourceExt as _;
 use super::events::{ClusterEvent, warning};
 use super::{Kube, defaults, names, pod_status, spec_warnings};
 
-/// How long a kill for memory is reported. Kubernetes keeps Events as long.
+/// How long an OOM kill is reported. This matches how long Kubernetes keeps Events.
 const OUT_OF_MEMORY_AGE_MAX: SignedDuration = SignedDuration::from_hours(1);
 
 impl Kube {
-    /// All warnings.
+    /// All Warning Events about the pods, the spec and this reconcile's skipped safeguards.
     pub fn pod_warnings(&self, now: Timestamp) -> Vec<ClusterEvent> {
         let kills = self.out_of_memory(now).map(|note| ("OutOfMemory", note));
         let starves = self.best_effort().map(|note| ("BestEffort", note));
@@ -28,7 +28,7 @@ impl Kube {
             .collect()
     }
 
-    /// A sentence for each agent that was killed for its memory lately.
+    /// A message for each agent that was recently OOM-killed.
     pub(super) fn out_of_memory(&self, now: Timestamp) -> impl Iterator<Item = String> {
         self.objects.pods.iter().filter_map(move |pod| {
             let at = pod_status::out_of_memory_at(pod)?;

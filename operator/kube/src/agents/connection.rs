@@ -1,4 +1,4 @@
-//! Several requests to one agent. Their answers are read whatever their status.
+//! A connection for several requests to one agent. Responses are returned whatever their HTTP status.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::{AgentError, Agents, Target, Way, bounded, proxy_request};
 /// Time limit for one request. By default, agents wait up to 7 s for a leader.
 const EXCHANGE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Errors that say nothing about the request. Agents answer with the same status to a bad one, as
-/// Consul does.
+/// Error texts that mean that the cluster is unavailable, not that the request is invalid. As in Consul, the HTTP status does not
+/// distinguish the two.
 const UNAVAILABLE: [&str; 7] = [
-    // The operator's own token, for a moment after a restore.
+    // Returned for the operator's own token for a moment after a restore.
     "ACL not found",
     "No cluster leader",
     "No known Consul servers",
@@ -33,7 +33,7 @@ impl Agents {
     /// Prepares several requests to one agent. Nothing is sent yet.
     ///
     /// # Errors
-    /// Its address or credentials cannot be used.
+    /// The target's address or credentials are invalid.
     pub fn connect(&self, target: Target) -> Result<Connection, AgentError> {
         let token = target.credentials.management.as_deref();
         let mut way = self.way(&target)?;
@@ -49,8 +49,7 @@ impl Connection {
     /// Sends a request and returns status and body of the answer.
     ///
     /// # Errors
-    /// The agent did not respond, or cannot serve any request now. It may still have acted on this
-    /// one.
+    /// The agent did not respond, or is currently unavailable. It may still have carried out the request.
     pub async fn exchange(
         &self,
         method: Method,
@@ -71,8 +70,7 @@ impl Connection {
 }
 
 impl Way {
-    /// Sends a request, and returns status and body of the agent's answer. A direct one has the
-    /// token of its client.
+    /// Sends a request, and returns the status and body of the agent's response. A direct request uses the token of its client.
     pub(super) async fn send(
         &self,
         target: &Target,

@@ -1,5 +1,5 @@
-//! Writes to the API server. Each one first checks that this operator is still the leader. Most are on
-//! the heap: as parts of all that uses them, they would fill a thread's stack in a debug build.
+//! Writes to the API server. Each write first checks that this operator is still the leader. Most futures are boxed: inlined into
+//! all their callers, they would overflow a thread's stack in a debug build.
 
 use futures::future::{BoxFuture, FutureExt as _};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -49,7 +49,7 @@ pub fn delete_params(uid: Option<String>, resource_version: Option<String>) -> D
     DeleteParams::default().preconditions(preconditions)
 }
 
-/// The result of a deletion, which has succeeded if the object does not exist.
+/// Treats a 404 response to a deletion as success.
 pub fn ignore_not_found<T>(deleted: Result<T, kube::Error>) -> Result<(), kube::Error> {
     match deleted {
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
@@ -57,7 +57,7 @@ pub fn ignore_not_found<T>(deleted: Result<T, kube::Error>) -> Result<(), kube::
     }
 }
 
-/// Attempts at a patch while the status of its object keeps changing, as it does when a pod stops.
+/// Maximum number of attempts to patch an object whose status keeps changing, as happens while a pod stops.
 const PATCH_ATTEMPTS: usize = 5;
 
 /// Merge patch of a StatefulSet, unless its spec or annotations have changed since it was read.
@@ -103,7 +103,7 @@ impl Kube {
         )
     }
 
-    /// The object as it is sent.
+    /// Serializes the object with `spec.commonMetadata` added.
     fn with_common_metadata(&self, object: &dyn Object) -> Value {
         let mut metadata = object.metadata().clone();
         common_metadata::add(&mut metadata, &self.cluster.spec.common_metadata);
@@ -115,7 +115,7 @@ impl Kube {
     /// Metadata of an object of this cluster. None if there is none with that name.
     ///
     /// # Errors
-    /// It belongs to somebody else.
+    /// The object exists but has another owner.
     pub(crate) async fn find_own(
         &self,
         kind: Kind,
@@ -128,14 +128,14 @@ impl Kube {
         Ok(Some(found.metadata))
     }
 
-    /// Creates or updates an object, whatever its state is.
+    /// Creates an object, or updates it if it exists.
     pub(crate) async fn put(&self, object: &dyn Object) -> Result<(), Error> {
         let live = self.find_own(object.kind(), object.name()).await?;
         self.write(object, live.as_ref()).await
     }
 
-    /// Creates an object, or updates the existing one with that metadata. One that belongs to
-    /// somebody else is not changed, even if it appeared after the operator looked.
+    /// Creates an object, or updates the existing one whose metadata is `live`. An object with another owner is never changed,
+    /// even if it appeared after the operator's last read.
     pub(crate) async fn write(
         &self,
         object: &dyn Object,
@@ -147,7 +147,7 @@ impl Kube {
         if self.create(object).await? {
             return Ok(());
         }
-        // Created in the meantime, or without the labels by which the operator finds its objects.
+        // The object was created since the last read, or lacks the labels by which the operator lists its objects.
         let kind = object.kind();
         let name = object.name();
         match self.find_own(kind, name).await? {
@@ -156,7 +156,7 @@ impl Kube {
         }
     }
 
-    /// Applies an object over the existing one. Refused if that has changed since it was read.
+    /// Applies an object over the existing one. Fails with a conflict if the object has changed since it was read.
     pub(crate) fn update<'a>(
         &'a self,
         object: &'a dyn Object,
@@ -175,9 +175,8 @@ impl Kube {
         .boxed()
     }
 
-    /// Server-side apply with force: takes over fields that others have set. Refused if the object has
-    /// changed since `live` was read: it may belong to somebody else by now, and the number of
-    /// replicas of a StatefulSet depends on what was read.
+    /// Server-side apply with force, which takes over fields that other managers have set. Fails if the object has changed since
+    /// `live` was read: it may have another owner by now, and a StatefulSet's replica count was computed from that read.
     pub(crate) fn apply_object<'a>(
         &'a self,
         object: &'a dyn Object,
@@ -226,7 +225,7 @@ impl Kube {
         if self.create(object).await? {
             return Ok(());
         }
-        // Not updated: its content depends on what was read.
+        // Do not update the existing object: the content was computed on the assumption that none exists.
         let kind = object.kind();
         let name = object.name();
         self.find_own(kind, name).await?;
@@ -249,12 +248,14 @@ impl Kube {
         if holds(&live, &wanted) {
             return Ok(serde_json::from_value(live)?);
         }
+
         let pod = &wanted["spec"]["template"]["spec"];
         let patch = json!({
             "metadata": {"uid": stored.metadata.uid, "resourceVersion": stored.metadata.resource_version},
             "spec": {"template": {"spec": {"containers": pod["containers"], "volumes": pod["volumes"]}}},
         });
-        // Admission may undo this. Then each write would only be the event that leads to the next.
+
+        // Try a dry run first. If admission reverts the patch, each real write would only trigger the next reconcile and write.
         let trial = PatchParams {
             dry_run: true,
             ..patch_params()
@@ -265,6 +266,7 @@ impl Kube {
         if trial.data["spec"] == stored.data["spec"] {
             return Ok(serde_json::from_value(live)?);
         }
+
         let stored = self.merge(kind, name, &patch).await?;
         tracing::debug!(?kind, name, "lists replaced");
         Ok(serde_json::from_value(serde_json::to_value(&stored)?)?)
@@ -366,7 +368,8 @@ impl Kube {
         let params = post_params();
         // Later steps rely on what the API server stored, not on what was sent.
         let stored = api.replace_status(&self.name, &params, &cluster).await?;
-        // The spec has not changed, or the write would have failed. That in memory has its defaults.
+        // Keep the in-memory spec, which has its defaults filled in. The stored spec is unchanged, or the write would have
+        // failed.
         self.cluster.metadata.resource_version = stored.metadata.resource_version;
         self.cluster.status = stored.status;
         self.stored = self.cluster.status.clone();
@@ -394,7 +397,7 @@ impl Kube {
         patch = if_unchanged(patch, &claim.metadata);
         let params = patch_params();
         let patch = Patch::Merge(&patch);
-        // The next patch is based on this one.
+        // Keep the result, so that the next patch uses the new resource version.
         *claim = api.patch(name, &params, &patch).await?;
         Ok(())
     }

@@ -1,9 +1,9 @@
-//! Writes that do not depend on each other: each is tried, whatever became of the others.
+//! Collects the results of independent writes, so that one failure does not prevent the other writes.
 
 use crate::Error;
 use operator_plan::problem::Problem;
 
-/// What came of several writes.
+/// The collected results of several writes.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
     problems: Vec<Problem>,
@@ -11,10 +11,10 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// Notes the result of one write.
+    /// Records the result of one write.
     ///
     /// # Errors
-    /// The same one if it concerns all writes, such as a connection that failed.
+    /// Returns the error immediately if it would affect all writes, such as a connection failure.
     pub(crate) fn note(&mut self, result: Result<(), Error>) -> Result<(), Error> {
         match result {
             Ok(()) => Ok(()),
@@ -30,15 +30,15 @@ impl Attempts {
         }
     }
 
-    /// What was impossible so far.
+    /// The problems with objects that could not be applied so far.
     pub(crate) fn problems(&self) -> &[Problem] {
         &self.problems
     }
 
-    /// What was impossible.
+    /// Returns the problems with objects that could not be applied.
     ///
     /// # Errors
-    /// The first error that may pass, so that everything is tried again soon.
+    /// The first transient error, so that all writes are retried soon.
     pub(crate) fn finish(self) -> Result<Vec<Problem>, Error> {
         match self.error {
             Some(error) => Err(error),

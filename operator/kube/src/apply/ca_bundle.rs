@@ -1,7 +1,7 @@
-//! Publishes the CA certificates in ConfigMaps: beside the cluster, and in the namespaces that ask for them.
+//! Publishes the CA certificates in ConfigMaps: in the cluster's namespace, and in namespaces that request them.
 //!
-//! A namespace asks with the label [`names::CA_OF`]. The spec does not choose namespaces, because its author could then
-//! plant a CA wherever the operator may write.
+//! A namespace opts in with the label [`names::CA_OF`]. The spec cannot select namespaces, because its author could then plant a
+//! CA in any namespace that the operator can write to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ const KEY: &str = "ca.crt";
 /// Maximum number of namespaces that the status names.
 const PROBLEMS_MAX: usize = 5;
 
-/// Maximum number of copies that one reconcile tries to write, so that thousands of namespaces delay no repair.
+/// Maximum number of copies written in one reconcile, so that thousands of namespaces do not delay a repair.
 const WRITES_MAX: usize = 100;
 
 /// A request that brings the ConfigMap of a namespace up to date.
@@ -44,7 +44,7 @@ fn text_of(map: &ConfigMap) -> &str {
         .map_or("", String::as_str)
 }
 
-/// Turns any answer of the API server into a problem. A failing webhook of another namespace must not hold up the cluster.
+/// Turns any API server rejection into a problem, so that a failing webhook in another namespace does not block the cluster.
 fn to_problem(name: &str, error: Error, remedy: &str) -> Result<Problem, Error> {
     let problem = error.status().map(|status| {
         Problem::ca_not_published(format!("ConfigMap {name}"), &status.message, remedy)
@@ -53,7 +53,7 @@ fn to_problem(name: &str, error: Error, remedy: &str) -> Result<Problem, Error> 
 }
 
 impl Kube {
-    /// Creates, updates and deletes the ConfigMaps. Returns what is impossible.
+    /// Creates, updates and deletes the CA ConfigMaps. Returns problems for those that could not be written.
     pub(crate) async fn publish_authorities(&self) -> Result<Vec<Problem>, Error> {
         let name = names::ca_bundle(&self.name);
         let text = self
@@ -92,7 +92,7 @@ impl Kube {
                 ),
                 &format!("wait, because the operator writes {WRITES_MAX} at a time"),
             ));
-            // Another order each time, so that namespaces that refuse their copies cannot starve the others.
+            // Shuffle on every reconcile, so that namespaces that reject their copies cannot starve the others.
             let now = self.now();
             writes.sort_by_cached_key(|(namespace, _)| {
                 operator_plan::plan::hash(&format!("{now} {namespace}"))
@@ -102,7 +102,7 @@ impl Kube {
         writes.extend(due(&self.namespace));
 
         for (namespace, write) in writes {
-            // The cluster's own ConfigMap shows that copies are left to delete.
+            // Keep the cluster's own ConfigMap until all copies are deleted: it signals that cleanup is still pending.
             if namespace == self.namespace && text.is_none() && !problems.is_empty() {
                 break;
             }
@@ -119,7 +119,8 @@ impl Kube {
         Ok(problems)
     }
 
-    /// The ConfigMaps that a rotation waits for. Anybody can create one in a namespace that has not asked for it.
+    /// The ConfigMaps that a CA rotation waits for. Those in namespaces that have not opted in are ignored, because anyone could
+    /// have created them.
     pub(crate) async fn published_authorities(&self) -> Result<Vec<Published>, Error> {
         let published = |(namespace, map): (String, ConfigMap)| {
             let changed = map
@@ -210,7 +211,8 @@ impl Kube {
         Ok(())
     }
 
-    /// The request that gives a namespace the ConfigMap with this text, or removes it. None if it is up to date.
+    /// The write that sets a namespace's ConfigMap to `text`, or deletes it if `text` is `None`. Returns `None` if it is up to
+    /// date.
     fn due_write(
         &self,
         namespace: &str,
@@ -241,7 +243,8 @@ impl Kube {
 
     fn new_bundle(&self, namespace: &str, text: &str) -> ConfigMap {
         let name = names::ca_bundle(&self.name);
-        // A copy can have no owner, and with the usual labels a cluster in its namespace would take it for its own.
+        // A copy cannot have an owner in another namespace. It also omits the usual labels, or a cluster in that namespace would
+        // treat it as its own.
         let mut metadata = if namespace == self.namespace {
             self.cluster.child_metadata(&name)
         } else {

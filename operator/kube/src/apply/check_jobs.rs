@@ -12,7 +12,8 @@ use operator_plan::plan::rollout::Role;
 use operator_plan::pods::Manifest;
 
 impl Kube {
-    /// Creates the Job that the spec's check needs next. If the API server refuses it, records that the check is over.
+    /// Creates the next Job that checks the changed spec. If the API server refuses the Job, records the check as done and warns
+    /// that it was skipped.
     pub(crate) async fn start_check(&mut self) -> Result<(), Error> {
         let checks = &self.facts.checks;
         let Some(wanted) = checks.revision.clone() else {
@@ -33,7 +34,7 @@ impl Kube {
         Ok(())
     }
 
-    /// Creates the Job that the check before this role's rollback needs next.
+    /// Creates the next Job of the check that precedes this role's rollback.
     pub(crate) async fn start_rollback_check(&mut self, role: Role) -> Result<(), Error> {
         let Some(jobs) = self.facts.checks.of_rollbacks.get(&role) else {
             return Ok(());
@@ -59,7 +60,7 @@ impl Kube {
         result
     }
 
-    /// A Job that has ended without a result is deleted instead, and the next reconcile creates it again.
+    /// Creates the Job. If it exists and has finished without a result, deletes it, so that the next reconcile recreates it.
     async fn create_job(&self, job: &Manifest<Job>) -> Result<(), Error> {
         let mut existing = self.objects.check_jobs.jobs.iter();
         match existing.find(|found| found.name_any() == job.name()) {
@@ -71,7 +72,7 @@ impl Kube {
         }
     }
 
-    /// Deletes the Jobs whose results no longer count. Their pods could take the place that a stopped server frees in a quota.
+    /// Deletes check Jobs that are no longer needed. Their pods could use up the quota that a stopped server frees.
     ///
     /// # Errors
     /// Transient API errors.
@@ -93,7 +94,7 @@ impl Kube {
                 continue;
             }
             match self.delete_own(Kind::Job, &name).await {
-                // Kubernetes deletes the Job after an hour, so this holds up no agent.
+                // Ignore a refusal, so that it blocks no agent. Kubernetes deletes the Job after an hour anyway.
                 Err(error)
                     if matches!(error, Error::Impossible(_)) || error.refusal().is_some() => {}
                 other => other?,

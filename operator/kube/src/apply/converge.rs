@@ -1,6 +1,5 @@
-//! Keeps the supporting objects, the pod templates and the volume claims as the spec describes.
-//! None of this stops or starts a server. What is impossible for one object is reported, and the
-//! others are kept all the same.
+//! Reconciles the supporting objects, the pod templates and the volume claims with the spec. Nothing here stops or starts a
+//! server. An object that cannot be applied is reported, and the others are still applied.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +52,7 @@ pub struct SupportState {
     holds_spec: bool,
     /// Whether a changed configuration is being checked.
     has_unchecked: bool,
-    /// Whether the configuration in the shared ConfigMap has to stay.
+    /// Whether the configuration in the shared ConfigMap must not be changed.
     keeps_config: bool,
 }
 
@@ -69,14 +68,13 @@ impl LiveObject {
     }
 }
 
-/// The existing supporting objects by kind and name. For a kind that the operator may not list: the
-/// message of the API server.
+/// The existing supporting objects by kind and name. A kind that the operator may not list has the API server's error message
+/// instead.
 type LiveObjects = BTreeMap<Kind, Result<BTreeMap<String, LiveObject>, String>>;
 
-/// Number of servers that a node drain may evict at a time. One and two voters are all needed for
-/// the quorum; only the server of a single-server cluster may be moved. `needed` is set while the
-/// first server has the only copy of the data, and during a step that results in two servers,
-/// because a drain may come right after it.
+/// Number of servers that a node drain may evict at a time. With one or two voters, the quorum needs every voter, so none may be
+/// evicted, except in a single-server cluster. `needed` also forbids evictions. It is set while the first server has the only
+/// copy of the data, and during a step that results in two servers, because a drain may follow immediately.
 fn evictable(voters: usize, wanted: usize, needed: bool) -> i32 {
     let each_counts = voters == 2 || (voters == 1 && wanted > 1);
     if needed || each_counts { 0 } else { 1 }
@@ -125,26 +123,28 @@ impl Kube {
         left == 2 || (left < 2 && self.desired.servers > 1)
     }
 
-    /// Creates, updates and deletes the supporting objects, and enlarges volumes. Returns what is
-    /// impossible.
+    /// Creates, updates and deletes the supporting objects, and expands volumes. Returns problems for the objects that cannot be
+    /// applied.
     ///
     /// # Errors
-    /// The API server's, if it may pass.
+    /// Transient API errors.
     pub async fn apply_support_objects(
         &mut self,
         wanted: &SupportState,
     ) -> Result<Vec<Problem>, Error> {
         let mut attempts = Attempts::default();
-        // First, because pods mount the Secrets.
+        // Apply the Secrets first, because pods mount them.
         self.apply_agent_secrets(&mut attempts).await?;
         attempts.note(self.follow_retention().await)?;
+
         let live = self.live().await?;
         let find = |kind: Kind, name: &str| live.get(&kind)?.as_ref().ok()?.get(name);
-        // Before the other objects, because no pod can be created without it.
+        // Apply the ServiceAccount before the other objects, because no pod can be created without it.
         if let Some(account) = objects::account(&self.cluster) {
             attempts.note(self.apply_support_object(&account, &live).await)?;
         }
         attempts.note(self.apply_shared_config(&live, wanted).await)?;
+
         let balancers = wanted.balancers.services(&self.cluster);
         for service in objects::services(&self.cluster).iter().chain(&balancers) {
             attempts.note(match find(Kind::Service, service.name()) {
@@ -159,7 +159,7 @@ impl Kube {
             attempts.note(self.apply_support_object(&addresses, &live).await)?;
         }
 
-        // After the objects that its pods need.
+        // Apply the DaemonSet after the objects that its pods need.
         let hibernates = wanted.hibernated || self.cluster.spec.hibernate;
         let wants_daemon =
             wanted.bootstrapped && self.cluster.spec.client_daemon_set && !hibernates;
@@ -172,6 +172,7 @@ impl Kube {
                 attempts.note(result.await)?;
             }
         }
+
         let mut unwanted = objects::unwanted(&self.cluster);
         unwanted.extend(wanted.balancers.unwanted(&self.name));
         for (kind, name) in unwanted {
@@ -182,10 +183,12 @@ impl Kube {
                 attempts.note(self.delete_found(kind, found).await)?;
             }
         }
-        // An earlier operator may have ended before it deleted the permit.
+
+        // An earlier operator process may have exited before it deleted the bootstrap permit.
         if wanted.recorded && find(Kind::ConfigMap, &names::permit(&self.name)).is_some() {
             attempts.note(self.withdraw_permit().await)?;
         }
+
         let mut problems = self.grow_volumes(&mut attempts).await?;
         problems.extend(Box::pin(self.publish_authorities()).await?);
         problems.extend(attempts.finish()?);
@@ -193,7 +196,7 @@ impl Kube {
         Ok(problems)
     }
 
-    /// Writes the ConfigMap that all agents share. Its recovery orders stay until the cluster is whole.
+    /// Writes the ConfigMap that all agents share. Its recovery orders are kept until all servers have caught up.
     async fn apply_shared_config(
         &self,
         live: &LiveObjects,
@@ -214,11 +217,11 @@ impl Kube {
                 names::RECOVERY | names::CLONE | names::MOVED if wanted.whole => {
                     has_leftovers = true
                 }
-                // Nothing would write these again.
+                // Preserve these orders, because nothing would write them again.
                 names::CLONE | names::MOVED => {
                     files.insert(key, text);
                 }
-                // An apply does not remove a file that somebody else has restored.
+                // Reset the file instead of omitting it: an apply does not remove a key that another manager has restored.
                 names::LIVE_SETTINGS_FILE => {
                     files.entry(key).or_insert_with(|| "{}".to_owned());
                 }
@@ -291,6 +294,7 @@ impl Kube {
                     continue;
                 }
             };
+
             // Elements of a list do not contain their type.
             let resource = kind.resource();
             let types = TypeMeta {
@@ -319,7 +323,7 @@ impl Kube {
             // The refusal of the last step may have changed this rollout.
             return Attempts::default().note(self.store_rollout(Mode::Server).await);
         }
-        // First, because it needs a StatefulSet that the controller has processed.
+        // Label resized pods first, while the StatefulSet controller is still up to date with the StatefulSet.
         let mut problems = self.label_resized().await?;
         let mut attempts = Attempts::default();
         for mode in [Mode::Server, Mode::Client] {
@@ -340,12 +344,11 @@ impl Kube {
         Ok(())
     }
 
-    /// Brings the StatefulSets, and what is noted on claims, up to date: once per
-    /// reconciliation, however many steps it plans. `known` are the problems with the supporting
-    /// objects. Returns what is impossible.
+    /// Updates the StatefulSets and the annotations of the claims. Runs once per reconcile, however many steps are planned.
+    /// `known` are the problems with the supporting objects. Returns problems for the objects that cannot be applied.
     ///
     /// # Errors
-    /// The API server's, if it may pass.
+    /// Transient API errors.
     pub async fn apply_workloads(
         &mut self,
         observed: &Observed,
@@ -366,14 +369,14 @@ impl Kube {
         Ok(problems)
     }
 
-    /// Reverts manual changes of the StatefulSets and updates their templates. During the bootstrap
-    /// the set with `-bootstrap` is left alone: a step removes the flag. So are the sets of a
-    /// hibernated cluster, until its servers are back. The number of replicas is changed by steps,
-    /// too. A template is only updated if none of the known problems concerns its pods. Returns what
-    /// is impossible.
+    /// Reverts manual changes to the StatefulSets and updates their templates. Returns problems for those that cannot be applied.
+    ///
+    /// These StatefulSets are left unchanged: one with `-bootstrap` during the bootstrap (a step removes the flag), those of a
+    /// hibernated cluster until its servers are back, and one whose pods are affected by a known problem. Replica counts are
+    /// changed only by steps.
     ///
     /// # Errors
-    /// The API server's, if it may pass.
+    /// Transient API errors.
     async fn apply_templates(
         &mut self,
         observed: &Observed,
@@ -383,6 +386,7 @@ impl Kube {
         if self.objects.hibernation().is_some() {
             return Ok(Vec::new());
         }
+
         let image = self.image()?;
         self.delete_clients_with_other_claims(&image).await?;
         let problems = known.iter().chain(self.problems());
@@ -390,6 +394,7 @@ impl Kube {
         let is_flagged = self.objects.has_bootstrap_template();
         let servers = (bootstrapped || !is_flagged) && !blocks.clone().any(Blocks::servers);
         let clients = !blocks.any(Blocks::clients);
+
         let mut attempts = Attempts::default();
         if servers {
             attempts.note(Box::pin(self.follow_storage_class(observed)).await)?;
@@ -402,8 +407,8 @@ impl Kube {
         attempts.finish()
     }
 
-    /// Deletes the StatefulSet of the clients if `spec.clientPods.storage` has changed, which it only
-    /// does while there are no clients. A step creates it again.
+    /// Deletes the clients' StatefulSet if `spec.clientPods.storage` has changed. That field can only change while there are no
+    /// clients. A later step recreates the StatefulSet.
     async fn delete_clients_with_other_claims(&mut self, image: &str) -> Result<(), Error> {
         let Some(set) = &self.objects.clients else {
             return Ok(());
@@ -433,7 +438,8 @@ impl Kube {
                 None => attempts.note(result)?,
             }
         }
-        // With those that have grown now.
+
+        // Read the sizes again to include the claims that were just expanded.
         let sizes = self.objects.volume_sizes(&self.name);
         let first = refused.first().map(|refused| &refused.claim);
         let mut claims = self.objects.claims.iter();
@@ -445,16 +451,17 @@ impl Kube {
         Ok(problems)
     }
 
-    /// Records on each claim the cluster ID, the owner, the security stages and the restores. Backups of volumes
-    /// keep annotations, but rarely the status of a resource. Returns what is impossible.
+    /// Annotates each claim with the cluster ID, the owner, the security stages and the restores. Volume backups keep
+    /// annotations, but rarely the status of a resource. Returns problems for the claims that cannot be updated.
     ///
     /// # Errors
-    /// The API server's, if it may pass.
+    /// Transient API errors.
     async fn annotate_claims(&mut self, observed: &Observed) -> Result<Vec<Problem>, Error> {
         let (BootstrapState::Done(id), None) = (&observed.bootstrap, &observed.foreign_volumes)
         else {
             return Ok(Vec::new());
         };
+
         let restores = once::entries(self.objects.claims.iter().map(|claim| &claim.metadata));
         let mut missing = Vec::new();
         for (number, slot) in self.desired.server_slots.iter().enumerate() {
@@ -465,6 +472,7 @@ impl Kube {
             if agent.and_then(|agent| agent.cluster()) != Some(*id) {
                 continue;
             }
+
             let mut notes = BTreeMap::from([
                 (names::CLUSTER_ID, id.to_string()),
                 (names::OWNER, self.owner()),
@@ -482,6 +490,7 @@ impl Kube {
                 missing.push((names::claim(&self.name, number), notes));
             }
         }
+
         let mut attempts = Attempts::default();
         for (claim, notes) in missing {
             let patch = json!({"metadata": {"annotations": notes}});

@@ -10,12 +10,13 @@ use operator_plan::problem::{Blocks, Problem};
 const PENDING_PODS_MAX: u32 = 10;
 
 impl Kube {
-    /// Reads the DaemonSet, after it was applied. Returns the problem of one that cannot create all of its pods.
+    /// Reads the DaemonSet after it was applied. Returns a problem if it cannot create all of its pods.
     pub(super) async fn daemon_refusal(&mut self) -> Result<Option<Problem>, Error> {
         self.objects.daemon_set = self.reader().daemon_set().await?;
         let Some(set) = &self.objects.daemon_set else {
             return Ok(None);
         };
+
         let status = set.status.clone().unwrap_or_default();
         if status.number_ready < status.desired_number_scheduled {
             let pending = targets::pods_of_role(&self.name, "client-agent")
@@ -27,6 +28,7 @@ impl Kube {
                 Some(format!("{} does not start: {problem}", pod.name_any()))
             });
         }
+
         if status.current_number_scheduled >= status.desired_number_scheduled {
             return Ok(None);
         }

@@ -1,7 +1,7 @@
 //! Starts and stops the copy of another cluster's data, for `spec.bootstrap.from`.
 //!
-//! The status is the record that it was done, and the cluster is not `Ready` before it is written. A
-//! Job that succeeded is kept until then, and after it for its log.
+//! Completion is recorded in the status, and the cluster is not `Ready` before that. A successful Job is kept until then, and
+//! afterwards for its log.
 
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::PropagationPolicy;
@@ -12,8 +12,8 @@ use operator_backup::job_status;
 use operator_plan::status::completed_copy;
 
 impl Kube {
-    /// Creates the Job. One that failed, or that belongs to a former spec, is deleted first, together
-    /// with its pods, so that two never write at the same time.
+    /// Creates the copy Job. A Job that failed or that belongs to an earlier spec is deleted first, together with its pods, so
+    /// that two Jobs never write at the same time.
     pub(crate) async fn start_copy(&self) -> Result<(), Error> {
         let Some(from) = self.cluster.spec.copies_from() else {
             return Err(Error::Changed("spec.bootstrap.from was removed".to_owned()));
@@ -30,17 +30,17 @@ impl Kube {
         let is_current =
             pod_status::revision(&found.metadata) == pod_status::revision(job.metadata());
         if !has_failed && (is_current || job_status::is_finished(&found)) {
-            // Created by a request whose answer was lost, or done meanwhile.
+            // The Job was created by a request whose response was lost, or has completed in the meantime.
             return Ok(());
         }
         self.delete_copy(job.name(), found.metadata.uid.as_ref())
             .await
     }
 
-    /// Stops a copy that the spec no longer asks for. The Job of one that was done stays.
+    /// Stops a copy that the spec no longer asks for. The Job of a completed copy is kept.
     ///
     /// # Errors
-    /// The API server's, if it may pass.
+    /// Transient API errors.
     pub(crate) async fn end_unwanted_copy(&self) -> Result<(), Error> {
         let is_done = completed_copy(self.cluster.status.as_ref()).is_some();
         if self.objects.copies.is_empty() || is_done || self.cluster.spec.copies_from().is_some() {

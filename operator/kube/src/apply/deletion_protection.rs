@@ -10,7 +10,7 @@ use operator_api::crd::{ConsulCluster, ConsulClusterStatus, condition};
 use operator_plan::plan::{Step, Waiting};
 use operator_plan::status::deletion_protected;
 
-/// The policy repeats this in its refusal, which tells it from any other.
+/// Status message of the dry run. The policy quotes it, which distinguishes its rejection from other errors.
 const PROBE: &str = "deletion-protection-probe";
 
 impl Kube {
@@ -32,7 +32,7 @@ impl Kube {
             .find(|old| old.type_ == condition::DELETION_PROTECTED)
             .cloned();
 
-        // A cluster that is changing has several reconciles a second.
+        // Probe only when idle or after a spec change: a changing cluster is reconciled several times a second.
         let rests = matches!(
             step,
             Step::Steady

@@ -20,7 +20,7 @@ impl Kube {
         targets::leader(self.targets(), &self.desired, observed)
     }
 
-    /// Lets the leader join the WAN pool through any address of the primary.
+    /// Makes the leader join the WAN pool through any address of the primary datacenter.
     pub(crate) async fn join_primary(&self, observed: &Observed) -> Result<(), Error> {
         self.check_leadership()?;
         let server = &self.leader_target(observed).ok_or_else(no_leader)?;
@@ -42,8 +42,8 @@ impl Kube {
         Ok(())
     }
 
-    /// Runs an attempt to reach the primary. Returns its error until the federation is verified: from then
-    /// on, the cluster serves without the primary.
+    /// Runs an attempt to reach the primary datacenter. Returns the error only while the federation is unverified; after that,
+    /// the cluster can serve without the primary.
     pub(crate) async fn reconnect(
         &self,
         observed: &Observed,
@@ -61,7 +61,7 @@ impl Kube {
         (!observed.federation.verified).then_some(error)
     }
 
-    /// The records of all datacenters. None without a federation, or if one cannot be read.
+    /// Reads the federation records of all datacenters. `None` if the cluster is not federated or a record cannot be read.
     pub(crate) async fn records(&self, observed: &Observed) -> Option<Records> {
         let datacenters = observed.federation.datacenters.as_ref()?;
         let leader = self.leader_target(observed)?;
@@ -70,16 +70,18 @@ impl Kube {
             .query(&leader, "/v1/acl/policies")
             .await
             .ok()?;
+
         let mut all = BTreeMap::new();
         let listed: Vec<(&str, &str)> = Record::listed(&policies).take(DATACENTERS_MAX).collect();
         for (datacenter, id) in listed {
             let policy = self.reader().query(&leader, &policy_path(id)).await.ok()?;
-            // A damaged record confirms nothing, and its operator writes it again.
+            // Treat a damaged record as empty. The operator of that datacenter will write it again.
             all.insert(
                 datacenter.to_owned(),
                 Record::of_policy(&policy).unwrap_or_default(),
             );
         }
+
         let alive = datacenters
             .iter()
             .filter(|(_, one)| !one.servers.is_empty());
@@ -96,7 +98,7 @@ impl Kube {
         })
     }
 
-    /// Writes the record of this datacenter. A secondary one forwards that to the primary.
+    /// Writes the federation record of this datacenter. A secondary datacenter forwards the write to the primary.
     pub(crate) async fn publish_record(
         &self,
         observed: &Observed,

@@ -1,8 +1,8 @@
-//! Takes over volumes with the data of another ConsulCluster, as the spec confirms.
+//! Takes over volumes that hold the data of another ConsulCluster, once the spec confirms the takeover.
 //!
-//! The owner, `NAMESPACE/NAME`, is on each claim and in a file on each volume. The claim stops the
-//! operator, whatever the agents' release. The file stops an agent whose StatefulSet was restored,
-//! too, or whose claim lost its annotations.
+//! The owner, `NAMESPACE/NAME`, is recorded in an annotation on each claim and in a file on each volume. A foreign annotation
+//! stops the operator, whatever the agents' version. A foreign file stops the agent itself, which covers a StatefulSet that was
+//! restored too and a claim that lost its annotations.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
@@ -37,14 +37,14 @@ impl Kube {
             .await
     }
 
-    /// Lets the servers accept the data of `from` as it is.
+    /// Orders the servers to accept the data of `from` unchanged.
     pub(crate) async fn move_volumes(&mut self, from: &str) -> Result<(), Error> {
         let order = format!("{from} {}", self.owner());
         self.take_over(None, names::MOVED, order).await
     }
 
-    /// Until the first claim names the new owner, the step is planned again after a crash. After
-    /// that, the order is in place, and the usual steps start the servers.
+    /// Writes the order and takes over the claims. Safe after a crash: until the first claim names the new owner, the step is
+    /// planned again. After that, the order is already in place, and the usual steps start the servers.
     async fn take_over(&mut self, id: Option<Uuid>, key: &str, order: String) -> Result<(), Error> {
         let mut status = self.cluster.status.clone().unwrap_or_default();
         // The data is adopted, so `restoreFrom` and `bootstrap.from` are skipped.
@@ -57,21 +57,23 @@ impl Kube {
         self.write_order(key, order).await?;
         self.stop_former_clients().await?;
         self.mark_claims(id).await?;
+
         let Some(live) = &self.objects.servers else {
             return Ok(());
         };
-        // A restored template joins the Service of the original, so it is not woken as it is.
+        // Apply the spec's template before the servers start, because a restored template would join the Service of the original
+        // cluster.
         let set = self.wanted_set(Mode::Server, self.with_volumes())?;
         let stored = self.update_workload(&set, &live.metadata).await?;
         self.objects.servers = Some(stored);
         if self.objects.hibernation().is_some() {
             self.end_hibernation().await?;
         }
-        // New pods see the order at once, and need not wait for the kubelet's next attempt.
+        // Delete the pods, because new pods see the order immediately instead of at the kubelet's next restart.
         self.delete_pods().await
     }
 
-    /// Writes the new owner on all claims, also on those that were created by hand without labels.
+    /// Records the new owner on all claims, including those that were created manually without labels.
     async fn mark_claims(&mut self, id: Option<Uuid>) -> Result<(), Error> {
         let mut notes = json!({names::OWNER: self.owner()});
         if let Some(id) = id {
@@ -93,21 +95,22 @@ impl Kube {
         Ok(())
     }
 
-    /// Stops the clients of another cluster, which would stay with it. They are started again when
-    /// the servers are ready.
+    /// Stops the clients, which would otherwise remain members of the previous cluster. They are started again when the servers
+    /// are ready.
     pub(crate) async fn stop_former_clients(&self) -> Result<(), Error> {
         let clients = self.objects.clients.as_ref();
         if let Some(set) = clients.filter(|set| objects::replica_count(set) > 0) {
             self.patch_set(set, json!({"spec": {"replicas": 0}}))
                 .await?;
         }
+
         if !self.cluster.spec.client_daemon_set {
             return Ok(());
         }
         let kind = Kind::DaemonSet;
         let name = names::client_agent(&self.name);
         let found = self.dynamic(kind).get_metadata_opt(&name).await?;
-        // Also one that was restored or orphaned, and has no controller.
+        // This also matches a restored or orphaned DaemonSet, which has no controller reference.
         match found.filter(|set| self.check_ownership(kind, &name, &set.metadata).is_ok()) {
             Some(set) => self.delete_found(kind, &set.metadata).await,
             None => Ok(()),

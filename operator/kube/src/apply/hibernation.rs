@@ -1,8 +1,7 @@
 //! Stops all agents for `spec.hibernate`, and starts the servers again.
 //!
-//! The annotation [`names::HIBERNATED`] of the StatefulSet is the record of the stopped servers.
-//! While it exists, nothing but the number of replicas changes: not the pod template, the agents'
-//! configuration or the retention policy.
+//! The annotation [`names::HIBERNATED`] on the StatefulSet records the number of stopped servers. While it exists, only the
+//! replica count changes. The pod template, the agents' configuration and the retention policy are frozen.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, json};
@@ -27,10 +26,9 @@ impl Kube {
 
     /// Removes all server pods.
     ///
-    /// With `storage.retain.whenScaled: Delete`, Kubernetes deletes the volumes of pods that are
-    /// removed by the number of replicas. So the same write that sets it to 0 also sets the policy
-    /// to `Retain`, and it stays so until the servers are back: no version of the StatefulSet has
-    /// one without the other, wherever the operator ends.
+    /// With `storage.retain.whenScaled: Delete`, Kubernetes deletes the volumes of pods that are removed by scaling down. So one
+    /// write sets both the replica count to 0 and the policy to `Retain`, and an operator crash cannot separate the two. The
+    /// policy stays `Retain` until the servers are back.
     pub(crate) async fn hibernate(&self, servers: usize) -> Result<(), Error> {
         let Some(set) = &self.objects.servers else {
             return Ok(());
@@ -62,7 +60,7 @@ impl Kube {
         self.patch_set(set, patch).await
     }
 
-    /// Removes the record. The next reconciliation applies the template and the policy of the spec.
+    /// Removes the hibernation annotations. The next reconcile applies the spec's template and retention policy.
     pub(crate) async fn end_hibernation(&self) -> Result<(), Error> {
         let Some(set) = &self.objects.servers else {
             return Ok(());

@@ -10,7 +10,8 @@ use operator_plan::observe::Observed;
 use operator_plan::plan::Step;
 
 impl Kube {
-    /// Creates the ConsulRestore of `spec.restoreFrom` when the cluster is ready for it. None if no restore is open.
+    /// Creates the ConsulRestore for `spec.restoreFrom` when the cluster is ready for it. Returns `None` if no restore is
+    /// pending.
     ///
     /// # Errors
     /// The ConsulRestore cannot be read or created.
@@ -43,7 +44,7 @@ impl Kube {
         }
     }
 
-    /// Adds the progress of `spec.restoreFrom` to the status. Returns whether the restore is still open.
+    /// Adds the progress of `spec.restoreFrom` to the status. Returns whether the restore is still pending.
     pub fn add_restore_status(
         &self,
         status: &mut ConsulClusterStatus,

@@ -27,7 +27,8 @@ impl Kube {
         };
         let claim = self.objects.claim(&self.name, number).cloned();
 
-        // The server of such a claim still runs, and loses its data with its next pod.
+        // Wait while another server's claim is being deleted: that server still runs, but loses its data when its pod is
+        // recreated.
         let mut others = self
             .objects
             .claims
@@ -50,7 +51,7 @@ impl Kube {
         })
         .await?;
 
-        // The claim comes first, or the next pod would use it. Kubernetes keeps it until the pod is gone.
+        // Delete the claim first, or the next pod would use it. Kubernetes keeps the claim until the pod is gone.
         if discarded_volume.is_some()
             && let Some(claim) = claim
         {

@@ -1,15 +1,15 @@
-//! Which fields of an object the operator manages. Pure.
+//! Converts the operator's `managedFields` entries from `Update` to `Apply`. Pure.
 //!
-//! A server-side apply only removes fields that an earlier apply has set. Objects are created by
-//! another request, because an apply would change an object that somebody else has created in the
-//! meantime. So the fields from the creation are declared as applied before the first apply.
+//! A server-side apply only removes fields that an earlier apply has set. The operator creates objects with a POST, because an
+//! apply could overwrite an object that another client has just created. So before the first apply, the fields set at creation
+//! are marked as applied.
 
 use k8s_openapi::DeepMerge as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 
 use crate::names;
 
-/// The managed fields with the operator's own ones as applied. None if they are already.
+/// Returns the managed fields with the operator's `Update` entries converted to `Apply`, or `None` if there are no such entries.
 pub(crate) fn as_applied(fields: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
     let is = |entry: &ManagedFieldsEntry, operation: &str| {
         entry.manager.as_deref() == Some(names::MANAGER)

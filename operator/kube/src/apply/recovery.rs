@@ -1,8 +1,7 @@
-//! Steps that the spec has to confirm.
+//! Recovery steps, which run only after the user has confirmed them in the spec.
 //!
-//! Only the agent can access its disk, so it gets its order through a configuration file that all
-//! pods mount. The order names one server. The agent follows it once, at its next start, so the
-//! file can stay until the cluster has recovered.
+//! Only the agent can access its volume, so the operator passes an order in a configuration file that all pods mount. The order
+//! names one server. That agent executes it once, at its next start, so the file can stay until the cluster has recovered.
 
 use serde_json::json;
 
@@ -11,8 +10,8 @@ use crate::{Error, Kube, names};
 use operator_plan::plan::QuorumRecovery;
 
 impl Kube {
-    /// Orders the survivor to become the only voter at its next start. The order identifies its log
-    /// by the last entry.
+    /// Orders the surviving server to become the only voter at its next start. The order identifies the server's log by its last
+    /// entry.
     pub(crate) async fn recover(&mut self, alone: &QuorumRecovery) -> Result<(), Error> {
         let QuorumRecovery {
             server,
@@ -44,8 +43,8 @@ impl Kube {
         }
         let order = json!({"raft_set_aside": {"node_name": server, "token": token}});
         self.write_order(names::RECOVERY, &order).await?;
-        // Recorded before the pod is deleted. If the operator ends in between, the kubelet restarts
-        // the container, with the same result.
+        // Annotate the claim before deleting the pod. If the operator crashes in between, the kubelet restarts the container,
+        // with the same result.
         let note = json!({"metadata": {"annotations": {names::MOVED_ASIDE: token}}});
         let claim = names::claim(&self.name, number);
         self.patch_claim(&claim, note).await?;

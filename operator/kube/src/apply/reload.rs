@@ -1,4 +1,4 @@
-//! Tells agents to load changed settings. [`operator_plan::plan`] decides for servers and clients.
+//! Tells agents to reload changed settings. [`operator_plan::plan`] decides when servers and clients reload.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +12,20 @@ use crate::objects::Kind;
 use crate::{Error, Kube, names};
 use operator_plan::observe::{Observed, live_settings};
 
-/// Maximum number of agents of the DaemonSet that are told at once.
+/// Maximum number of DaemonSet agents that are reloaded at once.
 const DAEMONS_MAX: usize = 50;
 
 impl Kube {
     /// Tells these agents to reload.
     ///
     /// # Errors
-    /// An agent refuses its new configuration, and goes on with the former one.
+    /// An agent rejected its new configuration and keeps running with the previous one.
     pub(crate) async fn reload(&self, agents: &[String]) -> Result<(), Error> {
         self.check_leadership()?;
         let mut targets = self.targets();
         targets.retain(|target| agents.contains(&target.node));
-        // The value must also change when settings are taken back.
+
+        // The annotation's value must also change when the settings are rolled back.
         let direction = if self.rollouts.holds_spec() {
             "-back"
         } else {
@@ -36,7 +37,7 @@ impl Kube {
             if targets.iter().any(|target| target.pod == name)
                 && pod.annotations().get(names::RELOAD) != Some(hash)
             {
-                // The kubelet updates the files of a changed pod at once, and of any other within a minute or two.
+                // Annotating a pod makes the kubelet refresh its mounted files immediately instead of within a minute or two.
                 let patch = json!({"metadata": {"annotations": {names::RELOAD: hash}}});
                 if let Err(error) = self.merge(Kind::Pod, &name, &patch).await {
                     tracing::debug!(%error, "cannot annotate the pod");
@@ -46,7 +47,7 @@ impl Kube {
         Ok(self.reload_targets(&targets).await?)
     }
 
-    /// All of them are told, even if one refuses.
+    /// Sends a reload to every target, even if one of them fails.
     async fn reload_targets(&self, targets: &[Target]) -> Result<(), AgentError> {
         let told = targets.iter().map(|target| async {
             let agents = &self.shared.agents;
@@ -55,8 +56,8 @@ impl Kube {
         join_all(told).await.into_iter().collect()
     }
 
-    /// Tells agents of the DaemonSet to reload if they use former settings, and returns what is
-    /// awaited. There may be thousands of them, so the catalog is asked instead of each agent.
+    /// Reloads the DaemonSet agents that have outdated settings, and returns a message about those that are still pending. There
+    /// may be thousands of agents, so the catalog is queried instead of each agent.
     pub(crate) async fn reload_daemons(
         &self,
         observed: &Observed,
@@ -71,12 +72,14 @@ impl Kube {
             Ok(nodes) => nodes,
             Err(error) => return Ok(Some(format!("the catalog cannot be read: {error}"))),
         };
+
         let mut targets = self.daemons(&self.reader().daemon_pods().await?);
         targets.retain(|target| nodes.contains(&target.node));
         let Some(first) = targets.first() else {
-            // Other nodes, and agents whose pods are gone.
+            // The outdated catalog nodes are not DaemonSet agents, or their pods are gone.
             return Ok(None);
         };
+
         let others = match targets.len() {
             1 => String::new(),
             all => format!(" and {} more", all - 1),
@@ -91,7 +94,7 @@ impl Kube {
     }
 }
 
-/// Path of the catalog's nodes whose live settings have another hash.
+/// The API path that lists the catalog nodes whose live settings hash differs from `wanted`.
 fn nodes_with_other_settings(wanted: &str) -> String {
     let key = names::LIVE_SETTINGS;
     let filter = match wanted {
@@ -102,7 +105,7 @@ fn nodes_with_other_settings(wanted: &str) -> String {
     format!("/v1/catalog/nodes{query}")
 }
 
-/// Names of these nodes.
+/// The names of the nodes in a catalog response whose live settings differ from `wanted`.
 fn behind(nodes: &str, wanted: &str) -> Result<BTreeSet<String>, serde_json::Error> {
     let nodes: Vec<Value> = serde_json::from_str(nodes)?;
     let others = nodes.iter().filter(|node| live_settings(node) != wanted);

@@ -1,7 +1,7 @@
-//! Creates the `ConsulSnapshot` that comes before a change of the image or a scale-down.
+//! Creates the `ConsulSnapshot` that precedes an image change or a scale-down.
 //!
-//! Its name has the generation of the spec, so the resource is the only record. It has no owner and belongs to no
-//! schedule: it outlives the cluster, and takes no snapshot's place in a retention.
+//! The snapshot's name contains the spec's generation, so no other record is needed. It has no owner and belongs to no schedule,
+//! so it outlives the cluster and does not count towards a retention limit.
 
 use futures::future::{BoxFuture, FutureExt as _};
 
@@ -10,7 +10,7 @@ use operator_api::crd::{ConsulSnapshot, ConsulSnapshotSchedule, ConsulSnapshotSp
 use operator_api::k8s::set_label;
 use operator_plan::common_metadata;
 
-/// Label of such a snapshot: name of its cluster.
+/// Label of a safety snapshot. Its value is the name of the cluster.
 const BEFORE_CHANGE: &str = "consulcluster.dev/before-change";
 
 impl Kube {
@@ -34,6 +34,7 @@ impl Kube {
             set_label(metadata, "app.kubernetes.io/managed-by", names::MANAGER);
             set_label(metadata, BEFORE_CHANGE, &self.name);
             common_metadata::add(metadata, &self.cluster.spec.common_metadata);
+
             self.check_leadership()?;
             let error = match self.api().create(&post_params(), &snapshot).await {
                 Ok(_) => return Ok(()),

@@ -1,5 +1,5 @@
-//! Updates of Services. Unlike other supporting objects they have fields that cannot change, and
-//! fields that have to go when the spec no longer has them.
+//! Updates Services. Unlike other supporting objects, they have immutable fields, and fields that must be removed when the spec
+//! no longer has them.
 
 use k8s_openapi::api::core::v1::Service;
 use kube::api::PostParams;
@@ -8,22 +8,22 @@ use crate::diff::{has_leftovers, holds, own_fields};
 use crate::objects::Object;
 use crate::{Error, Kube, post_params};
 
-/// How an existing Service becomes the wanted one.
+/// How to turn an existing Service into the desired one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Update {
     /// Nothing is to be done, or nothing can be done yet.
     Keep,
     /// One apply is enough.
     Apply,
-    /// It has to give up its load balancer first, because the class of one cannot change.
+    /// The load balancer must be removed first, because `loadBalancerClass` is immutable.
     ReplaceBalancer,
-    /// It has to be created again, because its address cannot change.
+    /// The Service must be recreated, because `clusterIP` is immutable.
     Replace,
 }
 
 fn update(live: &Service, wanted: &Service) -> Update {
     if live.metadata.deletion_timestamp.is_some() {
-        // Its load balancer is being removed. A watch reports the end.
+        // The Service is waiting for its load balancer to be removed. A watch reports when it is gone.
         return Update::Keep;
     }
 
@@ -48,7 +48,7 @@ fn update(live: &Service, wanted: &Service) -> Update {
     Update::Apply
 }
 
-/// The same Service without access from outside.
+/// A copy of the Service with type `ClusterIP` and no external access.
 fn internal(service: &Service) -> Service {
     let mut service = service.clone();
     let spec = service.spec.get_or_insert_default();
@@ -60,7 +60,7 @@ fn internal(service: &Service) -> Service {
 }
 
 impl Kube {
-    /// Asks the API server whether a Service may have its address, before the present one is deleted.
+    /// Checks with a dry run that the Service can get its new address, before the existing Service is deleted.
     async fn try_address(&self, service: &Service) -> Result<(), Error> {
         let kind = service.kind();
         let name = service.name();
@@ -79,7 +79,7 @@ impl Kube {
     /// Updates a Service.
     ///
     /// # Errors
-    /// The API server's, or the Service belongs to somebody else.
+    /// An API error, or the Service has another owner.
     pub(crate) async fn apply_service(
         &self,
         live: &Service,
@@ -93,6 +93,7 @@ impl Kube {
         let service = &*service;
         let kind = service.kind();
         let name = service.name();
+
         let update = update(live, service);
         match update {
             Update::Keep => return Ok(()),
@@ -107,12 +108,13 @@ impl Kube {
                 self.check_ownership(kind, name, &live.metadata)?;
                 self.try_address(service).await?;
                 self.delete_found(kind, &live.metadata).await?;
-                // With a finalizer it only disappears after its load balancer. A watch reports that.
+                // A Service with a finalizer is gone only after its load balancer. A watch then triggers the recreation.
                 if live.metadata.finalizers.is_none() {
                     self.write(service, None).await?;
                 }
             }
         }
+
         tracing::info!(
             cluster = self.name,
             service = name,
@@ -154,7 +156,7 @@ mod tests {
             (ends, address("10.0.0.2"), Update::Keep),
             (balancer("a"), balancer("a"), Update::Keep),
             (balancer("a"), balancer("b"), Update::ReplaceBalancer),
-            // Chosen by the platform.
+            // The platform chose this class, so it is kept.
             (balancer("a"), none.clone(), Update::Keep),
             (ours.clone(), none, Update::ReplaceBalancer),
             (ours, inside.clone(), Update::Apply),

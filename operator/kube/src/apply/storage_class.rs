@@ -1,4 +1,4 @@
-//! Gives new claims the StorageClass of the spec, after a resource has adopted the StatefulSet of an earlier one.
+//! Switches new claims to the spec's StorageClass after a ConsulCluster has adopted an existing StatefulSet.
 //!
 //! A claim template cannot change. So the StatefulSet is deleted without its pods and claims, and created again.
 
@@ -12,16 +12,18 @@ use operator_plan::observe::Observed;
 use operator_plan::plan::{ClusterState, Mode};
 
 impl Kube {
-    /// Takes the next of both steps.
+    /// Deletes the StatefulSet if it has another StorageClass, or recreates it if it was deleted.
     ///
     /// # Errors
-    /// [`Error::Changed`] after each, because the observation is outdated then.
+    /// [`Error::Changed`] after either action, because the observation is then outdated.
     pub(crate) async fn follow_storage_class(&self, observed: &Observed) -> Result<(), Error> {
         let state = ClusterState::new(&self.desired, observed);
         if !state.bootstrapped() {
             return Ok(());
         }
-        // A new StatefulSet has no check and no former revision, so its template has to be that of all pods.
+
+        // A recreated StatefulSet skips the check and has no revision to roll back to, so its template must match all existing
+        // pods.
         let keeps_pods = || -> Result<bool, Error> {
             let image = self.image()?;
             let wanted = objects::servers(&self.cluster, &image, 0, None);
@@ -32,6 +34,7 @@ impl Kube {
                         || pod_status::agent_image(pod.spec.as_ref()) == Some(&image))
             }))
         };
+
         if let Some(set) = &self.objects.servers {
             let wanted = objects::storage(&self.cluster).storage_class_name;
             let claim = set
@@ -71,6 +74,7 @@ impl Kube {
         } else {
             return Ok(());
         }
+
         Err(Error::Changed(
             "the StatefulSet is being created again".to_owned(),
         ))

@@ -17,7 +17,7 @@ use operator_plan::plan::Mode;
 use operator_plan::plan::rollout::{State, Target};
 use operator_plan::pods::Manifest;
 
-/// Interval at which a controller is asked to try again to create a refused pod.
+/// Interval at which the StatefulSet controller is prompted to retry creating a refused pod.
 const WAKE_INTERVAL_SECONDS: i64 = 30;
 
 impl Kube {
@@ -43,7 +43,8 @@ impl Kube {
         Ok(set)
     }
 
-    /// The label that pods should have. That of the template while a change waits for its check.
+    /// The revision label that pods should have. While a change waits for its check, this is the revision of the current
+    /// template.
     pub(crate) fn wanted_revision(&self, mode: Mode) -> &str {
         self.desired.revision_of(mode)
     }
@@ -71,12 +72,13 @@ impl Kube {
         self.apply_gate(mode).await
     }
 
-    /// Closes the gate before the template gets another revision. Returns whether the template may be written now.
+    /// Closes the rollout gate before the template changes to a new revision. Returns whether the template may be written now.
     async fn close_gate(&mut self, mode: Mode) -> Result<bool, Error> {
         let set = self.objects.set(mode);
         let Some(set) = set.filter(|set| set.revision() != self.wanted_revision(mode)) else {
             return Ok(true);
         };
+
         let fallback = Fallback::next(set);
         if Fallback::of(set).is_none() {
             if self.rollouts.record(mode.into()).is_none() {
@@ -106,8 +108,8 @@ impl Kube {
         self.warnings.push(("UnguardedRollout", note));
     }
 
-    /// Makes the present template `status.currentRevision`, which under `OnDelete` stays the first one, with `-bootstrap`.
-    /// Returns whether the controller has confirmed that.
+    /// Sets `status.currentRevision` to the revision of the current template. Under `OnDelete`, it would otherwise stay at the
+    /// first revision, which has `-bootstrap`. Returns whether the StatefulSet controller has confirmed the value.
     async fn pin_revision(&self, set: &StatefulSet) -> Result<bool, Error> {
         let status = set.status.as_ref();
         let Some(status) = status.filter(|_| pod_status::is_processed(set)) else {
@@ -127,7 +129,8 @@ impl Kube {
         revision: Option<&str>,
     ) -> Result<(), Error> {
         self.check_leadership()?;
-        // The controller may overwrite this from its cache. It has to write the generation again, and so shows what it kept.
+        // The controller may overwrite the revision from its cache. Resetting `observedGeneration` makes it write the status
+        // again, which shows whether it kept the value.
         let patch = json!({
             "metadata": {"resourceVersion": set.metadata.resource_version},
             "status": {"currentRevision": revision, "observedGeneration": 0},
@@ -139,7 +142,7 @@ impl Kube {
         Ok(())
     }
 
-    /// Stores the state of the rollout, before anything follows from it.
+    /// Stores the rollout's state on the StatefulSet. Must be called before acting on that state.
     pub(crate) async fn store_rollout(&mut self, mode: Mode) -> Result<(), Error> {
         let record = self.rollouts.record(mode.into());
         let set = self.objects.set(mode);
@@ -154,7 +157,7 @@ impl Kube {
         Ok(())
     }
 
-    /// Makes the former template that of the StatefulSet again. The gate must be closed, or the controller would delete pods.
+    /// Restores the StatefulSet's previous template. The gate must be closed, or the controller would delete pods.
     async fn restore_template(
         &self,
         mode: Mode,
@@ -167,7 +170,8 @@ impl Kube {
         Box::pin(self.update_workload(&object, &set.metadata)).await
     }
 
-    /// Closes the gate after a turn, rolls a failed template back, and removes the gate when the trial is over.
+    /// Updates the rollout gate: closes it after a pod's turn, rolls back a failed template, and removes it when the trial is
+    /// over.
     pub(crate) async fn apply_gate(&mut self, mode: Mode) -> Result<(), Error> {
         let set = self.objects.set(mode);
         let Some((set, mut fallback)) = set.zip(set.and_then(Fallback::of)) else {
@@ -186,7 +190,7 @@ impl Kube {
             return self.write_gate(mode, None, Gate::Open).await;
         }
 
-        // The gate is needed until the template is one that all pods may have.
+        // Keep the gate until it is safe for all pods to get the current template.
         let is_complete = *self.rollouts.state(role) == State::Idle
             && set.revision() == self.wanted_revision(mode);
         let is_reverted =
@@ -197,7 +201,7 @@ impl Kube {
 
         let gate = fallback.gate(&self.objects, set, self.now());
         if let Some(revision) = fallback.lost_fallback(&self.objects, set) {
-            // Only once: the controller undoes this if the backup lacked the ControllerRevision.
+            // Try only once: the controller reverts this if the restored backup lacked the ControllerRevision.
             if fallback.restored == set.metadata.uid {
                 self.warn_unguarded(
                     "the StatefulSet has lost its former revision; complete or revert the change",
@@ -212,8 +216,8 @@ impl Kube {
         self.write_gate(mode, Some(&fallback), gate).await
     }
 
-    /// Makes the controller try again to create a pod that was refused. Its own delay grows to a quarter of an hour, but
-    /// it reacts to every change of the StatefulSet.
+    /// Prompts the StatefulSet controller to retry creating a refused pod. Its own backoff grows to 15 minutes, but it reacts to
+    /// every change of the StatefulSet.
     pub(crate) async fn wake_controller(&mut self, mode: Mode) -> Result<(), Error> {
         let Some(set) = self.objects.set(mode) else {
             return Ok(());
@@ -230,8 +234,8 @@ impl Kube {
         Ok(())
     }
 
-    /// Lets the next pod of this agent have the template, if that is its target. The controller may then delete the
-    /// present pod.
+    /// Opens the gate for this agent's pod, if the rollout wants it on the new template. The controller may then delete the
+    /// current pod.
     pub(crate) async fn give_turn(
         &mut self,
         mode: Mode,
@@ -276,7 +280,7 @@ impl Kube {
         stored.map_err(|error| self.about(Kind::StatefulSet, &set.name_any(), error))
     }
 
-    /// Sets the number of pods. They only get the template of the spec if there is none yet, or it has `-bootstrap`.
+    /// Sets the replica count. Also applies the spec's template if the StatefulSet does not exist yet or has `-bootstrap`.
     pub(crate) async fn scale(&self, mode: Mode, replicas: usize) -> Result<(), Error> {
         let live = self.objects.set(mode);
         let Some(set) = live.filter(|set| !pod_status::has_bootstrap_template(set)) else {
@@ -285,16 +289,18 @@ impl Kube {
                 .apply_workload(&set, live.map(|live| &live.metadata))
                 .await;
         };
+
         if replica_count(set) == 0
             && let Some(former) = former_template(set)
         {
-            // Without pods, Kubernetes takes the rollout for complete and drops the former revision. So the pods start
-            // with that as their template, and the trial begins again.
+            // Without pods, Kubernetes considers the rollout complete and drops the previous revision. So restore the previous
+            // template for the new pods, and restart the trial.
             let set = self.restore_template(mode, set, &former).await?;
             let mut patch = trial::patch(&set, None, Gate::Open)?;
             patch["spec"]["replicas"] = json!(replicas);
             return self.merge_set(&set, patch).await.map(drop);
         }
+
         let mut patch = json!({"spec": {"replicas": replicas}});
         if Fallback::of(set).is_some() {
             patch["spec"]["updateStrategy"] = Gate::Closed.strategy();

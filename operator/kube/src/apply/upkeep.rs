@@ -10,11 +10,11 @@ use operator_plan::observe::Observed;
 use operator_plan::plan::{ClusterState, Step, Task, Upkeep};
 use operator_plan::security::Stages;
 
-/// Interval of reconciles of a federated cluster.
+/// Reconcile interval of a federated cluster.
 const FEDERATION_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Kube {
-    /// The input of the planner's choice.
+    /// The input from which the planner chooses the upkeep tasks.
     pub fn upkeep<'a>(&'a self, observed: &'a Observed) -> Upkeep<'a> {
         Upkeep {
             cluster: &self.cluster,
@@ -29,7 +29,7 @@ impl Kube {
     /// Carries out the tasks that follow this step.
     ///
     /// # Errors
-    /// The API server's, or an invalid Secret in the spec if the cluster has none of its own yet.
+    /// An API error, or the spec names an invalid Secret and the cluster has no Secret of its own yet.
     pub async fn apply_upkeep(
         &mut self,
         observed: &Observed,
@@ -85,7 +85,7 @@ impl Kube {
             }
             Task::ReloadNodeAgents => {
                 self.awaited = match self.reload_daemons(observed).await {
-                    // Nothing depends on it immediately, so it is retried.
+                    // Not urgent, so report the refusal and retry later.
                     Err(Error::Agent(refused)) => Some(refused.to_string()),
                     other => other?,
                 };

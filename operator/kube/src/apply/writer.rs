@@ -27,7 +27,7 @@ pub struct Kube {
     /// The resource with its defaults.
     pub(crate) cluster: ConsulCluster,
     pub(crate) desired: Desired,
-    /// The objects of the snapshot. A write replaces its object, so that the next write is based on it.
+    /// The objects of the snapshot. Each write stores its result here, so that the next write uses the new resource version.
     pub(crate) objects: KubeObjects,
     pub(crate) facts: Facts,
     /// The time of the snapshot.
@@ -39,26 +39,25 @@ pub struct Kube {
     pub(crate) stored: Option<ConsulClusterStatus>,
     /// Keys, certificates and tokens, if the cluster has any.
     pub(crate) secrets: Option<ClusterSecrets>,
-    /// Resource version of their Secret.
+    /// Resource version of the Secret that holds `secrets`.
     pub(crate) secrets_version: Option<String>,
-    /// Owners of their Secret.
+    /// Owner references of the Secret that holds `secrets`.
     pub(crate) secrets_owners: Vec<OwnerReference>,
     /// Resource versions of all Secrets that the security settings depend on.
     pub(crate) watched_secrets: Versions,
     pub(crate) user_secrets: UserSecrets,
     /// Why no change is allowed: the Secret of the cluster is missing or damaged.
     pub(crate) secrets_problem: Option<SecretProblem>,
-    /// Reasons and notes of the guards that this reconcile had to do without.
+    /// Event reasons and notes for the safeguards that this reconcile had to skip.
     pub(crate) warnings: Vec<(&'static str, String)>,
     /// Why a pod of the DaemonSet is pending.
     pub(crate) daemon_problem: Option<String>,
-    /// What the agents of the DaemonSet have yet to do.
+    /// A status message about pending agent work: a DaemonSet reload, or joining the primary datacenter.
     pub(crate) awaited: Option<String>,
-    /// What is impossible. None if that is not known, because the operator is paused or a request
-    /// failed.
+    /// Problems with objects that cannot be applied. `None` if unknown, because the cluster is paused or a request failed.
     pub(crate) problems: Option<Vec<Problem>>,
-    /// Whether the StatefulSets, claims and pods were brought up to date. Another step of the same
-    /// reconciliation is planned from the same observation, and must not write over it again.
+    /// Whether this reconcile has already updated the StatefulSets, claims and pods. Later steps of the same reconcile are
+    /// planned from the same observation, so they must not repeat those writes.
     pub(crate) workloads_applied: bool,
 }
 
@@ -138,17 +137,17 @@ impl Kube {
         &self.rollouts
     }
 
-    /// What is impossible until somebody changes something.
+    /// Problems with objects that cannot be applied until the user changes something.
     pub fn problems(&self) -> &[Problem] {
         self.problems.as_deref().unwrap_or_default()
     }
 
-    /// Whether each object was applied, or found to be impossible.
+    /// Whether every object was either applied or recorded as a problem.
     pub fn has_tried_all_objects(&self) -> bool {
         self.workloads_applied
     }
 
-    /// Adds what was found to be impossible. An empty list means that everything was possible.
+    /// Records problems with objects. An empty list records that all objects were applied.
     pub fn add_problems(&mut self, found: impl IntoIterator<Item = Problem>) {
         let known = self.problems.get_or_insert_default();
         for problem in found {
@@ -189,7 +188,7 @@ impl Kube {
         Api::namespaced(self.shared.client.clone(), &self.namespace)
     }
 
-    /// For what has to be read after a write, or only for one step.
+    /// A reader for objects that must be read after a write, or that only one step needs.
     pub(crate) fn reader(&self) -> Reader<'_> {
         Reader::new(&self.shared, &self.namespace, &self.cluster)
     }
@@ -214,8 +213,8 @@ impl Kube {
         ownership::check(&self.cluster, kind, name, found)
     }
 
-    /// The error of a request about one object. If the API server refuses it until somebody changes
-    /// something, other objects do not have to wait.
+    /// Converts the error of a request for one object. A lasting refusal becomes [`Error::Impossible`], so that it does not block
+    /// other objects.
     pub(crate) fn about(&self, kind: Kind, name: &str, error: impl Into<Error>) -> Error {
         let error = error.into();
         match error.refusal() {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::*;
 
-/// A port on this machine, and the controller's client for it.
+/// Listens on a local port, and returns the listener with a controller client for it.
 async fn listen() -> (TcpListener, Client) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -77,7 +77,7 @@ async fn a_call_without_a_whole_response_ends_at_its_limit() {
         let began = Instant::now();
         let call = tokio::spawn(async move { client.apiserver_version().await });
         assert_eq!(requests.recv().await, Some(()));
-        // From here on nothing happens but the passing of time.
+        // No more I/O happens from here on, so the clock can be paused.
         tokio::time::pause();
         let error = call.await.unwrap().unwrap_err().to_string();
         assert!(
@@ -113,7 +113,7 @@ fn whole(text: String) -> TestBody {
     Full::new(Bytes::from(text)).boxed_unsync()
 }
 
-/// A body that stays silent after its beginning.
+/// A body that sends `text` and then never ends.
 fn endless(text: String) -> TestBody {
     let first = stream::iter([Ok::<_, Infallible>(Frame::data(Bytes::from(text)))]);
     StreamBody::new(first.chain(stream::pending())).boxed_unsync()

@@ -1,4 +1,4 @@
-//! The pods of the DaemonSet, and which of them say something about a change. Pure.
+//! Summarizes the pods of the DaemonSet, and selects those by which a change is judged. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,18 +14,18 @@ use crate::observe::running_agent;
 use crate::rollout::stored_record;
 use crate::{names, pod_status};
 
-/// Maximum number of pods in the sample of a trial, whose state is stored in an annotation.
+/// Maximum number of pods that a trial samples. The trial's state has to fit in an annotation.
 const SAMPLE_SIZE_MAX: usize = 20;
 
 /// Time in which a live kubelet acknowledges a pod that was bound to its node.
 const ACKNOWLEDGEMENT_SECONDS_MAX: f64 = 60.0;
 
-/// What was read about the pods of the DaemonSet.
+/// The observed state of the DaemonSet's pods.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeAgents {
     /// Generation of the DaemonSet when the pods were read.
     generation: Option<i64>,
-    /// Empty if the pods were not read, because the DaemonSet is at rest.
+    /// Empty if the pods were not listed because no change is in progress.
     pub(super) pods: Vec<AgentPod>,
     /// Why the DaemonSet cannot create the pods of a trial.
     pub(super) refusal: Option<String>,
@@ -57,7 +57,8 @@ pub(super) enum State {
 }
 
 impl AgentPod {
-    /// None for a deleted pod that has ended, which Kubernetes ignores too. Crashes count in the agent and in `sidecars`.
+    /// Summarizes a pod. Returns `None` for a deleted pod that has terminated, which Kubernetes ignores too. Crashes are counted
+    /// for the agent container and for `sidecars`.
     pub(super) fn new(pod: &Pod, sidecars: &[String], now: Timestamp) -> Option<Self> {
         let is_terminating = pod.metadata.deletion_timestamp.is_some();
         let phase = pod
@@ -115,7 +116,7 @@ impl NodeAgents {
         }
     }
 
-    /// Whether the pods and the DaemonSet's status both belong to its latest spec.
+    /// Whether both the listed pods and the DaemonSet's status reflect its latest spec.
     pub(super) fn is_current(&self, set: &DaemonSet) -> bool {
         self.generation == set.metadata.generation && is_processed(set)
     }
@@ -141,7 +142,7 @@ impl NodeAgents {
         let status = set.status.clone().unwrap_or_default();
         let has_agents = status.number_ready > 0 || status.desired_number_scheduled == 0;
 
-        // Outside of a trial, no change is suspected of needing more room.
+        // An unschedulable pod only counts during a trial, when the change may have raised its resource needs.
         let is_on_trial = stored_record(set).is_some();
         let unavailable_nodes = recorded_unavailable_nodes(set);
         let is_done = |pod: &AgentPod| match pod.state {
@@ -156,7 +157,8 @@ impl NodeAgents {
             && self.pods.iter().all(is_done)
     }
 
-    /// Some pods by which this revision can be judged, by name. Those that are not ready or have crashed come first.
+    /// A sample of the pods with this revision, by name, for judging the trial. Pods that are not ready or have crashed are
+    /// preferred.
     pub(super) fn sample(&self, set: &DaemonSet, revision: &str) -> BTreeMap<String, Agent> {
         let unavailable_nodes = recorded_unavailable_nodes(set);
         let mut pods: Vec<_> = self
@@ -182,13 +184,14 @@ pub(super) fn is_processed(set: &DaemonSet) -> bool {
 
 /// The nodes in the annotation [`names::UNAVAILABLE_NODES`].
 ///
-/// A node that fills up later is not excused: a backlog of pending pods could take the room of every agent in turn.
+/// A node that fills up later is not excused: a backlog of pending pods could displace every agent in turn.
 pub(super) fn recorded_unavailable_nodes(set: &DaemonSet) -> BTreeSet<&str> {
     let note = set.annotations().get(names::UNAVAILABLE_NODES);
     note.map_or("", String::as_str).split_whitespace().collect()
 }
 
-/// The DaemonSet controller names the node in an affinity, and leaves the binding to the scheduler.
+/// The node that a pod runs on or is meant for. The DaemonSet controller sets a node affinity and leaves the binding to the
+/// scheduler.
 fn target_node(pod: &Pod) -> Option<&String> {
     let spec = pod.spec.as_ref()?;
     if let Some(node) = &spec.node_name {
@@ -213,8 +216,8 @@ fn is_unschedulable(pod: &Pod) -> bool {
     unscheduled.is_some_and(|condition| condition.reason.as_deref() == Some("Unschedulable"))
 }
 
-/// Whether the kubelet has refused the pod for lack of resources. Other reasons, such as a forbidden sysctl, can be
-/// the template's fault on every node.
+/// Whether the kubelet rejected the pod for lack of resources. Other reasons, such as a forbidden sysctl, do not count, because
+/// they may be caused by the template and affect every node.
 fn is_rejected(pod: &Pod) -> bool {
     let Some(status) = &pod.status else {
         return false;
@@ -232,7 +235,7 @@ fn is_rejected(pod: &Pod) -> bool {
         && !has_started
 }
 
-/// A pod that tolerates every taint is also bound to a dead node.
+/// Whether the kubelet has not acknowledged a bound pod in time. A pod that tolerates every taint can be bound to a dead node.
 fn is_unacknowledged(pod: &Pod, now: Timestamp) -> bool {
     let start_time = pod
         .status

@@ -2,8 +2,8 @@
 //!
 //! - Pods on dead, full and faulty nodes count against `maxUnavailable`, so the limit is raised by their number. A change
 //!   can break a pod or make it too large, so a live node only counts if its agent was unavailable before the change.
-//! - Kubernetes takes a pod for outdated if only `spec.commonMetadata` has changed. So the rolling update is paused
-//!   with `OnDelete`, until [`crate::relabel`] has marked the pods of the template's revision as updated.
+//! - Kubernetes considers a pod outdated even if only `spec.commonMetadata` has changed. So the rolling update is paused
+//!   with `OnDelete` until [`crate::relabel`] has marked the pods of the template's revision as updated.
 
 use std::collections::BTreeSet;
 
@@ -21,14 +21,14 @@ use crate::{names, pod_status};
 /// Annotation of a DaemonSet, which the API server increments with each change of the template.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
-/// A pod counts as updated if this label equals [`TEMPLATE_GENERATION`]. The template's hash would do too, but only a
-/// ControllerRevision has it, which the operator may not read.
+/// Kubernetes counts a pod as updated if this label equals [`TEMPLATE_GENERATION`]. The template's hash would also work, but it
+/// is only stored in a ControllerRevision, which the operator may not read.
 pub(crate) const POD_GENERATION: &str = "pod-template-generation";
 
 /// Maximum size of [`names::UNAVAILABLE_NODES`]. All annotations share 256 KiB, and the former template needs most of that.
 const NODE_LIST_BYTES_MAX: usize = 32 << 10;
 
-/// The facts about pods on which the strategy depends. They can change while the DaemonSet does not.
+/// The pod state on which the update strategy depends. It can change without a change to the DaemonSet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Progress {
     skipped: usize,
@@ -47,7 +47,7 @@ impl Progress {
     }
 }
 
-/// Adapts `wanted`, which is to be applied over `live`.
+/// Adapts the update strategy of `wanted`, which is about to be applied over `live`.
 pub(super) fn adapt(wanted: &mut DaemonSet, live: &DaemonSet, agents: &NodeAgents) {
     let revision = wanted.revision();
     let unavailable_nodes = unavailable_nodes(&revision, live, agents);
@@ -74,7 +74,8 @@ pub(super) fn adapt(wanted: &mut DaemonSet, live: &DaemonSet, agents: &NodeAgent
 
 /// Number of excused pods that count against `maxUnavailable`.
 fn count_skipped(revision: &str, unavailable_nodes: &BTreeSet<&str>, agents: &NodeAgents) -> usize {
-    // Kubernetes replaces an outdated pod that is unavailable at once, and not every version counts it until then.
+    // Skip outdated pods: Kubernetes replaces an unavailable outdated pod immediately, and not every version counts it before
+    // that.
     agents
         .pods
         .iter()
@@ -83,7 +84,7 @@ fn count_skipped(revision: &str, unavailable_nodes: &BTreeSet<&str>, agents: &No
         .count()
 }
 
-/// Whether Kubernetes leaves outdated pods alone.
+/// Whether the rolling update is paused with `OnDelete`.
 pub(super) fn is_paused(set: &DaemonSet) -> bool {
     let strategy = set
         .spec
@@ -92,8 +93,8 @@ pub(super) fn is_paused(set: &DaemonSet) -> bool {
     strategy.is_some_and(|strategy| strategy.type_.as_deref() == Some("OnDelete"))
 }
 
-/// The value of [`POD_GENERATION`] that the pods of the template's revision need. None unless the update is paused,
-/// so that `kubectl rollout restart` works.
+/// The value of [`POD_GENERATION`] that marks pods of the template's revision as updated. `None` unless the update is paused, so
+/// that `kubectl rollout restart` still works.
 pub(crate) fn generation_label(set: &DaemonSet) -> Option<&String> {
     if !is_paused(set) || !is_processed(set) {
         return None;
@@ -110,7 +111,8 @@ fn unavailable_nodes<'a>(
     let recorded = recorded_unavailable_nodes(live);
     let present = live.revision();
 
-    // One unproven template must not excuse the next. A rollback may start from it, because its target is proven.
+    // When one unproven template replaces another, excuse no further nodes: the first may have broken them. A rollback may excuse
+    // more nodes, because its target is proven.
     let good = former_template(live).map(|former| pod_status::template_revision(&former));
     let is_present_proven = good.as_ref().is_none_or(|good| *good == present);
     let is_rollback = good.is_some_and(|good| good == revision);
@@ -119,7 +121,7 @@ fn unavailable_nodes<'a>(
         return recorded;
     }
 
-    // If no agent is ready, the nodes are not the cause, and excusing all of them would leave nothing to judge.
+    // If no agent is ready, the nodes are not the cause. Excusing all of them would leave no pod to judge the change by.
     let is_any_ready = agents.pods.iter().any(|pod| pod.state == State::Ready);
 
     let mut nodes = BTreeSet::new();
@@ -129,7 +131,7 @@ fn unavailable_nodes<'a>(
         let was_recorded = recorded.contains(node);
         let is_unavailable = match pod.state {
             State::Unschedulable => was_recorded || pod.revision == present,
-            // An agent that the failed change has broken works again after the rollback.
+            // Do not excuse an agent that the failed change has broken: it should work again after the rollback.
             State::Unready => is_any_ready && (was_recorded || is_present_proven),
             State::Ready | State::Lost => false,
         };
@@ -149,7 +151,7 @@ fn needs_pause(revision: &str, live: &DaemonSet, agents: &NodeAgents) -> bool {
         .filter(|pod| pod.revision == revision)
         .collect();
     if revision != live.revision() {
-        // After a rollback or a revert, they may be from a template with other metadata.
+        // After a rollback or a revert, these pods may come from a template with different metadata.
         return !kept.is_empty();
     }
     if !is_paused(live) {
@@ -159,7 +161,7 @@ fn needs_pause(revision: &str, live: &DaemonSet, agents: &NodeAgents) -> bool {
         return true;
     }
 
-    // The status proves that the controller has seen the labels. It does not tell whether misscheduled pods are updated.
+    // The status shows whether the controller has seen the labels, but not whether misscheduled pods are updated.
     let status = live.status.clone().unwrap_or_default();
     let mut updated = status.updated_number_scheduled.unwrap_or(0);
     let label = generation_label(live);

@@ -15,7 +15,7 @@ use operator_plan::security;
 /// Volume for the gossip state of a client with persistent data.
 const GOSSIP_VOLUME: &str = "consul-gossip";
 
-/// Changes the template of client pods as `spec.clientPods` asks for.
+/// Applies `spec.clientPods` to the template of client pods.
 pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, what: PodRole) {
     let Some(ClientPods {
         host_ports,
@@ -26,6 +26,7 @@ pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, 
     else {
         return;
     };
+
     if what == PodRole::ClientAgents && *host_ports {
         let api = security::api_ports(cluster);
         for port in template.agent().ports.iter_mut().flatten() {
@@ -34,6 +35,7 @@ pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, 
             }
         }
     }
+
     match (what, host_path, storage) {
         (PodRole::ClientAgents, Some(root), _) => {
             let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
@@ -43,8 +45,8 @@ pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, 
             let data = typed! { Volume { name: "data", host_path } };
             keep_data(template);
             push(&mut template.pod().volumes, data);
-            // The kubelet creates the directory for root, and applies no `fsGroup` to it. The agent
-            // still has no capabilities.
+            // Run as root: the kubelet creates the directory as root and does not apply `fsGroup` to it. The agent still has no
+            // capabilities.
             let context = template.agent().security_context.get_or_insert_default();
             context.run_as_user = Some(0);
             context.run_as_non_root = Some(false);
@@ -66,7 +68,7 @@ fn keep_data(template: &mut Template) {
     push(&mut template.agent().volume_mounts, mount);
 }
 
-/// Whether the live StatefulSet has other volume claims, which no update can change.
+/// Whether the live StatefulSet has different volume claim templates. They are immutable, so an update cannot fix that.
 pub(crate) fn has_other_claims(live: &StatefulSet, wanted: &StatefulSet) -> bool {
     let claim = |set: &StatefulSet| {
         let claims = set.spec.as_ref()?.volume_claim_templates.as_ref()?;

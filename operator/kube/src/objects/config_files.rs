@@ -1,7 +1,7 @@
 //! The configuration files of one revision: their ConfigMap, and how pods mount it.
 //!
-//! A change that needs a restart goes into another ConfigMap, so a pod keeps its files until it is replaced. Each server
-//! has its own copy, so that a setting which needs no restart can reach one server first.
+//! A change that needs a restart goes into a new ConfigMap, so a pod keeps its files until it is replaced. Each server has its
+//! own copy of the files, so that a reloadable setting can be tried on one server first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,13 +26,14 @@ const MOUNT: &str = "/consul/revision";
 /// Volume with the recovery orders of the shared ConfigMap, without its configuration.
 const ORDERS_VOLUME: &str = "consul-orders";
 
-/// The copy that clients read. For servers it is the last one that has passed its trial.
+/// Name of the common copy, which clients read. In the servers' ConfigMap, it holds the last configuration that passed its trial.
 const COMMON: &str = "agent";
 
-/// Largest configuration of which a ConfigMap of 1 MiB holds all copies. With a larger one, servers read the common copy.
+/// Maximum configuration size for which all copies fit in a 1 MiB ConfigMap. Above it, servers read the common copy.
 const COPY_BYTES_MAX: usize = 120_000;
 
-/// The file with the hash of the live settings, and the configuration. See [`names::LIVE_SETTINGS_FILE`] for the order.
+/// The file names of one copy: the hash of the live settings, then the configuration. See [`names::LIVE_SETTINGS_FILE`] for the
+/// order.
 fn file_names(copy: impl std::fmt::Display) -> [String; 2] {
     [format!("{copy}-live.json"), format!("{copy}.json")]
 }
@@ -41,7 +42,7 @@ fn has_copies(cluster: &ConsulCluster, role: PodRole) -> bool {
     role.is_server() && support::role_text(cluster, role).len() <= COPY_BYTES_MAX
 }
 
-/// The revision of the servers. Those that read the common copy have other arguments, so they need another label and
+/// The revision of the servers. Servers that read the common copy have different arguments, so they get a different label and
 /// ConfigMap. A template from before release 0.5.0 keeps its label.
 pub(super) fn server_revision(
     cluster: &ConsulCluster,
@@ -78,7 +79,7 @@ pub(crate) fn mounted_files(pod: Option<&PodSpec>) -> Option<&str> {
     Some(&volume.config_map.as_ref()?.name)
 }
 
-/// Gives pods the files of their revision. The label does not cover this.
+/// Mounts the configuration files of the revision. The revision label does not include these mounts.
 pub(super) fn mount(
     template: &mut Template,
     cluster: &ConsulCluster,
@@ -86,7 +87,7 @@ pub(super) fn mount(
     revision: &Revision,
 ) {
     let name = own_name(cluster);
-    // A pod keeps its volumes when it is resized.
+    // The name excludes resources, because a pod keeps its volumes when it is resized in place.
     let of_revision = names::config_files(name, &revision.without_resources);
     let orders = typed! { ConfigMapVolumeSource {
         name: names::config(name),
@@ -119,7 +120,7 @@ pub(super) fn mount(
     add_namespace(agent, cluster);
 }
 
-/// Gives a container the variable `POD_NAMESPACE`: part of the owner by which an agent recognises a copied volume.
+/// Adds the variable `POD_NAMESPACE` to a container. It is part of the owner name by which an agent detects a copied volume.
 pub(super) fn add_namespace(agent: &mut Container, cluster: &ConsulCluster) {
     let variable = field_variable("POD_NAMESPACE", "metadata.namespace");
     if !pods::has_name(&cluster.spec.env, &variable.name) {
@@ -146,7 +147,7 @@ pub(crate) fn config_files(cluster: &ConsulCluster, role: PodRole, name: &str) -
     map
 }
 
-/// Sets all copies but those of these servers back to the common one.
+/// Resets every copy to the live common copy, except those of the servers in `first`.
 pub(crate) fn limit_to_servers(map: &mut ConfigMap, live: &Data, first: &BTreeSet<usize>) {
     if !file_names(0).iter().all(|file| live.contains_key(file)) {
         return;

@@ -14,15 +14,14 @@ use operator_plan::pods::{self, Manifest, Pod, PodKind, Template};
 use operator_plan::security;
 use operator_plan::security::agent_files::{self, HTTPS_PORT};
 
-/// Number of pods after the first one, with the growing delays of Kubernetes in between: ten minutes
-/// together. What still fails then needs a person.
+/// The Job's `backoffLimit`. With Kubernetes' backoff, the retries take ten minutes in total. A failure after that needs user
+/// action.
 const RETRIES: i32 = 6;
 
-/// Mount path of the access to the other cluster.
+/// Mount path of the credentials for the source cluster.
 const FROM_MOUNT: &str = "/from";
 
-/// The Job. Its label [`names::REVISION`] stands for everything that its pod gets, so that a
-/// corrected spec leads to another one.
+/// Builds the copy Job. Its label [`names::REVISION`] is a hash of the pod template, so a corrected spec results in a new Job.
 pub(crate) fn data_copy(
     cluster: &ConsulCluster,
     from: &BootstrapSource,
@@ -33,7 +32,7 @@ pub(crate) fn data_copy(
     let mut metadata = cluster.child_metadata(&names::data_copy(own_name(cluster), uid));
     metadata.labels = Some(labels(cluster));
     set_label(&mut metadata, names::REVISION, job_hash::of_copy(&template));
-    // After the hash, so that a change interrupts no copy.
+    // Add the common metadata after hashing, so that changing it does not interrupt a copy.
     common_metadata::add(template.metadata(), &cluster.spec.common_metadata);
     pods::select_linux(&mut template);
 
@@ -59,7 +58,7 @@ fn template(cluster: &ConsulCluster, from: &BootstrapSource, image: &str) -> Tem
         "migrate".to_owned(),
         format!("-from={}", from.address),
         format!("-report-file={REPORT}"),
-        // For the log: texts name only the first objects that were left out.
+        // Use JSON in the log, because the text format lists only the first skipped objects.
         "-format=json".to_owned(),
         format!(
             "-catalog={}",
@@ -74,7 +73,7 @@ fn template(cluster: &ConsulCluster, from: &BootstrapSource, image: &str) -> Tem
     let mounted = |(volume, path): (Volume, _)| (read_only_mount(&volume.name, path), volume);
     let (mounts, volumes) = target.into_iter().chain(source).map(mounted).unzip();
 
-    // Both clusters are reached directly, whatever proxy the platform gives to its pods.
+    // Connect to both clusters directly, even if the platform injects proxy settings into pods.
     let env = vec![variable("NO_PROXY", "*")];
     let resources = typed! { ResourceRequirements { requests: quantities("10m", "64Mi") } };
     let pod = Pod {
@@ -86,7 +85,8 @@ fn template(cluster: &ConsulCluster, from: &BootstrapSource, image: &str) -> Tem
     pods::template(cluster, pod)
 }
 
-/// The access to this cluster, through the Service that selects ready servers. Returns its files.
+/// Adds the flags for reaching this cluster through the Service that selects ready servers. Returns the volume with the
+/// credentials, if any.
 fn add_target(cluster: &ConsulCluster, args: &mut Vec<String>) -> Option<Volume> {
     let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
     let host = format!("{}.{namespace}.svc", own_name(cluster));
@@ -94,7 +94,7 @@ fn add_target(cluster: &ConsulCluster, args: &mut Vec<String>) -> Option<Volume>
     let mut files = Vec::new();
     if security::has_https(cluster) {
         files.push(agent_files::AUTHORITIES);
-        // A certificate of the user has this name, but perhaps not that of the Service.
+        // A user-provided certificate has this name, but may lack the name of the Service.
         let name = security::certificate_name(cluster, true);
         args.extend([
             format!("-to=https://{host}:{HTTPS_PORT}"),
@@ -112,7 +112,7 @@ fn add_target(cluster: &ConsulCluster, args: &mut Vec<String>) -> Option<Volume>
     (!files.is_empty()).then(|| secret_volume("to", secret, k8s::files(&files)))
 }
 
-/// The access to the other cluster. Returns its files.
+/// Adds the flags for reaching the source cluster. Returns the volume with the credentials, if any.
 fn add_source(from: &BootstrapSource, args: &mut Vec<String>) -> Option<Volume> {
     let mut secrets = Vec::new();
     for (_, name, key) in from.secrets() {

@@ -20,7 +20,7 @@ use operator_plan::security;
 
 /// Mount path of the files with the addresses of the load balancers.
 const ADDRESSES: &str = "/consul/addresses";
-/// Name of their volume.
+/// Name of the volume with the load balancers' addresses.
 const VOLUME: &str = "consul-addresses";
 /// Argument of agents that advertise the address of their pod.
 const ADVERTISE_POD: &str = "-advertise=$(POD_IP)";
@@ -30,9 +30,9 @@ const NODE_IP: &str = "CONSUL_NODE_IP";
 /// The gossip pools in which a server advertises its external address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Pools {
-    /// That of its datacenter, and that of all datacenters.
+    /// The LAN pool and the WAN pool.
     LanAndWan,
-    /// Only that of all datacenters.
+    /// Only the WAN pool.
     Wan,
 }
 
@@ -47,8 +47,8 @@ impl Pools {
         }
     }
 
-    /// Configuration file with the address of a server. There is one for each case, so that a pod
-    /// restarts as it was while the spec changes.
+    /// Name of the configuration file with a server's address. Each variant has its own file, so that a pod that restarts during
+    /// a spec change keeps its configuration.
     pub(crate) fn file(self, ordinal: impl std::fmt::Display) -> String {
         match self {
             Pools::LanAndWan => format!("lan-{ordinal}.json"),
@@ -56,11 +56,11 @@ impl Pools {
         }
     }
 
-    /// The content of that file.
+    /// The content of the configuration file with a server's address.
     ///
-    /// Behind a load balancer, all machines may have the address of one node or proxy, so the limit of
-    /// connections from one address is off unless the spec has one. The limit of all connections
-    /// stays. In this file, the setting takes effect at a server's next start and causes none.
+    /// Behind a load balancer, all clients may appear to come from one node or proxy, so the per-address connection limit is
+    /// disabled unless the spec sets one. The total connection limit still applies. Because the setting is in this file, it takes
+    /// effect at a server's next start and triggers no restart.
     pub(crate) fn settings(self, cluster: &ConsulCluster, address: IpAddr) -> String {
         const LIMIT: &str = "rpc_max_conns_per_client";
         let has_limit = |config: &Value| {
@@ -75,7 +75,7 @@ impl Pools {
         file.to_string()
     }
 
-    /// The key of the address in that file.
+    /// The configuration key for the advertised address.
     pub(crate) fn key(self) -> &'static str {
         match self {
             Pools::LanAndWan => "advertise_addr",
@@ -123,6 +123,7 @@ fn server(template: &mut Template, cluster: &ConsulCluster, access: &ExternalAcc
         let flag = "-hcl=auto_encrypt { allow_tls = true }";
         push(&mut agent.args, flag.to_owned());
     }
+
     let pools = Pools::of(access);
     match access.access_type {
         ExternalAccessType::HostPort => {
@@ -157,7 +158,7 @@ fn client(agent: &mut Container, gossip_port: u16) {
             port.host_port = Some(port.container_port);
         }
     }
-    // An address without a port would get the client's own.
+    // Without an explicit port, the join address would use the client's own gossip port.
     let mut args = agent.args.iter_mut().flatten();
     if let Some(join) = args.find(|arg| arg.starts_with("-retry-join=")) {
         join.push_str(":8301");
@@ -176,8 +177,8 @@ fn add_node_address(agent: &mut Container) {
     push(&mut agent.env, field_variable(NODE_IP, "status.hostIP"));
 }
 
-/// The Service of one server. It includes a pod that is not ready, which only becomes ready when the
-/// others reach it.
+/// The Service of one server. It also publishes a pod that is not ready, because the pod only becomes ready once the other
+/// servers can reach it.
 pub(crate) fn server_service(
     cluster: &ConsulCluster,
     options: &ServiceOptions,

@@ -1,5 +1,5 @@
-//! The Job that checks a change in advance. Its pod is that of a server or a client, with a command that validates the
-//! configuration instead of starting the agent. So it fails for most reasons for which that pod would.
+//! The Job that checks a change in advance. It uses the pod template of a server or a client, but validates the configuration
+//! instead of starting the agent. So it fails for most of the reasons for which the real pod would fail.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ use operator_plan::plan::rollout::check::CheckSize;
 use operator_plan::pods::{Manifest, Template};
 use operator_plan::security::{self, agent_files::HTTPS_PORT};
 
-/// How long the kubelet tries to pull the image. After that, a new Job goes on.
+/// Time limit of a Job, and so of the kubelet's attempts to pull the image. A new Job continues after that.
 const TIME_LIMIT_SECONDS: i64 = 3600;
-/// Time until Kubernetes deletes a Job that has ended. After that, a refused image is checked again.
+/// Time until Kubernetes deletes a finished Job. A rejected image is then checked again.
 const KEPT_SECONDS: i32 = 3600;
 
 /// The command of a sidecar in a Job. The container is created, but cannot run.
 const MISSING_COMMAND: &str = "/consulcluster-check";
 
-/// Hash of what a check examines. `podMetadata`, sidecars and resources are left to the trial.
+/// Hash of the inputs of a check. It excludes `podMetadata`, sidecars and resources, which only the trial tests.
 pub(crate) fn check_hash(cluster: &ConsulCluster, image: &str, role: PodRole) -> String {
     let agent = agent_template(cluster, image, role);
     let mut pod = check_template(cluster, role, agent, CheckSize::Small).to_json()["spec"].take();
@@ -33,7 +33,7 @@ pub(crate) fn check_hash(cluster: &ConsulCluster, image: &str, role: PodRole) ->
     hash_with_common_metadata(cluster, &operator_plan::plan::hash(&pod.to_string()))
 }
 
-/// Extends a hash by `spec.commonMetadata`, for which admission may refuse or change a pod.
+/// Mixes `spec.commonMetadata` into a hash, because admission may reject or mutate a pod based on that metadata.
 fn hash_with_common_metadata(cluster: &ConsulCluster, hash: &str) -> String {
     let common = &cluster.spec.common_metadata;
     if common.is_empty() {
@@ -42,8 +42,7 @@ fn hash_with_common_metadata(cluster: &ConsulCluster, hash: &str) -> String {
     operator_plan::plan::hash(&format!("{hash} {}", serde_json::json!(common)))
 }
 
-/// The Job of a check. Its name stands for everything that the pod gets, so its result is never taken for that of
-/// another one.
+/// The Job of a check. Its name contains a hash of the whole pod, so the results of different checks are never confused.
 pub(crate) fn check_job(
     cluster: &ConsulCluster,
     image: &str,
@@ -56,7 +55,7 @@ pub(crate) fn check_job(
     job(cluster, template, &hash)
 }
 
-/// The Job that shows whether Kubernetes would run a check with another template than the checked one.
+/// The control Job, which shows whether Kubernetes would run a check with a template other than the one being checked.
 pub(crate) fn control_job(
     cluster: &ConsulCluster,
     other: &PodTemplateSpec,
@@ -65,8 +64,8 @@ pub(crate) fn control_job(
     idle_job(cluster, without_sidecars(other, size))
 }
 
-/// The Jobs that query the cluster's Service from the last good template: one with the spec's DNS settings, and its
-/// control with the former ones. None if the settings have not changed, or are the defaults.
+/// Two Jobs that query the cluster's Service with the last good template: one with the spec's DNS settings, and a control with
+/// the previous settings. `None` if the settings are unchanged or are the defaults.
 pub(crate) fn dns_jobs(
     cluster: &ConsulCluster,
     good: &PodTemplateSpec,
@@ -151,9 +150,9 @@ pub(crate) fn retry_job(cluster: &ConsulCluster, image: &str, role: PodRole) -> 
     command_job(&cluster, template, vec!["version".to_owned()])
 }
 
-/// A Job with the template of a workload, whose agent exits at once.
+/// A Job that uses a workload's template but only runs `version`.
 fn idle_job(cluster: &ConsulCluster, mut template: Template) -> Manifest<Job> {
-    // The spec's common metadata may be what blocks pods.
+    // Use the template's own common metadata, because the spec's may be the reason why pods are rejected.
     let mut cluster = cluster.clone();
     cluster.spec.common_metadata = common_metadata::recorded(template.metadata());
     command_job(&cluster, template, vec!["version".to_owned()])
@@ -225,7 +224,7 @@ fn check_template(
     let agent = template.agent();
     // `-report` also makes a missing certificate an error.
     let command = ["validate".to_owned(), format!("-report={REPORT}")];
-    // All but the command `agent`.
+    // Keep the flags and drop the `agent` sub-command.
     let flags = agent.args.take().into_iter().flatten().skip(1);
     agent.args = Some(command.into_iter().chain(flags).collect());
     add_namespace(agent, cluster);
@@ -237,7 +236,7 @@ fn set_size(agent: &mut Container, size: CheckSize) {
     if size == CheckSize::Small {
         agent.resources = Some(typed! { ResourceRequirements {
             requests: quantities("10m", "32Mi"),
-            // Some quotas ask for limits.
+            // Some resource quotas require limits.
             limits: quantities("1", "256Mi"),
         }});
     }
@@ -253,7 +252,7 @@ fn job_template(cluster: &ConsulCluster, mut template: Template) -> Template {
     labels.extend(jobs.labels);
     labels.remove(names::SERVES);
     set_label(metadata, names::ROLE, names::IMAGE_CHECK);
-    // Part of the node name. A StatefulSet sets it for its pods.
+    // The node name includes this label, which the StatefulSet controller normally sets.
     set_label(metadata, "apps.kubernetes.io/pod-index", "0");
 
     let pod = template.pod();
@@ -274,7 +273,8 @@ fn job_template(cluster: &ConsulCluster, mut template: Template) -> Template {
     template
 }
 
-/// The image may be for the processors of some nodes only. Rules that keep agents apart would leave no node.
+/// Keeps node affinity, because the image may support only some nodes' CPU architecture. Drops pod anti-affinity, which could
+/// leave no node for the Job.
 fn keep_only_node_affinity(template: &mut Template) {
     let of_user = template.user.affinity.get_or_insert_default();
     of_user.retain(|kind, rules| kind == "nodeAffinity" && !rules.is_null());

@@ -104,7 +104,7 @@ fn hash(template: &Template, mut json: Value, orders: &[Order]) -> String {
     operator_plan::plan::hash(&template.user.fill_in(json).to_string())
 }
 
-/// Reorders the objects at a path, which leads through all elements of lists.
+/// Moves `fields` to the front of each object at `path`. At a list, the path continues into every element.
 fn move_to_front(json: &mut Value, path: &str, fields: &[&str]) {
     let (first, rest) = path.split_once('.').unwrap_or((path, ""));
     if let Value::Array(list) = json {

@@ -25,16 +25,16 @@ pub(super) const DATA: &str = "/consul/data";
 /// Mount path of the configuration.
 pub(super) const CONFIG: &str = "/consul/config";
 
-/// How long a server still accepts connections after its pod was deleted. kube-proxy updates its rules at most once a
-/// second. Not a `preStop` hook, which can only sleep since Kubernetes 1.30.
+/// How long a server keeps accepting connections after its pod was deleted, because kube-proxy updates its rules at most once a
+/// second. A `preStop` hook is not used, because its sleep action needs Kubernetes 1.30.
 const SHUTDOWN_DELAY: &str = "2s";
 
-/// What the pods of a template run.
+/// The kind of agent that a pod template runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PodRole {
     /// The first server while it forms the cluster.
     FirstServer,
-    /// Every server after that.
+    /// All servers once the cluster is formed.
     Servers,
     /// Clients of the StatefulSet.
     Clients,
@@ -75,23 +75,25 @@ impl PodRole {
     }
 }
 
-/// The pod template without its label [`names::REVISION`], and the hashes for that.
+/// The pod template without the label [`names::REVISION`], and the hashes from which that label is chosen.
 pub(super) fn template(
     cluster: &ConsulCluster,
     image: &str,
     what: PodRole,
 ) -> (Template, Revision) {
     let template = unnamed(cluster, image, what);
-    // The first server gets the hash of its later configuration, from which it only differs by
-    // `-bootstrap`.
+    // Hash the first server as a regular server. The two templates differ only in `-bootstrap`.
     let mut lasting = match what {
         PodRole::FirstServer => unnamed(cluster, image, PodRole::Servers),
         _ => template.clone(),
     };
-    // Release 0.2.0 added no anti-affinity to that of the spec, and a new operator restarts no server.
+
+    // Hash the spec's affinity without the added anti-affinity, as release 0.2.0 did, so that an operator upgrade restarts no
+    // server.
     if let Some(affinity) = cluster.spec.affinity.as_ref().filter(|_| what.is_server()) {
         lasting.pod().affinity = Some(affinity.clone());
     }
+
     // The order in which the code sets fields must not change the hash, or all servers would
     // restart.
     let mut lasting = lasting.to_json();
@@ -100,6 +102,7 @@ pub(super) fn template(
     let hash = |template: &str, config: &str| {
         operator_plan::plan::hash(&format!("{template}\n{config}{own}"))
     };
+
     let restart = support::restart_text(cluster);
     let text = lasting.to_string();
     let current = hash(&text, &restart);
@@ -113,7 +116,7 @@ pub(super) fn template(
     (template, revision)
 }
 
-/// The pod template without that label.
+/// The pod template without the label [`names::REVISION`].
 pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Template {
     let name = own_name(cluster);
     let mut volumes = vec![config_map_volume("config", names::config(name))];
@@ -125,11 +128,13 @@ pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Te
     if cluster.spec.ephemeral || !what.is_server() {
         volumes.push(empty_dir("data"));
     }
+
     let mut labels = names::labels(name);
     labels.extend(names::pods(name, what.role()));
     if what == PodRole::Servers {
         labels.insert(names::SERVES.to_owned(), "true".to_owned());
     }
+
     let pod = Pod {
         kind: match what {
             PodRole::FirstServer | PodRole::Servers => PodKind::Server,
@@ -140,6 +145,7 @@ pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Te
         container: container(cluster, image, what),
         volumes,
     };
+
     let mut template = pods::template(cluster, pod);
     client_data::add_to_template(&mut template, cluster, what);
     external_access::add_to_template(&mut template, cluster, what);
@@ -150,7 +156,7 @@ pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Te
     }
     if what.is_server() && defaults::are_noted(&cluster.metadata) {
         annotate(template.metadata(), names::DEFAULTS, defaults::RELEASE);
-        // No Service leads to the first server.
+        // The first server needs no shutdown delay, because no Service routes to it.
         if what == PodRole::Servers && !pods::has_name(&cluster.spec.env, names::SHUTDOWN_DELAY) {
             let delay = variable(names::SHUTDOWN_DELAY, SHUTDOWN_DELAY);
             push(&mut template.agent().env, delay);
@@ -180,13 +186,15 @@ fn container(cluster: &ConsulCluster, image: &str, what: PodRole) -> Container {
             "metadata.labels['apps.kubernetes.io/pod-index']",
         )),
     }
+
     if what == PodRole::Servers {
-        // Only set for a second bootstrap server, whose data is moved aside.
+        // The key only exists when a second bootstrap server has to move its data aside.
         let name = names::config(own_name(cluster));
         let key = typed! { ConfigMapKeySelector { name, key: names::SET_ASIDE, optional: true } };
         let value_from = typed! { EnvVarSource { config_map_key_ref: key } };
         env.push(typed! { EnvVar { name: names::SET_ASIDE, value_from } });
     }
+
     let api_ports = security::api_ports(cluster).into_iter();
     let mut ports: Vec<_> = api_ports
         .map(|(name, number)| container_port(name, number, "TCP"))
@@ -198,6 +206,7 @@ fn container(cluster: &ConsulCluster, image: &str, what: PodRole) -> Container {
         let authorities = format!("{}/{}", agent_files::MOUNT, agent_files::AUTHORITIES);
         env.push(variable("CONSUL_CACERT", authorities));
     }
+
     ports.extend([
         container_port("gossip", 8301, "TCP"),
         container_port("gossip-udp", 8301, "UDP"),
@@ -248,7 +257,7 @@ fn probes(container: &mut Container, cluster: &ConsulCluster, what: PodRole) {
         }}
     };
 
-    // Every second, because evictions and so all planned restarts wait for it.
+    // Probe every second, because evictions, and so all planned restarts, wait for readiness.
     container.readiness_probe = Some(probe("/v1/agent/ready", 1, 2, 3));
     if what != PodRole::FirstServer {
         // The first server has no liveness probe: a failure would make it leave and restart with
@@ -260,8 +269,7 @@ fn probes(container: &mut Container, cluster: &ConsulCluster, what: PodRole) {
     }
 }
 
-/// The permit is an environment variable, which is read again at every start of the container,
-/// unlike the arguments.
+/// Passes the bootstrap permit as an environment variable. Unlike the arguments, it is read again at every container start.
 fn permit(cluster: &ConsulCluster, what: PodRole) -> Vec<EnvFromSource> {
     if what != PodRole::FirstServer {
         // An explicit empty list: an apply only removes what an earlier one set.
@@ -279,18 +287,19 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
     if what.is_server() {
         args.push("-server".to_owned());
     }
+
     if what == PodRole::FirstServer {
         let permit = permit_of(cluster, "$(POD_NUMBER)");
         args.push("-bootstrap".to_owned());
-        // The permit contains the ordinal. If somebody scales this StatefulSet, the new pods have
-        // the same arguments, and each would otherwise form a cluster of its own.
+        // The permit contains the ordinal. If this StatefulSet is scaled up, the new pods get the same arguments, and each would
+        // otherwise form its own cluster.
         args.push(format!("-bootstrap-permit={}={permit}", names::PERMIT));
-        // The first server leaves gracefully when it stops. A single server and all later ones only
-        // stop.
+        // The first server leaves gracefully when it stops, unless it is the only server. Regular servers stop without leaving.
         if spec.servers > 1 {
             args.push("-hcl=leave_on_terminate = true".to_owned());
         }
     }
+
     let prefix = spec.prefix(name);
     let node = match what {
         PodRole::ClientAgents => format!("{prefix}-client-$(HOST_NAME)"),
@@ -306,11 +315,12 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
         format!("-data-dir={DATA}"),
         format!("-config-dir={CONFIG}"),
         format!("-datacenter={}", spec.datacenter),
-        // For restarts while the operator is not running. A server with `-bootstrap` also looks for
-        // an existing cluster there.
+        // Lets agents rejoin after a restart while the operator is down. A server with `-bootstrap` also uses this address to
+        // look for an existing cluster.
         format!("-retry-join={join}"),
         "-retry-interval=5s".to_owned(),
     ]);
+
     args.extend(agent_files::arguments(cluster));
     args.extend(agent_files::federation_arguments(cluster, what.is_server()));
     args.extend(agent_files::mesh_argument(cluster));

@@ -1,4 +1,4 @@
-//! The label by which the operator sees whether a pod was started with what the spec asks for.
+//! The revision label, which shows whether a pod was started with the current spec.
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -13,25 +13,24 @@ pub(super) type Live<'a> = (&'a ObjectMeta, &'a PodTemplateSpec);
 /// Hashes of what the pods of a template are started with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Revision {
-    /// Covers the template, and of the configuration only what needs a restart.
+    /// Covers the template and the part of the configuration that needs a restart.
     pub current: String,
-    /// Covers the whole configuration. The label of release 0.1.0.
+    /// Covers the whole configuration. Release 0.1.0 used this hash as the label.
     pub former: String,
     /// Covers the same as `current`, except for the resources of the agent.
     pub without_resources: String,
 }
 
-/// Maximum number of noted labels. Pods get the newest one soon after a change, so older ones are of no
-/// use.
+/// Maximum number of labels in the annotation [`names::RESIZABLE`]. Pods get the newest label soon after a change, so older ones
+/// are not needed.
 const RESIZABLE_MAX: usize = 8;
 
 impl Revision {
     /// The label for the pods of a workload.
     ///
-    /// A new operator must restart nothing. So a workload keeps its label of release 0.1.0 while the
-    /// current hash stays the same. When the configuration changes, that label cannot be computed any
-    /// more, and an annotation still says what it stands for. This is for clusters that an operator
-    /// of release 0.1.0 has configured, and needed while upgrades from there are supported.
+    /// An operator upgrade must not restart pods, so a workload keeps its label from release 0.1.0 while the current hash is
+    /// unchanged. After a configuration change, that label can no longer be computed, so an annotation maps it to the current
+    /// hash. This is needed as long as upgrades from release 0.1.0 are supported.
     pub(super) fn label(&self, workload: &mut ObjectMeta, live: Option<Live<'_>>) -> String {
         let former = live.and_then(|live| self.former_label(live));
         if let Some(label) = &former {
@@ -40,7 +39,7 @@ impl Revision {
         former.unwrap_or_else(|| self.current.clone())
     }
 
-    /// The label of the live template, if it stands for the current hash.
+    /// The live template's label, if it is a release 0.1.0 label that is equivalent to the current hash.
     fn former_label(&self, (metadata, template): Live<'_>) -> Option<String> {
         let label = pod_status::revision(template.metadata.as_ref()?);
         let annotations = metadata.annotations.as_ref();
@@ -53,9 +52,8 @@ impl Revision {
         format!("{label}={}", self.current)
     }
 
-    /// Notes that this label and those of the live workload stand for the same configuration, if they
-    /// only differ in the resources of the agent. The labels themselves cannot tell: they cover the
-    /// resources as the spec has them, and the API server stores them in another form.
+    /// Records in an annotation which labels differ from `label` only in the agent's resources. Comparing hashes cannot show
+    /// this: they cover the resources as written in the spec, and the API server stores them in normalized form.
     pub(super) fn note_resizable(
         &self,
         workload: &mut ObjectMeta,

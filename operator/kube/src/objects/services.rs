@@ -22,7 +22,7 @@ pub(crate) fn services(cluster: &ConsulCluster) -> Vec<Service> {
     all
 }
 
-/// A Service with the options of the spec, and no others: an apply removes what an earlier one set.
+/// Builds a Service with exactly the options of the spec. An apply removes options that an earlier apply set.
 pub(super) fn service_with(
     mut metadata: ObjectMeta,
     mut spec: ServiceSpec,
@@ -37,7 +37,7 @@ pub(super) fn service_with(
         external_traffic_policy,
     } = options.clone();
 
-    // The operator finds its objects by its own labels.
+    // The operator's labels take precedence, because it finds its objects by them.
     labels.extend(metadata.labels.unwrap_or_default());
     metadata.labels = Some(labels);
     metadata.annotations = non_empty(&annotations);
@@ -91,7 +91,7 @@ fn headless(cluster: &ConsulCluster) -> Service {
     typed! { Service { metadata: cluster.child_metadata(&names::server(name)), spec } }
 }
 
-/// Service for applications. It leads to ready servers.
+/// The Service for applications. It routes to ready servers.
 fn api_service(cluster: &ConsulCluster) -> Service {
     let name = own_name(cluster);
     let spec = typed! { ServiceSpec { selector: serving(name), ports: api_ports(cluster) } };
@@ -99,7 +99,7 @@ fn api_service(cluster: &ConsulCluster) -> Service {
     service_with(cluster.child_metadata(name), spec, &options)
 }
 
-/// The Service for DNS. Resolvers only ask port 53, and agents may not listen on it.
+/// The Service for DNS. It maps port 53, the only one that resolvers use, to the agents' unprivileged DNS port.
 fn dns(cluster: &ConsulCluster, dns: &Dns) -> Service {
     let name = own_name(cluster);
     let metadata = cluster.child_metadata(&names::dns(name));

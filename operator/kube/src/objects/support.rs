@@ -1,4 +1,4 @@
-//! Supporting objects: account, configuration, disruption budget, and those for the bootstrap.
+//! Supporting objects: ServiceAccount, configuration, disruption budget, and the objects for the bootstrap.
 
 use serde_json::{Map, Value, json};
 
@@ -85,7 +85,8 @@ pub(super) fn live_settings_text(cluster: &ConsulCluster) -> Option<String> {
     (!live.is_empty()).then(|| json!({"node_meta": {names::LIVE_SETTINGS: live}}).to_string())
 }
 
-/// Key of the configuration file while it is checked. It stands for the content, so a check never reads a former one.
+/// ConfigMap key of a configuration file that is being checked. It contains a hash of the content, so a check never reads an
+/// outdated file.
 pub(super) fn unchecked_key(cluster: &ConsulCluster, role: PodRole) -> String {
     let hash = operator_plan::plan::hash(&role_text(cluster, role));
     format!("{}{hash}", names::UNCHECKED)

@@ -27,7 +27,7 @@ fn full() -> ConsulCluster {
     )
 }
 
-/// The fields that configure Services and add to pods.
+/// A cluster that sets the Service options and the pod additions.
 fn options() -> ConsulCluster {
     cluster(
         "{servers: 3, clients: 1, clientDaemonSet: true, networkPolicy: true, \
@@ -130,7 +130,7 @@ fn secure(cluster: ConsulCluster) -> ConsulCluster {
     at(cluster, Stage::Full, Stage::Full, Stage::Full)
 }
 
-/// A change here restarts nobody, but checks images anew whose check has not ended.
+/// A change to this file restarts no agent, but restarts any unfinished image check.
 #[test]
 fn the_job_that_checks_an_image_matches_the_golden_file() {
     let job = image_check(&secure(cluster("{servers: 3}")), IMAGE);
@@ -196,7 +196,7 @@ fn data_is_copied_with_the_access_to_both_clusters() {
     let pod = &job.to_json()["spec"]["template"]["spec"];
     let volumes = pod["volumes"].as_array().unwrap();
     assert_eq!(volumes[0]["secret"]["secretName"], "demo-server-secure");
-    // Only what the agent needs: the Secret has the private key of the servers, too.
+    // Mount only these keys, because the Secret also has the servers' private key.
     let items = volumes[0]["secret"]["items"].as_array().unwrap();
     let keys: Vec<_> = items.iter().map(|item| &item["key"]).collect();
     assert_eq!(keys, ["ca.pem", "token"]);
@@ -400,14 +400,14 @@ fn names_that_the_operator_uses_are_refused_in_the_spec() {
     for pod in pod_specs(&secure(full())) {
         let agent = &pod["containers"][0];
         for name in texts(&agent["env"], "name") {
-            // The operator leaves this one to a spec that has it.
+            // The spec may define POD_NAMESPACE; the operator then omits its own.
             assert!(
                 OPERATOR_VARIABLES.contains(&name.as_str()) || name == "POD_NAMESPACE",
                 "{name}"
             );
         }
         for name in texts(&pod["volumes"], "name") {
-            // A new refusal would be a break, so later volumes have a prefix instead.
+            // Rejecting more names would break existing specs, so newer volumes use a prefix instead.
             assert!(
                 OPERATOR_VOLUMES.contains(&name.as_str()) || name.starts_with("consul-"),
                 "{name}"
@@ -432,7 +432,7 @@ fn dns_that_is_turned_off_leaves_no_service_and_no_rule() {
 /// The label that release 0.1.0 gave the servers of a cluster with `log_level: debug`.
 const FORMER: &str = "68b4e984ea";
 
-/// The StatefulSet of the servers over a live one, and the label of its pods.
+/// Builds the servers' StatefulSet on top of a live one, and returns it with its revision label.
 fn over(live: &StatefulSet, config: &str) -> (StatefulSet, String) {
     next(Some(live), &format!("{{servers: 3, config: {config}}}"))
 }
@@ -455,7 +455,7 @@ fn a_new_operator_keeps_the_label_of_release_0_1_0_until_a_restart_is_needed() {
         upgraded.spec, former.spec,
         "a DaemonSet would restart its pods after any change"
     );
-    // The former hash of these configurations is another one.
+    // These configurations have different release 0.1.0 hashes.
     let mut live = upgraded;
     for config in [
         "{log_level: info}",
@@ -469,7 +469,7 @@ fn a_new_operator_keeps_the_label_of_release_0_1_0_until_a_restart_is_needed() {
     let (changed, label) = over(&live, "{raft_trailing_logs: 5000}");
     assert_ne!(label, FORMER);
     assert!(changed.to_json()["metadata"]["annotations"][names::FORMER_REVISION].is_null());
-    // Somebody keeps the annotation.
+    // A stale annotation has no effect.
     let mut kept = changed;
     kept.metadata.annotations = live.metadata.annotations.clone();
     assert_eq!(over(&kept, "{}").1, current);

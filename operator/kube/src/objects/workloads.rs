@@ -62,8 +62,8 @@ pub(crate) fn servers(
     let mut set = stateful_set(cluster, image, PodRole::Servers, replicas, live);
     let spec = set.typed.spec.get_or_insert_default();
 
-    // Claim templates cannot change, so volumes grow through their claims. This also keeps the
-    // templates of an earlier resource, whose StatefulSet was adopted.
+    // Claim templates are immutable, so keep the live ones; volumes are expanded through their claims. This also covers a
+    // StatefulSet that was adopted from an earlier resource.
     let claims = live.and_then(|live| live.spec.as_ref()?.volume_claim_templates.clone());
     spec.volume_claim_templates = claims.or_else(|| server_claims(cluster));
 
@@ -100,7 +100,7 @@ pub(crate) fn client_set(
         );
         spec.volume_claim_templates = Some(vec![claim]);
 
-        // A hibernation scales the clients to 0.
+        // Retain volumes on scale-down, because hibernation scales the clients to 0.
         let retain = super::storage(cluster).retain;
         set_retention(spec, retain.when_deleted, Retention::Retain);
     }
@@ -140,7 +140,7 @@ pub(crate) fn client_daemon(
 pub(crate) fn resizable(workload: &dyn Workload) -> Vec<String> {
     let annotations = workload.metadata().annotations.as_ref();
     let note = annotations.and_then(|all| all.get(names::RESIZABLE));
-    // The first one is the hash of the configuration.
+    // The first word is the hash of the configuration.
     let labels = note.into_iter().flat_map(|note| note.split(' ').skip(1));
     labels.map(str::to_owned).collect()
 }
@@ -223,13 +223,13 @@ fn stateful_set(
             replicas: i32::try_from(replicas).unwrap_or(i32::MAX),
             selector: selector(cluster, role),
             template,
-            // The operator deletes the pods. New pods get the latest template, or in a trial the one before.
-            // Neither has `-bootstrap`.
+            // The operator deletes pods itself. New pods get the latest template, or the previous one during a trial. Neither has
+            // `-bootstrap`.
             update_strategy: StatefulSetUpdateStrategy { type_: "OnDelete" },
             // With `OrderedReady`, pod 1 would wait for pod 0 to be ready, which needs pod 1 once there
             // are two servers.
             pod_management_policy: "Parallel",
-            // No revision with `-bootstrap` to roll back to.
+            // Keep no history, so that no revision with `-bootstrap` can be rolled back to.
             revision_history_limit: 0,
         }};
         let mut set = typed! { StatefulSet { metadata, spec } };
@@ -238,7 +238,7 @@ fn stateful_set(
     })
 }
 
-/// The template with the label and the files of its revision. Notes on `workload` what the label stands for.
+/// The template with the label and the files of its revision. Also annotates `workload` with the equivalent labels.
 fn labelled_template(
     cluster: &ConsulCluster,
     image: &str,
@@ -255,12 +255,13 @@ fn labelled_template(
     if role == PodRole::Servers && cluster.spec.resources.is_some() {
         revision.note_resizable(workload, &label, live);
     }
-    // A template from before release 0.5.0 stays as it is until its label changes: a new operator restarts nothing.
+    // A template from before release 0.5.0 is kept until its label changes, so that an operator upgrade restarts nothing.
     if !config_files::keeps_shared(&label, live) {
         config_files::mount(&mut template, cluster, role, &revision);
     }
 
-    // Any edit of a template can make Kubernetes replace pods, so within a revision `relabel` chooses the moment.
+    // Any template edit can make Kubernetes replace pods. So within a revision, keep the recorded common metadata; `relabel`
+    // decides when to update it.
     let same = live
         .map(|(_, live)| live)
         .filter(|live| pod_status::template_revision(live) == label);
@@ -270,7 +271,8 @@ fn labelled_template(
     );
     common_metadata::add(template.metadata(), &common);
 
-    // A template from before release 0.7.0 gets the selector with its next revision: a new operator restarts nothing.
+    // A template from before release 0.7.0 gets the OS selector only with its next revision, so that an operator upgrade restarts
+    // nothing.
     if same.is_none_or(pods::selects_os) {
         pods::select_linux(&mut template);
     }

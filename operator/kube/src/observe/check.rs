@@ -25,7 +25,7 @@ use operator_plan::pods::Manifest;
 pub(crate) struct Checks {
     /// The Jobs of the spec's check.
     pub of_spec: Jobs,
-    /// The revision whose check is due or open.
+    /// The revision whose check is due or running.
     pub revision: Option<Wanted>,
     /// The Jobs of the checks before a rollback.
     pub of_rollbacks: BTreeMap<Role, Jobs>,
@@ -36,7 +36,7 @@ pub(crate) struct Checks {
 /// The Jobs of one check.
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
-    /// Names of the Jobs whose results count.
+    /// Names of the Jobs whose results are still needed.
     pub needed: Vec<String>,
     /// The Jobs to try next, in this order, until the API server accepts one.
     pub due: Vec<Manifest<Job>>,
@@ -51,7 +51,7 @@ pub(crate) enum Checked {
     Rollback,
 }
 
-/// How the pod of a Job is read.
+/// Derives a check result from the pod of a Job.
 type PodReader<'a> = &'a dyn Fn(&Pod) -> CheckResult;
 
 impl Jobs {
@@ -65,8 +65,8 @@ impl Jobs {
         job_result::of(snapshot, job.name(), read)
     }
 
-    /// The result of the small Job, or if that cannot run, of one with the agents' resources. If the pod is blocked, a
-    /// control Job with the template `other` shows whether the checked revision is the cause.
+    /// The result of the small Job or, if that cannot run, of a Job with the agents' resources. If the pod is blocked, a control
+    /// Job with the template `other` shows whether the checked revision is the cause.
     fn run(
         &mut self,
         snapshot: &Snapshot,
@@ -111,7 +111,7 @@ impl Jobs {
 
     /// The result for changed DNS settings. None if they have not changed.
     ///
-    /// No trial shows this: a restarted server knows its peers' addresses, but new agents and all Jobs need names.
+    /// A trial would not detect broken DNS: a restarted server knows its peers' addresses, but new agents and all Jobs need DNS.
     fn run_dns(
         &mut self,
         snapshot: &Snapshot,
@@ -133,7 +133,7 @@ impl Jobs {
             CheckResult::Succeeded => CheckResult::Refused(format!(
                 "with spec.dnsPolicy and spec.dnsConfig, a pod cannot reach the cluster's Service: {why}"
             )),
-            // The cluster may be down, and the change its remedy.
+            // The control failed too, so the check is inconclusive: the cluster may be down, and the change may be the fix.
             CheckResult::Refused(_) => CheckResult::Impossible(why),
             other => other,
         })
@@ -141,7 +141,7 @@ impl Jobs {
 }
 
 impl Checks {
-    /// The check of the spec. None if the agents may have what the spec asks for.
+    /// Observes the check of the spec. `None` if no check blocks the change.
     pub(super) fn observe_spec(
         &mut self,
         snapshot: &Snapshot,
@@ -198,7 +198,8 @@ impl Checks {
             return CheckResult::Refused(why);
         }
 
-        // The small pod has not shown what blocked the last attempt. A pod with the agents' resources and sidecars may.
+        // On a retry, also run a pod with the agents' resources and sidecars. It may reveal what blocked the last attempt, which
+        // the small pod did not.
         if wanted.is_retry {
             let job = objects::retry_job(cluster, image, role);
             let read = |pod: &Pod| job_result::of_start(pod, &init_containers, snapshot.now);
@@ -220,7 +221,7 @@ impl Checks {
         self.of_spec.run_dns(snapshot, good, size).unwrap_or(result)
     }
 
-    /// The check of a role's `good` template, which its agents should get instead of the `failed` one.
+    /// Observes the check of a role's `good` template, which is to replace the `failed` one.
     pub(super) fn observe_rollback(
         &mut self,
         snapshot: &Snapshot,
@@ -244,7 +245,7 @@ impl Checks {
         self.state(result, role.into(), Checked::Rollback)
     }
 
-    /// None if the check has passed, or cannot run.
+    /// Converts a result into the check's state. `None` if the check has passed or cannot run.
     fn state(
         &mut self,
         result: CheckResult,
@@ -284,8 +285,8 @@ fn are_checks_on(snapshot: &Snapshot) -> bool {
     snapshot.cluster.spec.update_policy.check_image != Some(false)
 }
 
-/// The image that servers are started with, if changes are checked first. A cluster that is being formed has no servers
-/// to protect, and a hibernated one wakes with what it had.
+/// The servers' current image, if changes must be checked first. No check is needed while the cluster is being formed, or while
+/// it is hibernated, because it wakes with its previous template.
 fn protected_image(snapshot: &Snapshot) -> Option<&str> {
     let set = snapshot.objects.servers.as_ref()?;
     let is_formed = matches!(bootstrap_state(&snapshot.cluster), BootstrapState::Done(_))
@@ -307,7 +308,7 @@ fn good_template_of(snapshot: &Snapshot, role: PodRole) -> Option<PodTemplateSpe
     }
 }
 
-/// Whether agents could lose something by a revision, because it has been neither checked nor in use.
+/// Whether a revision needs a check, because it has been neither checked nor in use.
 fn needs_check(snapshot: &Snapshot, wanted: &Wanted, good: &PodTemplateSpec) -> bool {
     let objects = &snapshot.objects;
     if objects.is_checked(wanted) {

@@ -1,4 +1,4 @@
-//! How far the copy of another cluster's data is, for `spec.bootstrap.from`.
+//! Observes the progress of the data copy from another cluster, for `spec.bootstrap.from`.
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt as _;
@@ -48,7 +48,7 @@ pub(super) fn observe(snapshot: &Snapshot, image: &str) -> (CopyState, Option<Co
         let revision = pod_status::revision(wanted.metadata());
         data_copy::state(job, pods, uid, &revision, snapshot.now)
     });
-    // Without its Secrets, a pod would not start, and only its Events would say why.
+    // Report missing Secrets in advance. Otherwise the pod would not start, and only its Events would say why.
     if state == CopyState::Due
         && awaited_source(cluster).is_some()
         && let Some(missing) = missing_secret(from, &copy.secrets)
@@ -69,7 +69,7 @@ fn finished(cluster: &ConsulCluster) -> Option<Copied> {
         .or_else(|| data_copy::skipped(status))
 }
 
-/// What is missing in the Secrets that the spec names.
+/// Describes the first missing Secret or key among those that the spec names.
 fn missing_secret(from: &BootstrapSource, secrets: &[Secret]) -> Option<String> {
     from.secrets().find_map(|(field, name, key)| {
         let Some(secret) = secrets.iter().find(|secret| secret.name_any() == name) else {

@@ -13,8 +13,8 @@ use operator_plan::live_settings::Settings;
 use operator_plan::plan::{Desired, Mode};
 use operator_plan::security::{self, AgentAcl};
 
-/// The agent image: from the spec unless its check holds the change, else the last one that was ready, so that a new
-/// operator restarts nothing, else the operator's default.
+/// The agent image. This is `spec.image`, unless the change is held for its check. Otherwise it is the last image that was ready,
+/// so that an operator upgrade restarts nothing, or else the operator's default.
 pub(crate) fn image(
     cluster: &ConsulCluster,
     objects: &KubeObjects,
@@ -39,7 +39,7 @@ pub(crate) fn image(
     })
 }
 
-/// The revisions of the roles that the spec has, the servers first. A check does not change them.
+/// The desired revision of each role in the spec, servers first. A pending check does not affect them.
 pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error> {
     let Snapshot {
         cluster,

@@ -1,7 +1,7 @@
 //! Observes the external addresses of the servers, and decides which Services they need. Pure.
 //!
-//! A Service stays as long as a pod or the pod template uses its address, whatever the spec says: servers
-//! reach each other there.
+//! A Service is kept as long as a pod or the pod template uses its address, whatever the spec says, because the servers reach
+//! each other through it.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +26,7 @@ type Data = BTreeMap<String, String>;
 pub(crate) struct Balancers {
     /// Ordinals of the servers that need their Service.
     needed: Vec<usize>,
-    /// Whether a server advertises one in its own datacenter, or is going to.
+    /// Whether any server advertises, or will advertise, a load balancer's address in the LAN pool.
     has_lan: bool,
     /// Wanted data of the ConfigMap.
     data: Data,
@@ -54,7 +54,7 @@ pub fn recorded_address(data: &Data, ordinal: usize) -> Option<IpAddr> {
     file[pools.key()].as_str()?.parse().ok()
 }
 
-/// An address of a load balancer: `before` if it still has that.
+/// The load balancer's address. Prefers `before` if the load balancer still has it.
 fn assigned(service: Option<&Service>, before: Option<IpAddr>) -> Option<IpAddr> {
     let entries = ingress(service?);
     let all: Vec<IpAddr> = entries
@@ -70,7 +70,7 @@ fn template(objects: &KubeObjects) -> Option<&PodSpec> {
 }
 
 impl Balancers {
-    /// Decides from the cluster's Services and the present data of the ConfigMap.
+    /// Determines the load balancers' state from the cluster's Services and the current data of the ConfigMap.
     pub(crate) fn new(
         cluster: &ConsulCluster,
         objects: &KubeObjects,
@@ -87,6 +87,7 @@ impl Balancers {
         let replicas = objects.servers.as_ref().map_or(0, replica_count);
         let stopped = objects.hibernation().map_or(0, |record| record.servers);
         let servers = usize::try_from(cluster.spec.servers).unwrap_or(0);
+
         let mut found = Balancers::default();
         for ordinal in 0..MAX_SERVERS {
             let pod = objects.pod(&names::server(&name), ordinal);
@@ -101,6 +102,7 @@ impl Balancers {
             if users == [None; 4] {
                 continue;
             }
+
             found.needed.push(ordinal);
             found.has_lan |= users.contains(&Some(Pools::LanAndWan));
             if wanted.is_some() {
@@ -114,7 +116,7 @@ impl Balancers {
                     let is_new = objects.servers.is_some() && !exists;
                     found.add_problem(&service_name, service, kept.is_some(), is_new);
                 }
-                // A load balancer that is being replaced may get its address back.
+                // Keep the recorded address while a load balancer is being replaced, because it may get the same address again.
                 if let Some(address) = current.or(kept) {
                     found.add(cluster, ordinal, address, recorded, user);
                 }
@@ -123,7 +125,7 @@ impl Balancers {
         found
     }
 
-    /// Adds a Service without an address. That of a server which is to be added holds up no other server.
+    /// Records a Service without an address. If the Service is for a server that is yet to be added, it blocks no other server.
     fn add_problem(
         &mut self,
         name: &str,
@@ -145,7 +147,7 @@ impl Balancers {
         self.problems.push(problem);
     }
 
-    /// Adds the address of a server. `user` is the UID of its pod, if that advertises the recorded one.
+    /// Records the address of a server. `user` is the UID of its pod, if the pod advertises the recorded address.
     fn add(
         &mut self,
         cluster: &ConsulCluster,
@@ -186,13 +188,13 @@ impl Balancers {
         self.needed.iter().map(service).collect()
     }
 
-    /// The ConfigMap with their addresses, if the spec asks for load balancers.
+    /// The ConfigMap with the servers' external addresses, if the spec asks for load balancers.
     pub(crate) fn config_map(&self, cluster: &ConsulCluster) -> Option<ConfigMap> {
         cluster.spec.external_access.as_ref()?.service()?;
         Some(objects::addresses(cluster, &self.data))
     }
 
-    /// The objects that nobody needs.
+    /// The Services and the ConfigMap that are no longer needed.
     pub(crate) fn unwanted(&self, cluster: &str) -> Vec<(Kind, String)> {
         let unused = (0..MAX_SERVERS).filter(|ordinal| !self.needed.contains(ordinal));
         let mut all: Vec<(Kind, String)> = unused
@@ -210,7 +212,7 @@ impl Balancers {
     }
 }
 
-/// What is wrong with the addresses that the servers advertise.
+/// Finds the servers whose advertised address is missing, lost or outdated.
 pub(crate) fn addresses(
     snapshot: &Snapshot,
     desired: &Desired,
@@ -232,7 +234,7 @@ pub(crate) fn addresses(
         let answers = snapshot.answers.get(&slot.name);
         let own = answers.and_then(|answers| answers.member(&slot.name));
         let advertised = own.and_then(|own| own.address.parse::<SocketAddr>().ok());
-        // A container that restarts in its pod reads the new address, too.
+        // The agent may already have the new address, if its container was restarted within the pod.
         let current = recorded_address(&balancers.data, ordinal);
         let is_current = advertised.is_some_and(|address| Some(address.ip()) == current);
         if balancers.has_lost(ordinal, pod) && !is_current {

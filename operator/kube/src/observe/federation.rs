@@ -4,7 +4,7 @@ use crate::snapshot::Snapshot;
 use operator_plan::observe::Federation;
 use operator_plan::security::RebuildState;
 
-/// The federation of a cluster. Empty if it takes part in none.
+/// Observes the federation of a cluster. Empty if the cluster is not federated.
 pub(super) fn observe(snapshot: &Snapshot) -> Federation {
     if !snapshot.is_federated() {
         return Federation::default();
@@ -20,7 +20,7 @@ pub(super) fn observe(snapshot: &Snapshot) -> Federation {
         };
     };
 
-    // A trusted datacenter should be in the WAN pool, so it is listed even if it is not.
+    // List every trusted datacenter, even if it is missing from the WAN pool.
     if let Some(datacenters) = &mut datacenters {
         for name in secrets.federation.trusted.keys() {
             datacenters.entry(name.clone()).or_default();

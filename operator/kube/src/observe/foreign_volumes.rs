@@ -8,11 +8,11 @@ use crate::{names, ownership, pod_status};
 use operator_plan::observe::ForeignVolumes;
 use operator_plan::plan::{Desired, Slot};
 
-/// What precedes the owner in the message of an agent that refuses its volume.
+/// The text that precedes the owner's name in the error of an agent that refuses its volume.
 const REFUSAL: &str = "this volume has the data of ConsulCluster ";
 
-/// The volumes of another owner, unless any volume belongs to this resource: then the cluster is
-/// its own, and a single foreign volume is a matter of `recovery.moveAside`.
+/// Finds the volumes of another owner. Returns `None` if any volume belongs to this resource: the cluster is then its own, and a
+/// single foreign volume is handled with `recovery.moveAside`.
 pub(crate) fn observe(snapshot: &Snapshot) -> Option<ForeignVolumes> {
     let Snapshot { objects, name, .. } = snapshot;
     let here = ownership::volume_owner(&snapshot.namespace, name);

@@ -15,17 +15,16 @@ use operator_backup::job_status;
 use operator_plan::observe::{Answers, Start};
 use operator_plan::plan::rollout::check::{CheckResult, Obstacle};
 
-/// Time after which a Job without a pod gets none, for example because of a quota.
+/// Time after which a Job without a pod is assumed never to get one, for example because of a quota.
 const POD_SECONDS_MAX: f64 = 10.0;
 
-/// Time after which a pod without a result is not waited for. Pulling a large image takes minutes.
+/// Maximum time to wait for a pod's result. Pulling a large image takes minutes.
 const RESULT_SECONDS_MAX: f64 = 600.0;
 
-/// How the agent of release 0.1.0 refuses the first argument of the check. Other programs use other
-/// words.
+/// The error with which the agent of release 0.1.0 rejects the check's `-report` flag. Other binaries word it differently.
 const RELEASE_0_1_0: &str = "flag provided but not defined: -report\nRun 'agent validate -help'";
 
-/// The last line of such errors, which is no help here.
+/// Start of the usage hint at the end of the agent's errors, which is cut off.
 const HINT: &str = "\nRun 'agent ";
 
 /// Reasons for which a container waits after the kubelet has tried to run its command. CRI-O reports a missing command
@@ -48,7 +47,7 @@ pub(super) fn of(
     let objects = &snapshot.objects;
     if let Some(pod) = objects.check_pod(job) {
         return match objects.mount_refusals.get(&pod.name_any()) {
-            // A drain ends the pod with any exit code. The Job is created again.
+            // A node drain can end the pod with any exit code, so ignore the result. The Job is created again.
             _ if pod.metadata.deletion_timestamp.is_some() => CheckResult::Open,
             _ if was_ended_by_reboot(pod) => CheckResult::Absent,
             // An agent may be using that volume.
@@ -63,7 +62,7 @@ pub(super) fn of(
         return CheckResult::Impossible(refusal.clone());
     }
     match checks.pod_refusals.get(job) {
-        // Only the text of the Event tells a quota from other admission.
+        // Only the Event's text distinguishes a quota from other admission failures.
         Some(why) if why.contains("exceeded quota") => {
             CheckResult::Blocked(Obstacle::Quota, why.clone())
         }
@@ -90,7 +89,8 @@ pub(super) fn of_command(pod: &Pod, now: Timestamp) -> CheckResult {
     result_of_pod(pod, now)
 }
 
-/// As [`of_command`], and the sidecars must have their images and Secrets. They have a command that does not exist.
+/// Like [`of_command`], but also requires that the sidecars' images and Secrets are available. The sidecars do not run, because
+/// their command does not exist.
 pub(super) fn of_start(pod: &Pod, own: &[String], now: Timestamp) -> CheckResult {
     let result = result_of_init_containers(pod, own).unwrap_or_else(|| of_command(pod, now));
     if result != CheckResult::Succeeded {
@@ -114,7 +114,7 @@ pub(super) fn of_start(pod: &Pod, own: &[String], now: Timestamp) -> CheckResult
     result
 }
 
-/// Whether this failure to mount may be that of a PersistentVolumeClaim. The kubelet names a volume that it cannot set up.
+/// Whether this mount failure may concern a PersistentVolumeClaim. The kubelet's message names the volume that it cannot set up.
 fn may_concern_claim(pod: &Pod, failure: &str) -> bool {
     let volumes = pod
         .spec
@@ -128,7 +128,7 @@ fn may_concern_claim(pod: &Pod, failure: &str) -> bool {
     !claims.is_empty() && !names_other_volume
 }
 
-/// Whether the kubelet has lost a container of a pod that it has neither evicted nor refused.
+/// Whether a container ended for an unknown cause, as after a node reboot, in a pod that was neither evicted nor rejected.
 fn was_ended_by_reboot(pod: &Pod) -> bool {
     let Some(status) = pod.status.as_ref().filter(|status| status.reason.is_none()) else {
         return false;
@@ -165,7 +165,7 @@ fn result_of_job(job: Option<&Job>, now: Timestamp) -> CheckResult {
 fn result_of_pod(pod: &Pod, now: Timestamp) -> CheckResult {
     let status = pod.status.clone().unwrap_or_default();
     if let Some(reason) = status.reason {
-        // Evicted, for example.
+        // The pod failed as a whole, for example by an eviction.
         let message = status.message.unwrap_or_default();
         return CheckResult::Impossible(format!("{reason}: {message}"));
     }
@@ -188,9 +188,9 @@ fn result_of_pod(pod: &Pod, now: Timestamp) -> CheckResult {
     }
 }
 
-/// The refusal by one of these init containers, which a Job does not restart.
+/// A refusal, if one of the init containers in `own` has failed. A Job does not restart them.
 fn result_of_init_containers(pod: &Pod, own: &[String]) -> Option<CheckResult> {
-    // After an eviction or the agent's exit, the kubelet has stopped them.
+    // Only while the agent is waiting: after an eviction or the agent's exit, the kubelet itself has stopped the init containers.
     pod_status::waiting(pod_status::agent_container(pod)?)?;
     let status = pod
         .status
@@ -233,7 +233,7 @@ fn result_of_container(ended: &ContainerStateTerminated) -> CheckResult {
     })
 }
 
-/// Why an agent that understands these formats cannot take the place of the servers.
+/// Why an agent that supports the `understood` formats cannot replace the running servers.
 pub(super) fn mismatch(
     understood: &Formats,
     answers: &BTreeMap<String, Answers>,

@@ -18,7 +18,7 @@ const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// Annotation of a claim with the node for which its volume was provisioned.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
-/// What was read about nodes. Empty unless a server may have lost its node.
+/// The observed state of Kubernetes nodes. Empty unless a server may have lost its node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeReport {
     /// By the ordinal of the server.
@@ -39,14 +39,14 @@ pub(crate) struct Placement {
     pub local_volume: Option<String>,
 }
 
-/// How a pod or a volume names one node.
+/// A reference to one node, from a pod or a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NodeReference {
     Name(String),
     Label { key: String, value: String },
 }
 
-/// The pods of servers that are not ready, by ordinal. None without the field.
+/// The server pods that are not ready, by ordinal. Empty unless `spec.recovery.replaceLostServerAfterSeconds` is set.
 pub(crate) fn suspects(snapshot: &Snapshot) -> Vec<(usize, &Pod)> {
     if after_seconds(snapshot).is_none() {
         return Vec::new();
@@ -65,7 +65,8 @@ pub(crate) fn is_any_due(snapshot: &Snapshot, report: &NodeReport) -> bool {
         .any(|(_, lost)| snapshot.now.duration_since(lost.since).as_secs() >= seconds.into())
 }
 
-/// Whether a replacement of this pod was recorded, and then interrupted. Its claim may be waiting for the pod's end.
+/// Whether a replacement of this pod was recorded but then interrupted. The deletion of its claim may be waiting for the pod to
+/// go.
 pub(super) fn is_replaced(snapshot: &Snapshot, pod: &Pod) -> bool {
     let statuses = snapshot.cluster.status.iter();
     let mut records = statuses.flat_map(|status| &status.replaced_servers);
@@ -79,7 +80,7 @@ pub(super) fn observe(snapshot: &Snapshot, desired: &Desired) -> BTreeMap<String
         .collect()
 }
 
-/// Adds to the problem of a server that the operator cannot tell whether its node is lost.
+/// Extends a server's problem with a note that the operator lacks the permission to check whether its node is lost.
 pub(super) fn explain_refusal(snapshot: &Snapshot, pod: &Pod, running: &mut Running) {
     let problem = if has_node(pod) {
         &mut running.lost
@@ -128,7 +129,7 @@ fn lost_by_ordinal(
     })
 }
 
-/// None unless the node is lost. A deleted node leaves no time behind, so the status keeps one.
+/// When the node was lost, or `None` if it is not lost. For a deleted node, the time comes from the cluster's status.
 fn node_lost_since(snapshot: &Snapshot, placement: &Placement) -> Option<Timestamp> {
     if !placement.nodes.is_empty() {
         let times: Option<Vec<_>> = placement.nodes.iter().map(unready_since).collect();
@@ -144,7 +145,7 @@ fn node_lost_since(snapshot: &Snapshot, placement: &Placement) -> Option<Timesta
     }
 }
 
-/// None if the node is ready, or has not said yet.
+/// When the node stopped being ready. `None` if it is ready or has not reported yet.
 pub(crate) fn unready_since(node: &Node) -> Option<Timestamp> {
     let conditions = node.status.as_ref()?.conditions.as_ref()?;
     let ready = conditions.iter().find(|found| found.type_ == "Ready")?;
@@ -154,8 +155,8 @@ pub(crate) fn unready_since(node: &Node) -> Option<Timestamp> {
     Some(ready.last_transition_time.as_ref()?.0)
 }
 
-/// The only node that can ever have this volume. None in any doubt, because the volume would be discarded: that of a zone
-/// can move, even while the zone has no other node.
+/// The only node that can ever mount this volume. Returns `None` in case of doubt, because a node-local volume gets discarded. A
+/// zonal volume counts as movable, even while its zone has no other node.
 pub(crate) fn only_node(
     claim: &PersistentVolumeClaim,
     volume: &PersistentVolume,

@@ -15,7 +15,7 @@ use operator_plan::observe::ImageCheckState;
 use operator_plan::plan::Mode;
 use operator_plan::plan::rollout::{Revision, Role, Workload};
 
-/// The roles whose agents get changes in turns.
+/// The workloads, by role, whose agents are updated one at a time with a trial.
 pub(super) fn workloads(
     snapshot: &Snapshot,
     revisions: &[Wanted],
@@ -46,7 +46,7 @@ pub(super) fn workloads(
     workloads
 }
 
-/// None if the StatefulSet has no pods to protect.
+/// The rollout planner's view of a StatefulSet. `None` if it has no pods to protect.
 fn stateful_set(
     snapshot: &Snapshot,
     mode: Mode,
@@ -58,7 +58,7 @@ fn stateful_set(
     let set = objects.set(mode)?;
     let is_in_trial = Fallback::of(set).is_some();
 
-    // Pods should come back with the template that they had, also after somebody has scaled them to 0.
+    // Clients that were manually scaled to 0 during a trial still count, so that they come back with their previous template.
     let has_pods = match mode {
         Mode::Server => objects.hibernation().is_none(),
         Mode::Client => {
@@ -96,7 +96,7 @@ fn rollback_check(
     let good = former_template(set)?;
     let failed = set.template()?;
     if pod_status::template_revision(&good) == set.revision() {
-        // The workload has the last good template still, or again.
+        // The workload has the last good template, either unchanged or after a rollback.
         return None;
     }
 

@@ -9,14 +9,14 @@ use operator_backup::job::short;
 use operator_plan::observe::{SafetySnapshot, SafetySnapshotState};
 use operator_plan::plan::MAX_SERVERS;
 
-/// How far the servers are with another image or a lower number.
+/// Progress of an image change or a scale-down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Change {
-    /// There is no change that asks for a snapshot.
+    /// No change needs a snapshot.
     None,
     /// Some servers are changed, or the change is being reverted. No new snapshot is taken.
     Begun,
-    /// No server is changed yet.
+    /// No server has been changed yet.
     Ahead,
 }
 
@@ -37,12 +37,13 @@ pub(super) fn observe(snapshot: &Snapshot, image: &str) -> Option<SafetySnapshot
     })
 }
 
-/// How far the servers are with the change to this image, or to fewer servers.
+/// Progress of the change to this image, or to fewer servers.
 pub(crate) fn change(snapshot: &Snapshot, image: &str) -> Change {
     let Snapshot {
         cluster, objects, ..
     } = snapshot;
-    // A broken destination must not stop a change that release 0.3.0 carried out.
+    // Off by default for older clusters: a broken snapshot destination must not block a change that release 0.3.0 would have
+    // made.
     let is_new = defaults::are_noted(&cluster.metadata);
     if !cluster
         .spec
@@ -56,7 +57,7 @@ pub(crate) fn change(snapshot: &Snapshot, image: &str) -> Change {
         return Change::None;
     };
 
-    // Admission may rewrite the image of a pod, so that of its template counts.
+    // Use the image of the pod's template, because admission may rewrite the image in the pod.
     let last_ready = Fallback::next(set);
     let latest = set.revision();
     let images: Vec<&str> = objects
@@ -74,8 +75,8 @@ pub(crate) fn change(snapshot: &Snapshot, image: &str) -> Change {
     image_change(&images, image).max(scale_down(replica_count(set), servers))
 }
 
-/// The name of the `ConsulSnapshot`, with at most 63 characters. The UID tells it from those of an earlier cluster with
-/// the same name.
+/// The name of the `ConsulSnapshot`, at most 63 characters long. The UID distinguishes it from the snapshots of an earlier
+/// cluster with the same name.
 pub(crate) fn name(snapshot: &Snapshot) -> String {
     let metadata = &snapshot.cluster.metadata;
     let start: String = snapshot.name.chars().take(36).collect();
@@ -84,7 +85,7 @@ pub(crate) fn name(snapshot: &Snapshot) -> String {
     format!("{start}-before-{generation}-{uid}")
 }
 
-/// `images` are those of the servers' pods.
+/// Progress of an image change, given the images of the server pods.
 fn image_change(images: &[&str], wanted: &str) -> Change {
     match images.iter().filter(|image| **image != wanted).count() {
         0 => Change::None,
@@ -93,7 +94,7 @@ fn image_change(images: &[&str], wanted: &str) -> Change {
     }
 }
 
-/// The number of servers is only even on the way from one size to another.
+/// Progress of a scale-down. An even replica count means that it has begun, because valid cluster sizes are odd.
 fn scale_down(replicas: usize, wanted: usize) -> Change {
     match replicas {
         _ if replicas <= wanted => Change::None,
@@ -102,7 +103,7 @@ fn scale_down(replicas: usize, wanted: usize) -> Change {
     }
 }
 
-/// None if it is verified.
+/// The state of an unfinished or failed snapshot. `None` once it is completed and verified.
 fn state_of(status: &ConsulSnapshotStatus) -> Option<SafetySnapshotState> {
     let message = status.message.clone().unwrap_or_default();
     let is_stuck = status.conditions.iter().any(|c| c.reason == "PodProblem");

@@ -340,7 +340,7 @@ fn agents_that_do_not_start_name_their_pod_and_get_a_changed_configuration() {
     }
 }
 
-/// The node controller changes nothing in a pod that was not ready. It evicts it, and nobody ends it.
+/// The node controller does not update a pod that was already unready. It evicts the pod, but no kubelet terminates it.
 #[test]
 fn a_crashing_server_is_lost_when_nobody_ends_its_pod() {
     for (deleted, phase, is_lost) in [

@@ -14,8 +14,8 @@ use crate::{Error, names};
 use operator_api::crd::{ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule, JobPhase};
 
 impl Reader<'_> {
-    /// Kind and name of a snapshot or restore of this cluster that is running, if a hibernation is about to begin.
-    /// Not read as typed objects, so that one that this version cannot read does not affect the cluster.
+    /// Kind and name of a running snapshot or restore of this cluster, if a hibernation is about to begin. They are listed as
+    /// dynamic objects, so that an object that this version cannot parse does not affect the cluster.
     pub(super) async fn running_backup(
         &self,
         objects: &KubeObjects,
@@ -64,7 +64,7 @@ impl Reader<'_> {
 
     /// Looks for the `ConsulSnapshot` that comes before a change. Reads nothing while there is no change.
     pub(super) async fn safety_snapshot(&self, snapshot: &Snapshot) -> SafetySnapshotLookup {
-        // Only the observation tells whether a check holds the change, so both images are possible.
+        // Whether a check holds the change is only known after the observe stage, so consider both images.
         let images = [false, true].map(|is_held| snapshot.image(is_held));
         let changes = images
             .iter()
@@ -77,7 +77,7 @@ impl Reader<'_> {
 
         let name = safety_snapshot::name(snapshot);
         let found = self.find_safety_snapshot(&name, change).await;
-        // A failed read stage would hold up repairs, too.
+        // Do not fail the read stage, which would also block repairs.
         found.unwrap_or_else(|error| SafetySnapshotLookup::Failed(error.to_string()))
     }
 
@@ -94,8 +94,8 @@ impl Reader<'_> {
         })
     }
 
-    /// The first schedule of this cluster by name that is not suspended. Not listed as typed objects, so that one that
-    /// this version cannot read does not affect the cluster.
+    /// This cluster's first schedule by name that is not suspended. Schedules are listed as dynamic objects, so that one that
+    /// this version cannot parse does not affect the cluster.
     pub(crate) async fn schedule(&self) -> Result<Option<ConsulSnapshotSchedule>, Error> {
         let resource = ApiResource::erase::<ConsulSnapshotSchedule>(&());
         let client = self.client.clone();

@@ -17,8 +17,7 @@ use operator_plan::observe::{Datacenter, Replication};
 use operator_plan::problem::one_line;
 use operator_plan::security::federation::DATACENTERS_MAX;
 
-/// Time limit for a request that involves another datacenter, so that one that is away does not delay
-/// the steps for this one.
+/// Time limit for a request that involves another datacenter, so that an unreachable datacenter does not delay local steps.
 pub(crate) const REMOTE_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Reader<'_> {
@@ -46,7 +45,7 @@ impl Reader<'_> {
         serde_json::from_str(&text).map_err(|error| error.to_string())
     }
 
-    /// The datacenters in the WAN pool, each with the result of a request.
+    /// The datacenters in the WAN pool, each with the result of a test request.
     async fn datacenters(&self, leader: &Target) -> Option<BTreeMap<String, Datacenter>> {
         let members = self.query(leader, "/v1/agent/members?wan=1").await.ok()?;
         let own = self.cluster.spec.agent_datacenter();

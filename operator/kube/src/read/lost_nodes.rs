@@ -11,11 +11,11 @@ use crate::Error;
 use crate::observe::lost_nodes::{self, NodeReference, NodeReport, Placement};
 use crate::snapshot::Snapshot;
 
-/// Number of nodes in one page. A node can have 50 KB, and there may be thousands.
+/// Number of nodes in one page. A Node object can be 50 KB, and there may be thousands.
 const PAGE_SIZE: u32 = 100;
 
 impl Reader<'_> {
-    /// What is known about the nodes of these servers, or why the operator may not read it.
+    /// Reads the nodes of unready servers. If the operator lacks the permission, the report contains the refusal.
     pub(super) async fn node_report(&self, snapshot: &Snapshot) -> Result<NodeReport, Error> {
         match or_refusal(self.read_nodes(snapshot).await)? {
             Ok(report) => Ok(report),
@@ -44,7 +44,7 @@ impl Reader<'_> {
         Ok(report)
     }
 
-    /// None if the pod has no node, and needs no particular one.
+    /// The node that a server's pod runs on or that its volume needs. `None` if the pod is unscheduled and can run anywhere.
     async fn placement(
         &self,
         snapshot: &Snapshot,

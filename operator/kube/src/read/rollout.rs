@@ -47,7 +47,7 @@ impl Reader<'_> {
         Ok(found)
     }
 
-    /// A cluster is not `Ready` while a check is open, so a cluster at rest needs no listing.
+    /// Whether check Jobs may exist. A cluster is not `Ready` during a check, so a steady cluster needs no listing.
     fn may_have_check_jobs(&self, objects: &KubeObjects) -> bool {
         let is_formed = matches!(
             observe::bootstrap_state(self.cluster),
@@ -57,7 +57,8 @@ impl Reader<'_> {
         !objects.checks.is_empty() || (is_formed && !is_at_rest)
     }
 
-    /// The last log lines of each crash that may end a trial, by pod name. The rollback deletes the pod and its log.
+    /// The last log lines of each crash that may end a trial, by pod name. They are saved because the rollback deletes the pod
+    /// and its log.
     pub(super) async fn crash_logs(&self, objects: &KubeObjects) -> BTreeMap<String, String> {
         let mut logs = BTreeMap::new();
         for set in objects.servers.iter().chain(&objects.clients) {
@@ -69,9 +70,9 @@ impl Reader<'_> {
         logs
     }
 
-    /// Empty if the log cannot be read, for example without the permission.
+    /// The last lines of a crashed container's log. Empty if the log cannot be read, for example without the permission.
     async fn last_log_lines(&self, pod: &str, container: &str) -> String {
-        // The log only counts as the previous one once the container has restarted.
+        // The crash is in the previous log if the container has restarted, and in the current log otherwise.
         for previous in [true, false] {
             let params = LogParams {
                 container: Some(container.to_owned()),

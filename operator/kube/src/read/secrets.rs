@@ -23,7 +23,7 @@ impl Reader<'_> {
     pub(crate) async fn secrets(&self, objects: &KubeObjects) -> Result<Secrets, Error> {
         let name = names::cluster_secrets(self.name);
         let stored = self.api::<Secret>().get_opt(&name).await?;
-        // Agents without protection do not need it, whoever it belongs to.
+        // Ignore a foreign Secret with this name if the agents use no security feature.
         let stored = stored.filter(|secret| {
             self.is_own(secret) || deployed_stages(self.cluster, objects) != Ok(None)
         });
@@ -97,7 +97,7 @@ impl Reader<'_> {
         })
     }
 
-    /// The problem of a secondary datacenter with the Secret of an earlier cluster that was none.
+    /// Returns a problem if a secondary datacenter finds the Secret of an earlier cluster that was not a secondary.
     fn misfit(&self, secrets: &ClusterSecrets) -> Option<SecretProblem> {
         let is_secondary = self.cluster.spec.secondary_of().is_some();
         if !is_secondary || secrets.federation.replication_token.is_some() {
@@ -153,7 +153,7 @@ pub(crate) fn mounted_secrets(cluster: &str) -> [String; 2] {
     [true, false].map(|server| names::agent_secrets(cluster, server))
 }
 
-/// Copies the security stages and the serial number of the tokens into the resource, from which all objects are made.
+/// Copies the security stages and the tokens' serial number into the in-memory resource, from which all objects are built.
 pub(crate) fn record_stages(cluster: &mut ConsulCluster, secrets: &Secrets) {
     let (Some(secrets), None) = (&secrets.own, &secrets.problem) else {
         return;
@@ -174,9 +174,9 @@ pub(crate) fn record_stages(cluster: &mut ConsulCluster, secrets: &Secrets) {
     });
 }
 
-/// The stages that the agents run with when the cluster's Secret is lost: from the template of
-/// the servers, which is never behind a pod, else from the status, else from the volumes of an
-/// earlier resource. None if no security feature was ever enabled.
+/// The security stages that the agents run with, for use when the cluster's Secret is lost. The sources, in order, are the
+/// servers' template (which is never older than a pod), the status, and the volumes of an earlier resource. `None` if no security
+/// feature was ever enabled.
 fn deployed_stages(
     cluster: &ConsulCluster,
     objects: &KubeObjects,
@@ -191,7 +191,7 @@ fn deployed_stages(
     if let (Some(noted), Some(started)) = (noted, started)
         && !noted.is_near(started)
     {
-        // Somebody edited one of them.
+        // The status or the StatefulSet was edited manually.
         return Err(format!(
             "the status has the stages {noted}, but StatefulSet {} has {started}",
             names::server(&cluster.name_any())

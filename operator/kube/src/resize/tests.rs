@@ -58,7 +58,7 @@ fn the_kubelet_says_whether_a_pod_has_its_resources() {
             pending("PodResizeInProgress: no room"),
         ),
         (postponed("Infeasible", 2), Need::Restart),
-        // About an earlier request.
+        // The condition refers to an earlier request.
         (postponed("Infeasible", 1), pending("Infeasible: no room")),
     ] {
         let late = match soon {

@@ -1,4 +1,4 @@
-//! Carries out security actions: in the Secrets that pods mount, and at the agents.
+//! Carries out security actions by updating the Secrets that pods mount and by calling the agents.
 
 use http::Method;
 use k8s_openapi::api::core::v1::Secret;
@@ -45,7 +45,7 @@ impl Kube {
         let name = object.name();
         let live = self.api::<Secret>().get_opt(name).await?;
         if let Some(live) = &live {
-            // One of an earlier resource has the same data, and is about to be deleted.
+            // Check the owner first: an earlier resource's Secret has the same data, but is about to be deleted.
             self.check_ownership(Kind::Secret, name, &live.metadata)?;
             if live.data == object.data {
                 return Ok(());
@@ -145,32 +145,34 @@ impl Kube {
             && let Some(known) = self.management_tokens(observed).await
         {
             for op in state.repairs(&known) {
-                // A refused creation must not leave a former token valid.
+                // Continue after an error, so that a failed creation does not leave an old token valid.
                 result = result.and(self.change_token(observed, &op).await);
             }
         }
         result
     }
 
-    /// Creates the management token that the leader does not know. Safe to repeat.
+    /// Creates the management token if the leader does not know it. Safe to repeat.
     ///
-    /// A secondary datacenter creates no initial one, so the replication token does it. After a restore, a leader that has not
-    /// restarted since a rotation only knows a former one.
+    /// A secondary datacenter has no initial management token, so the request uses the replication token. After a restore, a
+    /// leader that has not restarted since a rotation knows only an old management token, so those are tried too.
     pub async fn regain_access(&self, observed: &Observed) {
         let (Some(secrets), Ok(())) = (&self.secrets, self.check_leadership()) else {
             return;
         };
+
         let exported = secrets.federation.replication_token.clone();
         let configured = security::AgentAcl::of(&self.cluster.spec).replication;
         let mut tokens = Vec::from_iter(exported.or(configured.map(|token| token.0)));
         if let Some(state) = &secrets.tokens.rotation {
             tokens.extend_from_slice(&state.revoked);
         }
+
         for token in tokens {
             let body = self.management_token(&secrets.tokens.management);
             let created =
                 self.ask_leader(observed, Method::PUT, "/v1/acl/token", body, Some(&token));
-            // It is refused until the replication has started, and once the token exists.
+            // The request is refused until replication has started, and also if the token already exists.
             let Err(error) = created.await else {
                 tracing::info!(cluster = self.name, "created the management token");
                 return;
@@ -184,7 +186,8 @@ impl Kube {
         let Some(secrets) = &self.secrets else {
             return Ok(());
         };
-        // So that a new cluster has it when it becomes ready. If it exists, the request is refused.
+        // Create the operator's token now, so that a new cluster has it when it becomes ready. The request fails if it already
+        // exists.
         if let Some(state) = &secrets.tokens.rotation
             && secrets.stages.acl == Stage::Full
             && let Err(error) = self
@@ -193,10 +196,11 @@ impl Kube {
         {
             tracing::debug!(cluster = self.name, %error, "cannot create the operator's token");
         }
+
         let secrets = [&secrets.tokens.agent, &secrets.tokens.dns];
         let mut result = Ok(());
         for (policy, secret) in POLICIES.into_iter().zip(secrets) {
-            // One token is of use without the other.
+            // Continue after an error, because each token is useful on its own.
             result = result.and(self.create_token(observed, policy, secret).await);
         }
         result
@@ -244,7 +248,7 @@ impl Kube {
             .await
     }
 
-    /// Sends a read request to the leader, with that token or none.
+    /// Sends a request to the leader without checking the operator's leadership. `token` is ignored while ACLs are disabled.
     pub(super) async fn ask_leader(
         &self,
         observed: &Observed,

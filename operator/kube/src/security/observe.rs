@@ -19,7 +19,7 @@ use operator_plan::security::token_rotation::{KnownToken, State, after_rotation}
 use operator_plan::security::{self, ClusterSecrets, Evidence, Keyring};
 
 impl Kube {
-    /// Collects the input of [`security::decide`]. What cannot be read counts as unknown.
+    /// Collects the input of [`security::decide`]. Anything that cannot be read is recorded as unknown.
     pub(super) async fn evidence(
         &self,
         observed: &Observed,
@@ -33,6 +33,7 @@ impl Kube {
         if scope == Scope::Hibernated {
             return evidence;
         }
+
         for (name, agent) in observed.servers.iter().chain(&observed.clients) {
             let server = observed.servers.contains_key(name);
             match (&agent.answers, agent.running()) {
@@ -44,12 +45,14 @@ impl Kube {
                 (None, None) => {}
             }
         }
+
         let mut own: BTreeSet<String> = observed.servers.keys().cloned().collect();
         own.extend(observed.clients.keys().cloned());
         if self.needs_daemons(secrets) {
             own.extend(self.look_at_daemons(&mut evidence).await);
         }
         evidence.outside = outside(observed, &own);
+
         if secrets.stages.acl > Stage::Disabled {
             evidence.tokens_known = self.knows_token(observed, &secrets.tokens.agent).await
                 && self.knows_token(observed, &secrets.tokens.dns).await;
@@ -60,6 +63,7 @@ impl Kube {
         if secrets.next.is_some() && self.cluster.spec.ca_bundle().is_some() {
             evidence.ca_bundles = self.published_authorities().boxed().await.ok();
         }
+
         evidence.records = self.records(observed).boxed().await;
         let awaited =
             security::federation::awaited_key(&self.cluster, secrets, evidence.records.as_ref());
@@ -94,7 +98,7 @@ impl Kube {
         known_tokens(&self.shared.agents, &leader, &self.cluster, state).await
     }
 
-    /// There may be thousands of agents in the DaemonSet, so they are only queried during a change.
+    /// Whether the DaemonSet's agents must be queried. There may be thousands, so this is only done during a security change.
     fn needs_daemons(&self, secrets: &ClusterSecrets) -> bool {
         let changes =
             secrets.next.is_some() || security::next(&self.cluster.spec, secrets.stages).is_some();
@@ -112,10 +116,12 @@ impl Kube {
         if !rolled {
             evidence.unknown.push(format!("DaemonSet {name}"));
         }
+
         let Ok(pods) = self.reader().daemon_pods().await else {
             evidence.unknown.push(format!("DaemonSet {name}"));
             return Vec::new();
         };
+
         let targets = self.daemons(&pods);
         let asked = targets.iter().map(|target| async {
             let agents = &self.shared.agents;
@@ -132,6 +138,7 @@ impl Kube {
                 None => evidence.unknown.push(target.pod),
             }
         }
+
         pods.iter()
             .filter_map(|pod| self.daemon_node(pod))
             .collect()
@@ -163,7 +170,7 @@ impl Kube {
 /// Whether the leader confirms that no former management token has permissions. True if there are none.
 ///
 /// # Errors
-/// The API server's, or the Secret of the cluster is damaged.
+/// An API error, or the cluster's Secret is damaged.
 pub async fn are_former_tokens_revoked(
     shared: &Shared,
     namespace: &str,
@@ -177,7 +184,7 @@ pub async fn are_former_tokens_revoked(
         return Ok(true);
     };
 
-    // A follower may not have installed a restored snapshot yet.
+    // Query the leader, because a follower may not have installed a restored snapshot yet.
     let leader = recorded_leader(cluster);
     let Some(leader) = servers.iter().find(|server| Some(&*server.node) == leader) else {
         return Ok(false);
@@ -186,7 +193,7 @@ pub async fn are_former_tokens_revoked(
     Ok(known.is_some_and(|known| state.revocations(&known).is_empty()))
 }
 
-/// The present and former management tokens that exist. None if the leader does not say of each whether it does.
+/// The current and former management tokens that exist. `None` if the leader gives no definite answer for one of them.
 async fn known_tokens(
     agents: &Agents,
     leader: &Target,

@@ -70,11 +70,11 @@ impl Kube {
         Ok(())
     }
 
-    /// Stores a rebuilt Secret before anything that depends on it is written. If the Secret exists
-    /// after all, that one is used.
+    /// Stores a rebuilt Secret before anything that depends on it is written. If the Secret has reappeared in the meantime, the
+    /// existing Secret is used.
     ///
     /// # Errors
-    /// The API server's.
+    /// An API error.
     pub async fn store_rebuilt_secrets(&mut self) -> Result<(), Error> {
         let (Some(secrets), None) = (self.secrets.clone(), &self.secrets_version) else {
             return Ok(());
@@ -103,10 +103,10 @@ impl Kube {
         Some(warning("SecretRebuilt", note))
     }
 
-    /// The same as a short status message.
+    /// A short status message about a lost Secret, until its rebuild is complete.
     pub(super) fn rebuild_message(&self) -> Option<String> {
         let secrets = self.secrets.as_ref()?;
-        // Only after the Secret is stored.
+        // Report the rebuild only after the Secret is stored.
         self.secrets_version.as_ref()?;
         (secrets.rebuild == RebuildState::InProgress).then(|| {
             format!(
@@ -117,15 +117,16 @@ impl Kube {
         })
     }
 
-    /// Lets the Secret outlive the resource exactly if the volumes do.
+    /// Updates the Secret's owner reference, so that the Secret is retained exactly when the volumes are.
     pub(crate) async fn follow_retention(&mut self) -> Result<(), Error> {
         let (Some(_), Some(version)) = (&self.secrets, &self.secrets_version) else {
             return Ok(());
         };
+
         let retain = objects::storage(&self.cluster).retain;
         let is_cluster =
             |owner: &OwnerReference| Some(&owner.uid) == self.cluster.metadata.uid.as_ref();
-        // Until then the volumes are kept, whatever the spec says.
+        // Until the cluster ID is recorded, the volumes are retained regardless of the spec.
         let is_recorded = self
             .cluster
             .status
@@ -140,6 +141,7 @@ impl Kube {
             }
             _ => return Ok(()),
         }
+
         let name = names::cluster_secrets(&self.name);
         let patch = json!({"metadata": {"resourceVersion": version, "ownerReferences": owners}});
         let stored = self.merge(objects::Kind::Secret, &name, &patch).await?;
@@ -156,7 +158,9 @@ impl Kube {
         object.metadata.resource_version = Some(version.clone());
         let stored = self.apply_object(&object, &object.metadata).await?;
         let stored: Secret = serde_json::from_value(json!(stored))?;
-        // An apply keeps keys that somebody else has set, too, for example with a restored copy.
+
+        // An apply keeps keys that another manager has also set, for example by restoring a copy. Remove temporary keys
+        // explicitly.
         let wanted = secrets.data();
         let keys = stored.data.unwrap_or_default().into_keys();
         let left: Map<String, Value> = keys

@@ -75,7 +75,7 @@ fn the_grpc_port_is_reachable_wherever_the_http_api_is() {
 
 #[test]
 fn the_external_addresses_of_servers_have_no_grpc_port() {
-    // It would also keep the DaemonSet's agents, which have this host port, off the servers' nodes.
+    // A gRPC host port would also keep the DaemonSet's agents, which use that host port, off the servers' nodes.
     let objects = with_tls("{mesh: {}, externalAccess: {type: HostPort}}", Stage::Full);
     let ports = objects
         .iter()
