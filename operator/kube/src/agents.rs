@@ -536,7 +536,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silence_keeps_its_error_and_has_a_remedy_if_credentials_are_wrong() {
+    fn unresponsive_agent_message_adds_a_remedy_for_wrong_credentials() {
         let no_verify = Some("remove verify_incoming");
         let other_secret = Some("restore that Secret");
         for (reason, remedy) in [
@@ -571,7 +571,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn calls_through_the_api_server_have_the_time_limits_of_the_agents() {
+    async fn proxied_calls_use_the_agent_time_limits() {
         let service = tower::service_fn(|_: Request<Body>| {
             std::future::pending::<Result<Response<Body>, Infallible>>()
         });

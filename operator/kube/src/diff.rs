@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_left_the_spec_are_found_and_those_of_others_are_not() {
+    fn only_the_operators_own_removed_fields_are_leftovers() {
         let fields = json!({
             "f:metadata": {"f:annotations": {"f:example.com/a": {}}, "f:labels": {"f:team": {}}},
             "f:spec": {"f:ports": {"k:{\"port\":53}": {".": {}, "f:port": {}}}, "f:selector": {}, "f:type": {}},

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_error_that_needs_a_person_stalls_at_once() {
+    fn only_permanent_errors_stall_immediately() {
         let step = Step::StopClients;
         let budget = json!({"causes": [{"reason": "DisruptionBudget"}]});
         let agent = AgentError {

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_controller_decides_whom_an_object_belongs_to() {
+    fn the_controller_reference_determines_the_owner() {
         let foreign = |owner: &str| Ownership::Foreign(Some(owner.into()));
         for (kind, name, uid, expected) in [
             ("ConsulCluster", "demo", UID, Ownership::Ours),
@@ -157,7 +157,10 @@ mod tests {
     fn an_object_without_a_controller_is_recognised_by_its_labels() {
         let ours = parse(json!({"labels": names::labels("demo")}));
         assert_eq!(ownership(&ours, &cluster("{}")), Ownership::Ours);
-        assert!(!is_controlled(&ours, &cluster("{}")), "it is never deleted");
+        assert!(
+            !is_controlled(&ours, &cluster("{}")),
+            "only controlled objects are deleted"
+        );
         for strange in [
             json!({}),
             json!({"labels": {"app": "demo"}}),

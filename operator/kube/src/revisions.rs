@@ -171,7 +171,7 @@ impl Kube {
                 match self.delete_found(Kind::ConfigMap, &map.metadata).await {
                     // A refused deletion must not block any agent.
                     Err(Error::Impossible(problem)) => {
-                        tracing::debug!(%problem, "unused files are kept")
+                        tracing::debug!(%problem, "cannot delete an unused ConfigMap")
                     }
                     other => attempts.note(other)?,
                 }

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_does_not_follow_its_claim_is_a_problem_after_a_while() {
+    fn a_stuck_volume_expansion_is_reported_after_a_timeout() {
         let found = |capacity: &str, now: &str| {
             let condition = json!({"type": "FileSystemResizePending", "status": "True", "lastTransitionTime": "2026-01-01T10:00:00Z"});
             let claim = json!({
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_that_may_not_grow_are_one_problem_that_names_the_size_to_return_to() {
+    fn refused_expansions_are_one_problem_that_names_the_previous_size() {
         let volumes = sizes(&["10Gi", "10240Mi", "10Gi"]);
         let all = found(&volumes, "20Gi");
         let [(ProblemKind::VolumeCannotGrow, text)] = all.as_slice() else {

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_the_cluster_are_told_from_those_of_a_request() {
+    fn unavailability_is_distinguished_from_request_errors() {
         for (status, body, expected) in [
             (500, "No cluster leader\n", true),
             (503, "no room on the leader's disk: 0 bytes", true),
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_pod_is_no_missing_object() {
+    fn api_server_errors_are_distinguished_from_agent_errors() {
         let status = r#"{"kind": "Status", "apiVersion": "v1", "message": "pods \"a\" not found"}"#;
         assert_eq!(
             api_server_error(status).as_deref(),

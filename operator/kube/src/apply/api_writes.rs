@@ -268,7 +268,7 @@ impl Kube {
         }
 
         let stored = self.merge(kind, name, &patch).await?;
-        tracing::debug!(?kind, name, "lists replaced");
+        tracing::debug!(?kind, name, "replaced the lists of containers and volumes");
         Ok(serde_json::from_value(serde_json::to_value(&stored)?)?)
     }
 

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn one_result_does_not_hide_the_others() {
+    fn problems_of_all_writes_are_collected() {
         let mut attempts = Attempts::default();
         for result in [Err(impossible("a")), Ok(()), Err(impossible("b"))] {
             attempts.note(result).unwrap();
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_that_may_pass_is_returned_after_all_were_tried() {
+    fn a_transient_error_is_returned_after_all_writes() {
         let conflict = Status::failure("the object has been modified", "Conflict").with_code(409);
         let conflict = Error::from(kube::Error::Api(conflict.boxed()));
         let mut attempts = Attempts::default();

@@ -264,7 +264,7 @@ impl Kube {
                 cluster = self.name,
                 kind = ?object.kind(),
                 object = object.name(),
-                "differed from the spec, updated"
+                "updated an object that differed from the spec"
             );
         }
         Ok(())

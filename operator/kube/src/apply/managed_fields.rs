@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_added_to_those_that_were_applied_before() {
+    fn fields_from_the_creation_are_merged_into_the_apply_entry() {
         let created = entry(names::MANAGER, "Update", json!({"f:spec": {"f:a": {}}}));
         let applied = entry(names::MANAGER, "Apply", json!({"f:spec": {"f:b": {}}}));
         let both = json!({"f:spec": {"f:a": {}, "f:b": {}}});

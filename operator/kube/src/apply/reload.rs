@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_without_settings_are_behind_unless_none_are_wanted() {
+    fn nodes_without_settings_are_outdated_unless_none_are_wanted() {
         let nodes = json!([
             {"Node": "a", "Meta": {"operator-live-settings": "new"}},
             {"Node": "b", "Meta": {"operator-live-settings": "old"}},

@@ -119,7 +119,7 @@ impl Kube {
             cluster = self.name,
             service = name,
             ?update,
-            "differed from the spec, updated"
+            "updated an object that differed from the spec"
         );
         Ok(())
     }
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_change_is_replaced() {
+    fn changes_of_immutable_fields_replace_the_service_or_its_balancer() {
         let balancer =
             |class: &str| service(json!({"type": "LoadBalancer", "loadBalancerClass": class}));
         let address = |address: &str| service(json!({"type": "ClusterIP", "clusterIP": address}));

@@ -66,7 +66,7 @@ impl Kube {
         tracing::info!(
             cluster = self.name,
             set = object.name(),
-            "differed from the spec, updated"
+            "updated an object that differed from the spec"
         );
         self.objects.store_set(mode, stored);
         self.apply_gate(mode).await

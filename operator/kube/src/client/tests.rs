@@ -172,7 +172,7 @@ fn get(path: &str) -> Request<Vec<u8>> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_call_does_not_delay_others() {
+async fn an_unanswered_call_does_not_delay_others() {
     let client = partly_silent();
     let began = Instant::now();
     let silent = tokio::spawn({
@@ -187,7 +187,7 @@ async fn a_silent_call_does_not_delay_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_that_does_not_begin_ends_at_the_limit_of_its_request() {
+async fn a_watch_without_response_headers_times_out() {
     let client = partly_silent();
     let began = Instant::now();
     let watch = client.request_text(get("/silent?watch=true")).await;

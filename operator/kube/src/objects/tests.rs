@@ -100,7 +100,7 @@ fn golden_objects(name: &str, objects: &[Value]) {
         .collect();
     assert!(
         objects.len() == expected.len() && expected.iter().all(|object| objects.contains(object)),
-        "{} differs: a change of a revision label restarts every server of every cluster. UPDATE_GOLDEN=1 writes it anew.",
+        "{} differs: a change of a revision label restarts every server of every cluster. UPDATE_GOLDEN=1 rewrites it.",
         path.display()
     );
 }
@@ -170,7 +170,7 @@ fn copy_of(spec: &str, tls: Stage, acl: Stage) -> (Manifest<Job>, Vec<String>) {
 }
 
 #[test]
-fn data_is_copied_with_the_access_to_both_clusters() {
+fn copy_job_gets_credentials_for_both_clusters() {
     let spec = "{servers: 3, datacenter: east, bootstrap: {from: {address: 'https://old:8501', tokenSecret: old-token, \
         caSecret: old-ca, tlsServerName: server.dc1.consul, datacenter: dc1, catalog: All}}}";
     let (job, args) = copy_of(spec, Stage::Full, Stage::Full);
@@ -205,7 +205,7 @@ fn data_is_copied_with_the_access_to_both_clusters() {
 }
 
 #[test]
-fn data_is_copied_without_tokens_and_tls_where_there_are_none() {
+fn copy_job_needs_no_credentials_without_acls_and_tls() {
     let spec = "{bootstrap: {from: {address: 'http://old:8500'}}}";
     let (job, args) = copy_of(spec, Stage::Disabled, Stage::Disabled);
     assert_eq!(
@@ -311,7 +311,7 @@ fn additions_of_the_spec_reach_pods_and_hashes_unchanged() {
 }
 
 #[test]
-fn only_the_first_set_has_the_flag_and_only_with_its_permit() {
+fn only_the_first_statefulset_has_the_bootstrap_flag_and_permit() {
     for cluster in [
         cluster("{servers: 3}"),
         full(),
@@ -327,7 +327,7 @@ fn only_the_first_set_has_the_flag_and_only_with_its_permit() {
                 && !object["spec"]["template"]["metadata"]["labels"][names::SERVES].is_null();
             assert!(
                 !(first && serves),
-                "clients must not reach a server before the cluster is on record"
+                "clients must not reach a server before the cluster ID is recorded"
             );
         }
     }
@@ -336,7 +336,7 @@ fn only_the_first_set_has_the_flag_and_only_with_its_permit() {
     assert_eq!(first["spec"]["replicas"], 1);
     assert!(
         container["livenessProbe"].is_null(),
-        "a failed one would make it leave, and start again with its flag"
+        "a failed liveness probe would make the server leave and restart with -bootstrap"
     );
     assert_eq!(container["envFrom"][0]["configMapRef"]["optional"], true);
 }
@@ -353,7 +353,7 @@ fn a_lone_first_server_does_not_leave_when_it_is_stopped() {
 }
 
 #[test]
-fn the_revision_follows_what_agents_are_started_with_and_nothing_else() {
+fn the_revision_changes_only_with_settings_that_need_a_restart() {
     let revision = |spec: &str| server_set(&cluster(spec), None).revision();
     let plain = revision("{servers: 3}");
     for same in [
@@ -383,7 +383,7 @@ fn the_revision_follows_what_agents_are_started_with_and_nothing_else() {
     assert_eq!(
         first.typed.revision(),
         plain.as_str(),
-        "it is not outdated, only flagged"
+        "the first server has the same revision as the others"
     );
     let other_image = servers(&cluster("{servers: 3}"), "example.org/agent:2", 3, None);
     assert_ne!(other_image.typed.revision(), plain);
@@ -476,7 +476,7 @@ fn a_new_operator_keeps_the_label_of_release_0_1_0_until_a_restart_is_needed() {
 }
 
 #[test]
-fn labels_of_pods_that_differ_in_their_resources_alone_are_noted() {
+fn labels_that_differ_only_in_resources_are_recorded() {
     let with_cpu = |cpu: &str| format!("{{resources: {{requests: {{cpu: {cpu}}}}}}}");
     let (first, old) = next(None, &with_cpu("0.5"));
     assert_eq!(resizable(&first), [old.as_str()]);
@@ -500,7 +500,11 @@ fn labels_of_pods_that_differ_in_their_resources_alone_are_noted() {
     for cpu in 2..20 {
         live = next(Some(&live), &with_cpu(&cpu.to_string())).0;
     }
-    assert_eq!(resizable(&live).len(), 8, "the note has a limit");
+    assert_eq!(
+        resizable(&live).len(),
+        8,
+        "the annotation keeps at most 8 labels"
+    );
 }
 
 #[test]
@@ -571,7 +575,7 @@ fn pods_meet_the_restricted_security_level() {
 }
 
 #[test]
-fn an_affinity_for_nodes_keeps_the_servers_apart() {
+fn node_affinity_keeps_the_default_pod_anti_affinity() {
     let affinity = |spec: &str| {
         let template = pod_template::unnamed(&cluster(spec), "agent:1", PodRole::Servers);
         template.to_json()["spec"]["affinity"]["podAntiAffinity"].clone()

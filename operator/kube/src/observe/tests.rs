@@ -164,7 +164,11 @@ fn only_lasting_failure_events_count() {
     let said = refusal(&[&lasting, &openshift], json!({}));
     assert_eq!(said, Some(format!("set spec.openshift: true ({why})")));
     let said = refusal(&[&openshift], json!({"openshift": true}));
-    assert_eq!(said.as_deref(), Some(why), "there is another reason");
+    assert_eq!(
+        said.as_deref(),
+        Some(why),
+        "no remedy if spec.openshift is already set"
+    );
 }
 
 #[test]
@@ -235,7 +239,7 @@ fn an_init_container_is_a_problem_if_it_fails() {
 
 /// Some platforms add containers of their own, also before the agent.
 #[test]
-fn other_containers_say_nothing_about_the_agent() {
+fn other_containers_do_not_affect_the_agent_state() {
     let mut pod = serde_json::to_value(pod(0, json!({"running": {}}))).unwrap();
     let other = json!({"name": "proxy", "args": ["-bootstrap", "-config-file=/a/acl-full.json"], "ports": [{"name": "https", "containerPort": 1}]});
     let failed = json!({"name": "proxy", "image": "", "imageID": "", "ready": false, "restartCount": 9, "state": {"waiting": {"reason": "CrashLoopBackOff"}}});
@@ -251,7 +255,7 @@ fn other_containers_say_nothing_about_the_agent() {
 }
 
 #[test]
-fn a_container_is_failing_only_if_no_wait_cures_it() {
+fn a_container_is_failing_only_if_waiting_cannot_help() {
     for (reason, expected) in [
         ("ContainerCreating", Start::Waiting),
         ("ImagePullBackOff", Start::Waiting),
@@ -290,11 +294,14 @@ fn the_kubelets_reason_for_a_failed_start_is_reported() {
     let status = young.status.as_mut().unwrap();
     status.container_statuses.as_mut().unwrap()[0].restart_count = 2;
     let running = first_agent(&with_pods(vec![young]));
-    assert_eq!(running.start_problem, "", "it may yet come up");
+    assert_eq!(
+        running.start_problem, "",
+        "two restarts are not a problem yet"
+    );
 }
 
 #[test]
-fn a_server_that_ended_before_the_configuration_changed_is_outdated() {
+fn a_server_that_exited_before_a_configuration_change_is_stale() {
     let waiting = json!({"waiting": {"reason": "CrashLoopBackOff"}});
     let mut failed = serde_json::to_value(pod(0, waiting)).unwrap();
     let last = &mut failed["status"]["containerStatuses"][0]["lastState"]["terminated"];
@@ -342,7 +349,7 @@ fn agents_that_do_not_start_name_their_pod_and_get_a_changed_configuration() {
 
 /// The node controller does not update a pod that was already unready. It evicts the pod, but no kubelet terminates it.
 #[test]
-fn a_crashing_server_is_lost_when_nobody_ends_its_pod() {
+fn a_crashing_server_is_lost_if_its_deleted_pod_never_terminates() {
     for (deleted, phase, is_lost) in [
         ("2026-11-23T11:59:00Z", "Running", true),
         ("2026-11-23T11:59:55Z", "Running", false),
@@ -395,25 +402,30 @@ fn the_data_on_a_claim_follows_from_the_bootstrap_state() {
     let open = cluster(Value::Null);
 
     for (cluster, why) in [
-        (&open, "made, and not yet on record"),
-        (&reserved(), "nobody was served yet"),
+        (&open, "created before the bootstrap was recorded"),
+        (&reserved(), "no client has had access yet"),
     ] {
         let found = data(cluster, 0, &made_for_us, None);
         assert_eq!(found, RaftData::Blank, "{why}");
     }
     for (cluster, number, notes, why) in [
         (&open, 0, &json!({}), "left by an earlier resource"),
-        (&open, 0, &made_for_another, "reserved by an earlier one"),
-        (&open, 0, &noted, "noted as holding a cluster"),
-        (&reserved(), 0, &noted, "noted as holding a cluster"),
-        (&reserved(), 1, &json!({}), "not the reserved one"),
-        (&done(), 0, &made_for_us, "the cluster is on record"),
+        (
+            &open,
+            0,
+            &made_for_another,
+            "reserved by an earlier resource",
+        ),
+        (&open, 0, &noted, "annotated with a cluster ID"),
+        (&reserved(), 0, &noted, "annotated with a cluster ID"),
+        (&reserved(), 1, &json!({}), "not the bootstrap server"),
+        (&done(), 0, &made_for_us, "the cluster ID is recorded"),
     ] {
         let found = data(cluster, number, notes, None);
         assert_eq!(found, RaftData::Present, "{why}");
     }
     let used = data(&open, 0, &made_for_us, Some(set(1, json!([]))));
-    assert_eq!(used, RaftData::Present, "something has run on it");
+    assert_eq!(used, RaftData::Present, "a pod may have used the claim");
 }
 
 #[test]

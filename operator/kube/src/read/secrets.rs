@@ -104,7 +104,7 @@ impl Reader<'_> {
             return None;
         }
         Some(SecretProblem::Unusable(format!(
-            "Secret {} is of an earlier cluster that was no secondary datacenter: give this one another name, or delete that Secret and the earlier volumes",
+            "Secret {} belongs to an earlier cluster that was not a secondary datacenter: give this cluster another name, or delete that Secret and the earlier volumes",
             names::cluster_secrets(self.name)
         )))
     }

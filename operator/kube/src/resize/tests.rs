@@ -42,7 +42,7 @@ fn only_pods_that_differ_in_their_resources_alone_are_resized() {
 }
 
 #[test]
-fn the_kubelet_says_whether_a_pod_has_its_resources() {
+fn resize_progress_follows_the_kubelets_conditions() {
     let condition = |kind: &str, reason: &str, generation: u64| {
         let condition = json!({"type": kind, "status": "True", "reason": reason, "message": "no room", "observedGeneration": generation});
         json!({"observedGeneration": 2, "conditions": [{"type": "Ready", "status": "True"}, condition]})

@@ -63,7 +63,7 @@ fn servers_wait_for_an_ip_address() {
 }
 
 #[test]
-fn machines_behind_a_load_balancer_share_no_limit_unless_the_spec_has_one() {
+fn per_client_connection_limit_is_off_unless_the_spec_sets_it() {
     let limits = |more: &str| {
         let spec = format!("{{externalAccess: {{type: LoadBalancer}}, {more}}}");
         let data = unrecorded(&spec, &KubeObjects::default(), &with_addresses(&[1])).data;
@@ -127,7 +127,7 @@ fn only_the_pod_with_a_former_address_is_outdated() {
 }
 
 #[test]
-fn a_new_server_without_an_address_holds_up_no_other() {
+fn a_new_server_without_an_address_blocks_no_other_server() {
     let five = BALANCED.replace('3', "5");
     let objects = running(BALANCED, &[BALANCED; 3]);
     let balancers = unrecorded(&five, &objects, &with_addresses(&[1, 2, 3, 4]));

@@ -25,16 +25,16 @@ fn impossible(why: &str) -> CheckResult {
 }
 
 #[test]
-fn an_agent_that_accepts_the_configuration_says_what_it_understands() {
+fn a_successful_validation_reports_the_supported_formats() {
     let report = r#"{"Version":"1.19.0","Formats":{"raft_log":"1-2"}}"#;
     let CheckResult::Understands(formats) = result(ended(0, report)) else {
-        panic!("it has a report");
+        panic!("expected a report of the supported formats");
     };
     assert_eq!(formats["raft_log"].to_string(), "1-2");
 }
 
 #[test]
-fn a_reboot_is_told_from_an_exit_and_from_an_eviction() {
+fn a_reboot_is_distinguished_from_an_exit_and_an_eviction() {
     let created = "2026-11-23T11:59:00Z";
     let lost = json!({"state": {"terminated": {"exitCode": 255, "reason": "Unknown"}}});
     let mut rebooted = pod(lost, created);
@@ -46,7 +46,7 @@ fn a_reboot_is_told_from_an_exit_and_from_an_eviction() {
 }
 
 #[test]
-fn a_missing_config_map_is_not_taken_for_a_claim_in_use() {
+fn a_missing_config_map_is_not_mistaken_for_a_claim_in_use() {
     let claim = json!({"name": "logs", "persistentVolumeClaim": {"claimName": "logs"}});
     let map = json!({"name": "rules", "configMap": {"name": "old"}});
     let with =
@@ -73,7 +73,7 @@ fn release_0_1_0_is_recognised_by_its_answer() {
 }
 
 #[test]
-fn a_refusal_is_in_the_words_of_the_agent_or_of_kubernetes() {
+fn a_refusal_quotes_the_agent_or_kubernetes() {
     let config = "Config validation failed: a.json:2:1: invalid config key servr";
     let flag = "flag provided but not defined: -x";
     let missing = "exec: \"validate\": executable file not found in $PATH";
@@ -101,7 +101,7 @@ fn a_refusal_is_in_the_words_of_the_agent_or_of_kubernetes() {
 }
 
 #[test]
-fn an_image_that_cannot_be_pulled_may_still_arrive() {
+fn a_failed_image_pull_does_not_refuse_the_image() {
     let waiting = json!({"state": {"waiting": {"reason": "ErrImagePull", "message": "503"}}});
     let lacks = CheckResult::Lacks("ErrImagePull: 503".to_owned());
     assert_eq!(result(waiting), lacks);
@@ -127,7 +127,7 @@ fn a_sidecar_can_start_if_only_its_command_is_missing() {
 }
 
 #[test]
-fn what_has_nothing_to_do_with_the_image_does_not_refuse_it() {
+fn evictions_and_scheduling_failures_do_not_refuse_the_image() {
     let evicted = json!({"phase": "Failed", "reason": "Evicted", "message": "low on memory"});
     assert_eq!(result(evicted), impossible("Evicted: low on memory"));
     let unscheduled = json!({"conditions": [{"type": "PodScheduled", "status": "False",
@@ -142,7 +142,7 @@ fn what_has_nothing_to_do_with_the_image_does_not_refuse_it() {
 }
 
 #[test]
-fn a_pod_without_a_result_is_not_waited_for_for_ever() {
+fn a_pod_without_a_result_times_out() {
     let creating = json!({"state": {"waiting": {"reason": "ContainerCreating"}}});
     let running = json!({"state": {"running": {}}});
     for status in [&creating, &running, &json!({})] {
@@ -154,7 +154,7 @@ fn a_pod_without_a_result_is_not_waited_for_for_ever() {
 }
 
 #[test]
-fn a_job_without_a_pod_is_new_ended_or_impossible() {
+fn result_of_a_job_without_a_pod_depends_on_its_age_and_status() {
     let job = |created: &str, status: Value| -> Job {
         let metadata = json!({"name": "j", "creationTimestamp": created});
         parse(json!({"metadata": metadata, "status": status}))
@@ -172,7 +172,7 @@ fn a_job_without_a_pod_is_new_ended_or_impossible() {
 }
 
 #[test]
-fn an_image_must_understand_what_the_servers_use() {
+fn an_image_must_support_the_formats_that_the_servers_use() {
     let answers = |formats: Value| {
         let server = Answers {
             raft: Some(operator_plan::observe::Raft::default()),
