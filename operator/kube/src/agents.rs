@@ -132,10 +132,10 @@ impl AgentCredentials {
     /// The token for a path. The agent's recovery token is sufficient for a leave, but not for a force-leave of other members or
     /// for reading host information.
     fn token(&self, path: &str) -> Option<&str> {
-        let alone = path.starts_with("/v1/agent/")
+        let is_local = path.starts_with("/v1/agent/")
             && !path.starts_with("/v1/agent/force-leave/")
             && path != "/v1/agent/host";
-        let token = if alone {
+        let token = if is_local {
             &self.recovery
         } else {
             &self.management
@@ -393,8 +393,9 @@ async fn bounded<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, AgentError>>,
 ) -> Result<T, AgentError> {
-    let told = tokio::time::timeout(limit, call).await;
-    told.unwrap_or_else(|_| Err(target.error(format!("no response within {} s", limit.as_secs()))))
+    let result = tokio::time::timeout(limit, call).await;
+    result
+        .unwrap_or_else(|_| Err(target.error(format!("no response within {} s", limit.as_secs()))))
 }
 
 /// Connection to one agent.

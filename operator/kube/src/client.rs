@@ -105,7 +105,7 @@ async fn send(
 fn is_stream(uri: &Uri) -> bool {
     let mut parameters = uri.query().unwrap_or_default().split('&');
     let end: Vec<_> = uri.path().rsplit('/').take(3).collect();
-    parameters.any(|one| one == "watch=true")
+    parameters.any(|parameter| parameter == "watch=true")
         || matches!(end.as_slice(), ["log" | "portforward", _, "pods"])
 }
 

@@ -155,14 +155,14 @@ mod tests {
 
     #[test]
     fn quantities_are_compared_by_value() {
-        for (one, other) in [
+        for (left, right) in [
             ("1Gi", "1024Mi"),
             ("1000m", "1"),
             ("0.5", "500m"),
             ("1.5Gi", "1536Mi"),
             ("1k", "1000"),
         ] {
-            assert_eq!(quantity(one), quantity(other), "{one} {other}");
+            assert_eq!(quantity(left), quantity(right), "{left} {right}");
         }
         assert_ne!(quantity("1Gi"), quantity("1G"));
         assert_eq!(quantity("10x"), None);

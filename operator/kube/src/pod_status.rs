@@ -325,7 +325,8 @@ fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
     let spec = pod.spec.as_ref()?;
     let status = pod.status.as_ref()?;
     let is_long_ago = |at: &Time| age_seconds(at, now) >= LOST_SECONDS_MIN;
-    let since = condition(pod, "Ready", "False").and_then(|one| one.last_transition_time.as_ref());
+    let since =
+        condition(pod, "Ready", "False").and_then(|ready| ready.last_transition_time.as_ref());
     let is_marked = since.is_some_and(is_long_ago)
         && condition(pod, "ContainersReady", "True").is_some()
         && spec.readiness_gates.as_ref().is_none_or(Vec::is_empty);
@@ -334,13 +335,14 @@ fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
     // A live kubelet moves a deleted pod to a final phase, even if its container was not running.
     let has_ended = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
     let never_ends = deleted.is_some_and(is_long_ago) && !has_ended;
-    let node = spec
-        .node_name
-        .as_ref()
-        .filter(|_| is_marked || never_ends)?;
+    if !is_marked && !never_ends {
+        return None;
+    }
+
+    let node = spec.node_name.as_ref()?;
     let name = pod.metadata.name.as_ref()?;
     let namespace = pod.namespace()?;
-    let since = since.filter(|_| is_marked).or(deleted)?.0;
+    let since = if is_marked { since?.0 } else { deleted?.0 };
     Some(format!(
         "its node {node} has not reported since {since}; bring the node back, or make sure that it is powered off and run: kubectl --namespace {namespace} delete pod {name} --force"
     ))
@@ -370,8 +372,11 @@ pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
     }
     if let Some(status) = agent_container(pod) {
         // An init container may run next to the agent, so it only counts before the agent starts.
-        return container_problem(status)
-            .or_else(|| init_problem(pod).filter(|_| is_delayed(pod, now)));
+        let problem = container_problem(status);
+        if problem.is_none() && is_delayed(pod, now) {
+            return init_problem(pod);
+        }
+        return problem;
     }
     let unscheduled = condition(pod, "PodScheduled", "False")?;
     let long = |at: &Time| age_seconds(at, now) >= UNSCHEDULED_SECONDS_MAX;
@@ -388,7 +393,7 @@ pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
 /// Why an init container fails, whether it comes from the spec or was injected by admission.
 fn init_problem(pod: &Pod) -> Option<String> {
     let all = pod.status.as_ref()?.init_container_statuses.as_ref()?;
-    let failing = all.iter().find(|one| container_problem(one).is_some())?;
+    let failing = all.iter().find(|init| container_problem(init).is_some())?;
     let why = wait_reason(failing)?;
     Some(format!("init container {}: {why}", failing.name))
 }

@@ -305,9 +305,13 @@ impl Kube {
         let kind = Kind::PersistentVolumeClaim;
         let outdated =
             claim_template(set).filter(|claim| self.changes(kind, &claim.metadata).is_some());
-        let Some(template) = outdated.filter(|_| set.metadata.deletion_timestamp.is_none()) else {
+        let Some(template) = outdated else {
             return Ok(());
         };
+
+        if set.metadata.deletion_timestamp.is_some() {
+            return Ok(());
+        }
 
         let mut metadata = template.metadata.clone();
         let selector = set

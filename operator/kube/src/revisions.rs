@@ -40,7 +40,7 @@ impl Kube {
         self.facts
             .wanted
             .iter()
-            .any(|one| one.revision == *revision || one.resizable.contains(revision))
+            .any(|wanted| wanted.revision == *revision || wanted.resizable.contains(revision))
     }
 
     /// Whether pods of the DaemonSet may have an earlier template.
@@ -84,7 +84,9 @@ impl Kube {
 
     /// Adds the live configuration that must be kept, and the files of a pending check, to the shared ConfigMap.
     pub(super) fn complete_shared_config(&self, object: &mut ConfigMap, live: Option<&ConfigMap>) {
-        if let Some(live) = live.filter(|_| self.keeps_shared_config()) {
+        if let Some(live) = live
+            && self.keeps_shared_config()
+        {
             objects::keep_config(object, live);
         }
         if self.facts.is_unchecked {
@@ -131,9 +133,13 @@ impl Kube {
             let Some(name) = &wanted.files else { continue };
             let is_in_use = !needed.insert(name.clone());
             let live = self.objects.config_map(name);
-            let data = live.and_then(|live| live.data.as_ref());
+            let data_in_use = if is_in_use {
+                live.and_then(|live| live.data.as_ref())
+            } else {
+                None
+            };
             let mut object = objects::config_files(&self.cluster, wanted.role, name);
-            match (data.filter(|_| is_in_use), &reloadable) {
+            match (data_in_use, &reloadable) {
                 (Some(_), _) if observed.hibernation.is_some() => continue,
                 (Some(data), Some(reloadable)) if wanted.role == PodRole::Servers => {
                     let ordinals = reloadable

@@ -110,7 +110,9 @@ impl Kube {
             outcome.report(message);
         }
         // A renewal must not slow down the step that it accompanies.
-        if let Some(delay) = delay.filter(|_| scope != Scope::Renewal) {
+        if scope != Scope::Renewal
+            && let Some(delay) = delay
+        {
             outcome.requeue_within(delay);
         }
         Ok(())
@@ -139,17 +141,21 @@ pub fn credentials_by_pod(
         .as_ref()
         .is_some_and(|status| condition::is_true(&status.conditions, condition::BOOTSTRAPPED));
     let of = |server: bool, https: bool, gets_tokens: bool| {
-        let tokens = secrets
-            .filter(|_| gets_tokens)
-            .map(|secrets| &secrets.tokens);
+        let tokens = if gets_tokens {
+            secrets.map(|secrets| &secrets.tokens)
+        } else {
+            None
+        };
         let authorities = secrets.map(|secrets| secrets.authorities.clone());
         let name = certificate_name(cluster, server);
         Arc::new(AgentCredentials {
             https: https.then(|| (authorities.unwrap_or_default(), name)),
             management: tokens.map(|tokens| tokens.management.clone()),
-            operator: tokens
-                .filter(|_| is_bootstrapped)
-                .and_then(|tokens| Some(tokens.rotation.as_ref()?.current.operator.clone())),
+            operator: if is_bootstrapped {
+                tokens.and_then(|tokens| Some(tokens.rotation.as_ref()?.current.operator.clone()))
+            } else {
+                None
+            },
             recovery: tokens.map(|tokens| {
                 if server {
                     tokens.recovery.clone()

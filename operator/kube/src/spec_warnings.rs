@@ -95,7 +95,7 @@ fn foreign_anti_affinity(cluster: &ConsulCluster) -> Option<String> {
         .iter()
         .flatten();
     let mut terms = required
-        .chain(preferred.map(|one| &one.pod_affinity_term))
+        .chain(preferred.map(|weighted| &weighted.pod_affinity_term))
         .peekable();
     terms.peek()?;
 
@@ -109,7 +109,7 @@ fn foreign_anti_affinity(cluster: &ConsulCluster) -> Option<String> {
     let spread = spec
         .topology_spread_constraints
         .iter()
-        .map(|one| &one.label_selector);
+        .map(|constraint| &constraint.label_selector);
     let selectors = terms
         .map(|term| &term.label_selector)
         .chain(spread)

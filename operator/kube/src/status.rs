@@ -36,7 +36,11 @@ impl Kube {
         status.selector = Some(names::pod_selector(&self.name, "server"));
 
         let warnings = spec_warnings::all(&self.cluster, self.secrets.as_ref());
-        let failure = self.rollouts.failure().filter(|_| !step.reports_failure());
+        let failure = if step.reports_failure() {
+            None
+        } else {
+            self.rollouts.failure()
+        };
         for note in self
             .out_of_memory(now)
             .take(1)

@@ -81,14 +81,14 @@ pub(super) async fn versions_of(
     secrets: &Api<Secret>,
     names: impl IntoIterator<Item = &String>,
 ) -> Result<Versions, kube::Error> {
-    let looks = names
+    let reads = names
         .into_iter()
         .map(async |name| -> Result<_, kube::Error> {
             let found = secrets.get_metadata_opt(name).await?;
             let version = found.and_then(|found| found.metadata.resource_version);
             Ok((name.clone(), version))
         });
-    Ok(try_join_all(looks).await?.into_iter().collect())
+    Ok(try_join_all(reads).await?.into_iter().collect())
 }
 
 /// Hashes the agents' answers. Ignores log indexes, which grow with every write.

@@ -65,7 +65,7 @@ pub async fn acquire(
             if last.uid == pod.metadata.uid && age < HOLD_TIME_MAX {
                 return Ok(set.clone());
             }
-        } else if let Some(other) = pods.iter().find(is_pending).filter(|_| age < EXPIRY)
+        } else if age < EXPIRY && let Some(other) = pods.iter().find(is_pending)
             // The operator keeps its lock while an eviction is refused.
             && (last.holder == Holder::Plugin || last.uid != pod.metadata.uid)
         {

@@ -58,7 +58,10 @@ pub(super) fn unusable(live: &KubeObjects, cluster: &ConsulCluster) -> Vec<Probl
             .spec
             .as_ref()?
             .storage_class_name;
-        set.metadata.name.as_deref().filter(|_| *class != wanted)
+        if *class == wanted {
+            return None;
+        }
+        set.metadata.name.as_deref()
     });
     let problem = |claim: &PersistentVolumeClaim| {
         let metadata = &claim.metadata;
@@ -86,13 +89,18 @@ pub(super) fn not_grown(claims: &[PersistentVolumeClaim], now: Timestamp) -> Vec
         let wanted = requested_size(claim)?;
         let size = &status.capacity.as_ref()?.get("storage")?.0;
         let conditions = status.conditions.iter().flatten();
-        let resizing = conditions.filter(|one| one.type_.contains("Resiz") && one.status == "True");
+        let resizing = conditions
+            .filter(|condition| condition.type_.contains("Resiz") && condition.status == "True");
         let since = resizing
             .clone()
-            .filter_map(|one| one.last_transition_time.as_ref())
+            .filter_map(|condition| condition.last_transition_time.as_ref())
             .min()?;
-        let telling =
-            resizing.max_by_key(|one| (one.type_.ends_with("Error"), one.message.is_some()))?;
+        let telling = resizing.max_by_key(|condition| {
+            (
+                condition.type_.ends_with("Error"),
+                condition.message.is_some(),
+            )
+        })?;
         let is_late = is_smaller(size, wanted) && now.duration_since(since.0) > GROWTH_TIME_MAX;
         let why = telling.message.as_ref().unwrap_or(&telling.type_);
         let needs_restart = telling.type_ == "FileSystemResizePending";
@@ -102,9 +110,9 @@ pub(super) fn not_grown(claims: &[PersistentVolumeClaim], now: Timestamp) -> Vec
     claims.iter().filter_map(problem).collect()
 }
 
-fn is_smaller(one: &str, other: &str) -> bool {
-    let both = quantity(one).zip(quantity(other));
-    both.is_some_and(|(one, other)| one < other)
+fn is_smaller(size: &str, other: &str) -> bool {
+    let both = quantity(size).zip(quantity(other));
+    both.is_some_and(|(size, other)| size < other)
 }
 
 /// Claims that are smaller than the spec asks for.
@@ -124,7 +132,7 @@ pub(super) fn problems(
     // If several volumes have the largest size, take the first.
     let largest = sizes.iter().rev().max_by_key(|(_, size)| quantity(size));
     if let Some(first) = refused.first() {
-        let claims: Vec<_> = refused.iter().map(|one| one.claim.clone()).collect();
+        let claims: Vec<_> = refused.iter().map(|growth| growth.claim.clone()).collect();
         let back = largest.map(|(_, size)| size.as_str());
         let back = back.filter(|size| is_smaller(size, wanted));
         problems.push(Problem::volumes_cannot_grow(

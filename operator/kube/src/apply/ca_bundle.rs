@@ -74,7 +74,11 @@ impl Kube {
         let (wanted, list_error) = self.bundle_namespaces(&live).await;
 
         let due = |namespace: &String| {
-            let text = text.as_deref().filter(|_| wanted.contains(namespace));
+            let text = if wanted.contains(namespace) {
+                text.as_deref()
+            } else {
+                None
+            };
             let write = self.due_write(namespace, live.get(namespace), text)?;
             Some((namespace.clone(), write))
         };

@@ -84,12 +84,12 @@ impl Kube {
 
         let alive = datacenters
             .iter()
-            .filter(|(_, one)| !one.servers.is_empty());
+            .filter(|(_, datacenter)| !datacenter.servers.is_empty());
         let answers = |primary: &String| {
             observed
                 .federation
                 .alive(primary)
-                .is_some_and(|one| one.error.is_none())
+                .is_some_and(|datacenter| datacenter.error.is_none())
         };
         Some(Records {
             all,

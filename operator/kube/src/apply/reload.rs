@@ -49,11 +49,11 @@ impl Kube {
 
     /// Sends a reload to every target, even if one of them fails.
     async fn reload_targets(&self, targets: &[Target]) -> Result<(), AgentError> {
-        let told = targets.iter().map(|target| async {
+        let reloads = targets.iter().map(|target| async {
             let agents = &self.shared.agents;
             agents.tell(target, Method::PUT, "/v1/agent/reload").await
         });
-        join_all(told).await.into_iter().collect()
+        join_all(reloads).await.into_iter().collect()
     }
 
     /// Reloads the DaemonSet agents that have outdated settings, and returns a message about those that are still pending. There

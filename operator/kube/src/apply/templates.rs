@@ -37,7 +37,7 @@ impl Kube {
             .facts
             .wanted
             .iter()
-            .map(|one| one.check.as_str())
+            .map(|wanted| wanted.check.as_str())
             .collect();
         annotate(&mut set.typed.metadata, names::CHECKED, checked.join(" "));
         Ok(set)
@@ -111,8 +111,10 @@ impl Kube {
     /// Sets `status.currentRevision` to the revision of the current template. Under `OnDelete`, it would otherwise stay at the
     /// first revision, which has `-bootstrap`. Returns whether the StatefulSet controller has confirmed the value.
     async fn pin_revision(&self, set: &StatefulSet) -> Result<bool, Error> {
-        let status = set.status.as_ref();
-        let Some(status) = status.filter(|_| pod_status::is_processed(set)) else {
+        if !pod_status::is_processed(set) {
+            return Ok(false);
+        }
+        let Some(status) = &set.status else {
             return Ok(false);
         };
         if status.current_revision == status.update_revision {

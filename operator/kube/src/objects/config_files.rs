@@ -75,7 +75,7 @@ pub(crate) fn mounted_files(pod: Option<&PodSpec>) -> Option<&str> {
         .volumes
         .iter()
         .flatten()
-        .find(|one| one.name == VOLUME)?;
+        .find(|volume| volume.name == VOLUME)?;
     Some(&volume.config_map.as_ref()?.name)
 }
 

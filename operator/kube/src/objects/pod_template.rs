@@ -90,7 +90,9 @@ pub(super) fn template(
 
     // Hash the spec's affinity without the added anti-affinity, as release 0.2.0 did, so that an operator upgrade restarts no
     // server.
-    if let Some(affinity) = cluster.spec.affinity.as_ref().filter(|_| what.is_server()) {
+    if what.is_server()
+        && let Some(affinity) = &cluster.spec.affinity
+    {
         lasting.pod().affinity = Some(affinity.clone());
     }
 

@@ -94,9 +94,13 @@ impl Balancers {
             let in_pod = pod.and_then(|pod| Pools::of_pod(pod.spec.as_ref()));
             let exists = ordinal < replicas.max(stopped);
             let users = [
-                wanted.filter(|_| ordinal < servers || exists),
-                in_template.filter(|_| exists),
-                in_former.filter(|_| exists),
+                if ordinal < servers || exists {
+                    wanted
+                } else {
+                    None
+                },
+                if exists { in_template } else { None },
+                if exists { in_former } else { None },
                 in_pod,
             ];
             if users == [None; 4] {
@@ -107,10 +111,16 @@ impl Balancers {
             found.has_lan |= users.contains(&Some(Pools::LanAndWan));
             if wanted.is_some() {
                 let service_name = names::server_pod(&name, ordinal);
-                let service = services.iter().find(|one| one.name_any() == service_name);
-                let user = pod.filter(|_| in_pod.is_some()).and_then(|pod| pod.uid());
+                let service = services
+                    .iter()
+                    .find(|service| service.name_any() == service_name);
+                let user = in_pod.and(pod).and_then(|pod| pod.uid());
                 let advertises = in_pod.is_some() || (exists && in_template.is_some());
-                let kept = recorded_address(recorded, ordinal).filter(|_| advertises);
+                let kept = if advertises {
+                    recorded_address(recorded, ordinal)
+                } else {
+                    None
+                };
                 let current = assigned(service, recorded_address(recorded, ordinal));
                 if current.is_none() {
                     let is_new = objects.servers.is_some() && !exists;

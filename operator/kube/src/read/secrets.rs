@@ -222,7 +222,11 @@ fn security_status(secrets: &ClusterSecrets) -> Security {
     let ends = ends.filter_map(|pair| {
         agent_client::tls::pem::trusted_until(&secrets.authorities, &pair.cert).ok()
     });
-    let ends = ends.min().filter(|_| tls > Stage::Disabled);
+    let ends = if tls > Stage::Disabled {
+        ends.min()
+    } else {
+        None
+    };
     Security {
         gossip,
         tls,

@@ -120,7 +120,8 @@ impl Kube {
     }
 
     async fn change_token(&self, observed: &Observed, op: &TokenOp) -> Result<(), Error> {
-        let one = |accessor: &str| format!("/v1/acl/token/{}", agent_client::escape_path(accessor));
+        let token_path =
+            |accessor: &str| format!("/v1/acl/token/{}", agent_client::escape_path(accessor));
         let (method, path, body) = match op {
             TokenOp::Create(secret) => (
                 Method::PUT,
@@ -129,9 +130,9 @@ impl Kube {
             ),
             TokenOp::Revoke(accessor) => {
                 let token = json!({"Description": description(&self.cluster)});
-                (Method::PUT, one(accessor), token.to_string())
+                (Method::PUT, token_path(accessor), token.to_string())
             }
-            TokenOp::Delete(accessor) => (Method::DELETE, one(accessor), String::new()),
+            TokenOp::Delete(accessor) => (Method::DELETE, token_path(accessor), String::new()),
         };
         self.call_leader(observed, method, &path, body)
             .await
@@ -258,7 +259,8 @@ impl Kube {
         token: Option<&str>,
     ) -> Result<String, Error> {
         let target = self.leader_target(observed).ok_or_else(no_leader)?;
-        let token = token.filter(|_| security::stages(&self.cluster).acl > Stage::Disabled);
+        let has_acls = security::stages(&self.cluster).acl > Stage::Disabled;
+        let token = if has_acls { token } else { None };
         let said = self.shared.agents.call(&target, method, path, body, token);
         Ok(said.await?)
     }

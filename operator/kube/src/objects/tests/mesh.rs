@@ -79,7 +79,7 @@ fn the_external_addresses_of_servers_have_no_grpc_port() {
     let objects = with_tls("{mesh: {}, externalAccess: {type: HostPort}}", Stage::Full);
     let ports = objects
         .iter()
-        .flat_map(|one| elements(&agent(one)["ports"]));
+        .flat_map(|object| elements(&agent(object)["ports"]));
     let host_ports: Vec<_> = ports.filter_map(|port| port["hostPort"].as_u64()).collect();
     assert!(host_ports.contains(&8300) && !host_ports.contains(&8502));
 }

@@ -87,8 +87,8 @@ fn a_service_stays_while_its_address_is_advertised() {
     };
     let all = running(BALANCED, &[BALANCED; 3]);
     assert_eq!(needed("{}", &all), (vec![0, 1, 2], true));
-    let one = BALANCED.replace('3', "1");
-    assert_eq!(needed(&one, &all), (vec![0, 1, 2], true));
+    let single = BALANCED.replace('3', "1");
+    assert_eq!(needed(&single, &all), (vec![0, 1, 2], true));
     let last = running("{}", &["{}", BALANCED, "{}"]);
     assert_eq!(needed("{}", &last), (vec![1], true));
     let wan = "{externalAccess: {type: LoadBalancer, agents: false}}";
