@@ -63,7 +63,7 @@ pub enum Reason {
     Conflict {
         /// Name of the server.
         member: String,
-        /// Its flag, as on the command line.
+        /// That server's bootstrap flag, as on the command line.
         carries: String,
     },
     /// The servers with these names have one Raft id, so they would be one voter.
