@@ -32,7 +32,7 @@ enum Status {
     Differs,
     /// Exists in Consul only.
     Missing,
-    /// Exists here only.
+    /// Exists in consulcluster only.
     Ours,
 }
 
@@ -42,7 +42,7 @@ struct Row {
     path: &'static str,
     status: Status,
     note: &'static str,
-    /// Names of the clients that use it, separated by spaces.
+    /// Names of the clients that use the endpoint, separated by spaces.
     by: &'static str,
 }
 
@@ -61,7 +61,7 @@ const CLIENTS: [(&str, &str); 5] = [
 /// Compares the requests of a client with the rows that name it.
 ///
 /// # Panics
-/// When they differ, with the rows to change.
+/// If they differ. The message lists the rows to change.
 #[track_caller]
 pub(crate) fn check_client(client: &str, requests: &BTreeSet<Request>) {
     let used: BTreeSet<_> = requests
@@ -84,7 +84,7 @@ pub(crate) fn check_client(client: &str, requests: &BTreeSet<Request>) {
     );
 }
 
-/// The whole page.
+/// Renders the whole compatibility page.
 fn page() -> String {
     let mut page = String::from(
         "# Compatibility with Consul, community edition\n\n\
@@ -188,6 +188,7 @@ fn client_versions_match_the_pinned_ones() {
             "{client}: {file} pins another version than {package}"
         );
     }
+
     let modules = fs::read_to_string(folder.join("go/go.mod")).expect("it is there");
     for GoSuite {
         module, version, ..
@@ -216,6 +217,7 @@ fn every_endpoint_has_a_row() {
         without.is_empty() && unknown.is_empty(),
         "tests/clients/compatibility/http.rs: no row for {without:?}; no endpoint for {unknown:?}"
     );
+
     assert_eq!(
         http::ROWS
             .iter()
@@ -225,6 +227,7 @@ fn every_endpoint_has_a_row() {
         http::ROWS.len(),
         "an endpoint has two rows"
     );
+
     for row in http::ROWS {
         let has_note = row.status == Status::Same || !row.note.is_empty();
         assert!(has_note, "{} {}: the note is missing", row.method, row.path);

@@ -13,13 +13,13 @@ const MODULE: &str = "github.com/hashicorp/consul/api";
 
 /// Builds the Go client, with coverage of Consul's module. Go's cache makes repeated builds fast.
 pub(crate) fn program(folder: &Path) -> PathBuf {
-    // Two builds at once would both compile everything.
+    // Serialize the builds, because two concurrent builds would both compile everything.
     static BUILDING: Mutex<()> = Mutex::new(());
     let _turn = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
     let program = folder.join("go-client");
     let mut build = Command::new("go");
     build.args(["build", "-mod=readonly", "-cover"]);
-    // The flags of tests/kube/testbed, so that both use one build of the standard library.
+    // Use the same flags as tests/kube/testbed, so that both share one build of the standard library.
     build.args(["-trimpath", "-gcflags=all=-l -dwarf=false"]);
     build.arg(format!("-coverpkg={MODULE},clients")).arg("-o");
     run(build.arg(&program).arg(".").current_dir(source("go")));
@@ -45,7 +45,7 @@ fn consuls_go_client_works_with_all_its_methods() {
     }
     let mut requests = recorder.requests(&cluster);
 
-    // Then a client agent and a server fail.
+    // Test the membership calls after a client agent and a server have failed.
     let b = cluster.address("B");
     cluster["E"].start(&[]);
     cluster["F"].start(&["-retry-join", &b]);
@@ -71,7 +71,7 @@ fn consuls_go_client_works_with_all_its_methods() {
     assert_ok(&run(membership.args(["F", follower])));
     requests.extend(recorder.requests(&cluster));
 
-    // G is a cluster of its own, with ACLs enabled.
+    // G is a separate cluster with ACLs enabled.
     let file = cluster.path("acl.hcl");
     let settings = r#"acl { enabled = true default_policy = "deny" }"#;
     fs::write(&file, settings).expect("room");

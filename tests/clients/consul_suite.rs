@@ -1,4 +1,4 @@
-//! The tests that both versions of Consul's Go client bring along, with this agent as `consul`.
+//! Runs the test suites of both versions of Consul's Go client, with this agent as `consul`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,7 @@ use tests::{binary, report_second_run};
 use crate::compatibility::{GO_SUITES, GoSuite};
 use crate::{run, source};
 
-/// Tests that run at once. Each reserves one of 15 ranges of ports, and gives up after ten random tries.
+/// Number of tests that run in parallel. Each reserves one of 15 port ranges, and gives up after ten random tries.
 const WORKERS: usize = 4;
 
 /// The packages of a module that have tests. Names of tests are unique among them.
@@ -29,11 +29,11 @@ struct Test {
     name: String,
 }
 
-/// The compiled tests, in a folder with all that they look for.
+/// The compiled tests, in a directory with all the files that they need.
 struct Suite {
-    /// `consul` is in it, and a program for each package.
+    /// Directory with `consul` and a test binary for each package.
     programs: PathBuf,
-    /// Where the tests run.
+    /// Working directory of the tests.
     folder: PathBuf,
     temporary: PathBuf,
 }
@@ -52,7 +52,7 @@ impl Suite {
         };
         let mut build = Command::new("go");
         build.args(["test", "-c", "-mod=readonly", "-o"]);
-        // The separator at the end says that it is a folder.
+        // The trailing separator tells `go test -o` that this is a directory.
         build.arg(suite.programs.join(""));
         build.arg(module).arg(format!("{module}/watch"));
         run(build.current_dir(source("go")));
@@ -88,7 +88,7 @@ impl Suite {
         tests
     }
 
-    /// Runs a test in a process of its own, because one that panics ends the process. Returns the output of a failed one.
+    /// Runs a test in its own process, because a panic would end the whole test binary. Returns the output if the test fails.
     fn run(&self, test: &Test) -> Option<String> {
         let (mut output, writer) = io::pipe().expect("a pipe");
         let mut command = self.command(test.package);
@@ -96,18 +96,18 @@ impl Suite {
         command.arg(format!("^{}$", test.name)).process_group(0);
         command.stdout(writer.try_clone().expect("a second handle"));
         let mut child = command.stderr(writer).spawn().expect("it was built");
-        // It has the other ends of the pipe.
+        // `command` holds the write ends of the pipe, which must be closed for the read to finish.
         drop(command);
         let mut text = Vec::new();
         output.read_to_end(&mut text).expect("a readable pipe");
-        // A test that panics leaves its agents behind. Its id is not free before `wait`.
+        // A test that panics leaves its agents running. Kill its group before `wait`, while the process ID cannot be reused.
         let group = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
         let _ = kill_process_group(group.expect("a process id"), Signal::KILL);
         let status = child.wait().expect("a child");
         (!status.success()).then(|| reason(&String::from_utf8_lossy(&text)))
     }
 
-    /// Runs tests side by side. Returns the failed ones with their output.
+    /// Runs tests in parallel. Returns the failed tests with their output.
     fn failures(&self, tests: &[Test], workers: usize) -> BTreeMap<Test, String> {
         let next = AtomicUsize::new(0);
         let failures = Mutex::new(BTreeMap::new());
@@ -129,7 +129,7 @@ impl Suite {
     }
 }
 
-/// Files of the commands in [`write_certificates`], with the names under which the tests look for them.
+/// The files that [`write_certificates`] creates, each with the paths at which the tests expect it.
 const CERTIFICATES: [(&str, &[&str]); 5] = [
     (
         "consul-agent-ca.pem",
@@ -151,7 +151,7 @@ const CERTIFICATES: [(&str, &[&str]); 5] = [
     ),
 ];
 
-/// Makes certificates for the tests. Consul's own are not in the module.
+/// Creates certificates for the tests, because the module does not include Consul's test certificates.
 fn write_certificates(made: &Path, to: &Path) {
     for words in [
         "ca create",
@@ -188,7 +188,7 @@ fn check(module: &GoSuite) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let suite = Suite::build(folder.path(), module);
     let mut failed = suite.failures(&suite.tests(), WORKERS);
-    // Some give a server only a few seconds. They get a second chance with nothing beside them.
+    // Some tests allow a server only a few seconds to start. Retry the unexpected failures one at a time.
     let unexpected = failed
         .keys()
         .filter(|test| !module.expects_failure(&test.name));

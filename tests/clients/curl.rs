@@ -33,7 +33,7 @@ impl Response {
 #[track_caller]
 fn curl(agent: &Agent, words: &[&str]) -> Response {
     let mut command = tool("curl", "curl");
-    // Without a proxy, and without the settings of the user.
+    // Ignore proxies and the user's curl configuration.
     command.args([
         "-q",
         "--silent",
@@ -77,7 +77,7 @@ fn curl_examples_of_consuls_documentation_work() {
     documented(&cluster);
     kv(&cluster["D"]);
     compatibility::check_client("curl", &recorder.requests(&cluster));
-    // The same on a server, without a record of the requests.
+    // Repeat the KV examples on a server, without recording the requests.
     kv(&cluster["A"]);
     bodies(&cluster);
     connections(&cluster["D"]);
@@ -144,6 +144,7 @@ fn documented(cluster: &Cluster) {
     put("$/v1/catalog/register", Some(&external));
     let found = get("$/v1/health/service/redis?passing&tag=primary&node-meta=somekey:somevalue");
     assert_eq!(found[0]["Node"]["Address"], "192.168.10.10");
+
     let filter = [
         "--get",
         "$/v1/catalog/nodes",
@@ -154,6 +155,7 @@ fn documented(cluster: &Cluster) {
     assert_eq!(nodes[0]["Node"], "t2.320");
     assert_eq!(nodes.as_array().map(Vec::len), Some(1));
     assert_eq!(get("$/v1/catalog/service/redis")[0]["ServiceID"], "redis2");
+
     // Endpoints of Consul's UI.
     let node = get("$/v1/internal/ui/node/t2.320");
     assert_eq!(node["Checks"][0]["CheckID"], "service:redis2");
@@ -172,6 +174,7 @@ fn documented(cluster: &Cluster) {
         let found = get(&format!("$/v1/internal/ui/{about}/none"));
         assert_eq!(found, json!([]), "{about}");
     }
+
     put(
         "$/v1/catalog/deregister",
         Some(r#"{"Datacenter": "dc1", "Node": "t2.320"}"#),
@@ -192,6 +195,7 @@ fn documented(cluster: &Cluster) {
         put(&format!("$/v1/session/destroy/{id}"), None).body,
         "true"
     );
+
     let txn = r#"[{"KV": {"Verb": "set", "Key": "txn", "Value": "aGVsbG8="}}]"#;
     assert_eq!(
         put("$/v1/txn", Some(txn)).json()["Results"][0]["KV"]["Key"],
@@ -199,6 +203,7 @@ fn documented(cluster: &Cluster) {
     );
     assert_eq!(get("$/v1/status/peers").as_array().map(Vec::len), Some(3));
     assert!(get("$/v1/agent/metrics")["Gauges"].is_array());
+
     let archive = cluster.path("snapshot.tgz");
     let archive = archive.to_str().expect("plain");
     let response = curl(
@@ -249,6 +254,7 @@ fn kv(agent: &Agent) {
     assert!(matches!(last_contact, Some(Ok(_))), "{}", response.head);
     assert_eq!(response.json()[0]["Value"], "aGVsbG8=");
     assert_eq!(response.json()[0]["ModifyIndex"].to_string(), index);
+
     let pretty = curl(agent, &["$/v1/kv/my-key?pretty"]);
     assert!(
         pretty
@@ -260,6 +266,7 @@ fn kv(agent: &Agent) {
     let raw = curl(agent, &["$/v1/kv/my-key?raw"]);
     assert_eq!(raw.body, "hello");
     assert_eq!(raw.header("X-Content-Type-Options"), Some("nosniff"));
+
     // Without a change, the blocking query ends with the same index.
     let again = curl(agent, &[&format!("$/v1/kv/my-key?index={index}&wait=10ms")]);
     assert_eq!(again.header("X-Consul-Index"), Some(index.as_str()));

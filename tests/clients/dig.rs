@@ -7,7 +7,7 @@ use tests::{Agent, Cluster, eventually};
 
 use crate::{cluster, compatibility, run, tool};
 
-/// Instances of a service whose answer does not fit into every size.
+/// Number of instances of a service whose answer exceeds the smaller message sizes.
 const MANY: usize = 30;
 /// Number of queries in one run of `dnsperf`.
 const QUERIES: usize = 4000;
@@ -59,7 +59,7 @@ impl Answer {
 fn dig(agent: &Agent, words: &str) -> Answer {
     let mut command = tool("dig", "bind9-dnsutils");
     command.arg(format!("@{}", agent.ip));
-    // Without the settings of the user, and with a long timeout.
+    // Ignore the user's dig configuration, and use a long timeout.
     command.args(["-r", "-p", "8600", "+tries=3", "+time=60"]);
     Answer {
         text: run(command.args(words.split(' '))),
@@ -74,6 +74,7 @@ fn cluster_with_names() -> Cluster {
     cluster["E"].start(&["-retry-join", &b, "-hcl", truncate]);
     cluster["E"].wait_until_up();
     cluster["E"].wait_for_leader();
+
     let d = &cluster["D"];
     let web = json!({"Name": "web", "Port": 80, "Tags": ["v1"], "Connect": {"Native": true}});
     let reply = d.http().put("/v1/agent/service/register", web.to_string());
@@ -85,6 +86,7 @@ fn cluster_with_names() -> Cluster {
         });
         d.put("/v1/catalog/register", &node.to_string());
     }
+
     let six = json!({
         "Node": "six", "Address": "fd00::6",
         "Service": {"Service": "six", "Address": "fd00::7", "Port": 6},
@@ -95,6 +97,7 @@ fn cluster_with_names() -> Cluster {
         "Service": {"Service": "outside", "Address": "www.example.com", "Port": 443},
     });
     d.put("/v1/catalog/register", &host.to_string());
+
     let gateway = json!({
         "Node": "in", "Address": "10.1.0.2",
         "Service": {"Kind": "ingress-gateway", "Service": "in", "Port": 9},
@@ -108,6 +111,7 @@ fn cluster_with_names() -> Cluster {
         .http()
         .request("POST", "/v1/query", query.to_string().as_bytes());
     assert_eq!(reply.expect("an answer").status, 200);
+
     for name in ["D", "E"] {
         eventually("the last registrations have names", || {
             let names = ["web.service", "outside.service", "web.ingress"];
@@ -183,6 +187,7 @@ fn records(d: &Agent) {
             assert_eq!(answer.answers(), wanted, "{question}");
         }
     }
+
     let soa = dig(d, "consul SOA").answers();
     let [name, mail, serial, times @ ..] = &soa[0].split(' ').skip(1).collect::<Vec<_>>()[..]
     else {
@@ -196,6 +201,7 @@ fn records(d: &Agent) {
         "{serial}"
     );
     assert_eq!(times, ["3600", "600", "86400", "0"]);
+
     let answer = dig(d, "web.service.consul SRV");
     assert_eq!(
         answer.section("ADDITIONAL"),
@@ -248,7 +254,7 @@ fn codes(d: &Agent) {
             answer.text
         );
     }
-    // Resolvers change the case of letters at random, and accept only answers with the same case.
+    // Resolvers randomize the letter case of a query, and accept only answers with the same case.
     for name in [
         "wEb.SeRvIcE.cOnSuL",
         "WEB.service.CONSUL",

@@ -33,14 +33,14 @@ fn run(command: &mut Command) -> String {
     text
 }
 
-/// The folder with the source of a client.
+/// The directory with the source of a client.
 fn source(language: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("clients")
         .join(language)
 }
 
-/// Three servers and the client agent D, which log every request.
+/// Starts three servers and the client agent D, all of which log every request.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
     for name in ["A", "B", "C", "D", "E", "F"] {

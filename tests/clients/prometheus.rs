@@ -1,4 +1,4 @@
-//! Prometheus' service discovery. It has a Go module of its own, because it depends on most of Prometheus.
+//! Tests Prometheus' service discovery. The test client is a separate Go module, because it depends on most of Prometheus.
 
 use std::process::Command;
 

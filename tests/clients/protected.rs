@@ -1,4 +1,4 @@
-//! The same clients with tokens and HTTPS, against a cluster with ACLs and TLS.
+//! Runs the third-party clients with tokens and HTTPS against a cluster with ACLs and TLS.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -11,8 +11,8 @@ use crate::{assert_ok, consul_api, run, scripts, tool};
 /// A token with the policy `global-management`.
 const MANAGEMENT_TOKEN: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
 
-/// Three servers and the client agent D, with ACLs and HTTPS. D requires client certificates, A does not. Plain HTTP is only
-/// enabled for the conditions on which the test waits.
+/// Three servers and the client agent D, with ACLs and HTTPS. D requires client certificates, A does not. Plain HTTP is enabled
+/// only so that the test can wait for the cluster.
 struct Protected {
     cluster: Cluster,
 }

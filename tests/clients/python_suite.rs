@@ -1,4 +1,4 @@
-//! The tests that the Python client `py-consul` brings along, each with an agent of its own.
+//! Runs the test suite of the Python client `py-consul`. Each test starts its own agent.
 
 use std::fs;
 use std::process::Command;
@@ -34,14 +34,14 @@ fn tests_of_py_consul_pass() {
 
     let addresses = AddressBlock::take();
     let mut tests = Command::new(&python);
-    // Their own options need a plugin that measures coverage.
+    // Override the suite's pytest options, which need a coverage plugin.
     tests.args(["-m", "pytest", "--override-ini=addopts=", "--tb=short"]);
     tests.env("AGENT", binary("agent"));
     tests.env("BIND", addresses.ip(1).to_string());
     tests.env("FAILING", files.join("failing.tsv"));
     let first = tests.current_dir(&suite).output().expect("it is installed");
     if !first.status.success() {
-        // Some give the agent a few milliseconds. They get a second chance.
+        // Some tests allow the agent only a few milliseconds, so retry the failed ones.
         let output = String::from_utf8_lossy(&first.stdout);
         let failed = output
             .lines()

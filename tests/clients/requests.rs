@@ -1,4 +1,4 @@
-//! The requests of a client, from the logs of the agents.
+//! Extracts the requests of a client from the logs of the agents.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ pub(crate) type Request = (String, String);
 
 /// Records the requests to some agents, while only one client uses them.
 pub(crate) struct Recorder {
-    /// Names, with the number of log lines at the start.
+    /// Agent names, each with its number of log lines when the recording started.
     agents: Vec<(&'static str, usize)>,
 }
 
@@ -32,8 +32,8 @@ impl Recorder {
     }
 }
 
-/// The number of log lines, once all earlier requests are among them. An agent logs a request before it answers, but the
-/// harness reads the line later.
+/// Waits until all earlier requests appear in the agent's log, and returns the number of log lines. An agent logs a request
+/// before it responds, but the harness reads the line later.
 fn logged(agent: &Agent) -> usize {
     let mark = agent.mark();
     let path = format!("/v1/nothing/{mark}");

@@ -18,7 +18,7 @@ pub(super) const GENERAL: &[&str] = &[
     "Names of nodes, services and config entries must not contain unprintable characters.",
 ];
 
-/// Small differences, which `make compare` finds. Its tables refer to these sentences by a part of them.
+/// Small differences that `make compare` finds. Its tables refer to these sentences by substring.
 pub(super) const DETAILS: &[&str] = &[
     "Responses can have more of the `X-Consul-` headers than in Consul, but errors have no index.",
     "Only compressed responses have the header `Vary`.",
@@ -112,7 +112,7 @@ const fn missing(method: &'static str, path: &'static str, note: &'static str) -
     }
 }
 
-/// A row for every method of every endpoint, then those that only Consul has.
+/// A row for every method of every endpoint, followed by the endpoints that only Consul has.
 #[rustfmt::skip]
 pub(super) const ROWS: &[Row] = &[
     same("PUT", "/v1/agent/check/deregister/", "go"),

@@ -3,7 +3,7 @@ use std::fmt::Write as _;
 use super::Status::{self, Differs, Missing, Same};
 use super::label;
 
-/// Kinds of DNS names: the kind, an example from the catalog of the test with `dig`, its record type, status and note.
+/// One row per kind of DNS name: the kind, an example from the catalog of the `dig` test, its record type, the status and a note.
 const ROWS: &[(&str, &str, &str, Status, &str)] = &[
     (
         "`NODE.node[.DC]`",
@@ -78,7 +78,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
     ),
 ];
 
-/// Small differences, which `make compare` finds. Its tables refer to these sentences by a part of them.
+/// Small differences that `make compare` finds. Its tables refer to these sentences by substring.
 const DETAILS: &[&str] = &[
     "Answers without records have the SOA record of the zone, so that resolvers can cache the empty answer.",
     "Queries are answered with records of their type only. For example, a TXT query gets no A record, an A query gets no PTR record, and a CNAME query gets a CNAME record.",

@@ -5,14 +5,14 @@ const NO_PROFILES: &str = "there are no Go profiles";
 const NO_PEERING: &str = "there is no cluster peering";
 const NO_RESOURCES: &str = "there is no version 2 of the resource API";
 
-/// The tests that a version of Consul's Go module brings along.
+/// The test suite of one version of Consul's Go module.
 pub(crate) struct GoSuite {
     /// Path of the module.
     pub(crate) module: &'static str,
     pub(crate) version: &'static str,
 }
 
-/// Both versions that programs use.
+/// The two major versions of the module that are in use.
 pub(crate) const GO_SUITES: &[GoSuite] = &[
     GoSuite {
         module: "github.com/hashicorp/consul/api",
@@ -47,7 +47,7 @@ const FAILING: &[(&str, &str)] = &[
     ("TestAPI_RawV2ExportedServices", NO_RESOURCES),
 ];
 
-/// The tests of `py-consul` that fail: in each line a name, a tab and the reason. Its `conftest.py` reads them, too.
+/// The failing tests of `py-consul`, one per line: name, tab, reason. The suite's `conftest.py` reads the same file.
 const FAILING_PYTHON: &str = include_str!("../python-suite/failing.tsv");
 
 impl GoSuite {
@@ -104,7 +104,7 @@ pub(super) fn page() -> String {
     page
 }
 
-/// Failing tests with their reasons. Neighbours with the same reason share a row.
+/// Appends a table of failing tests and their reasons. Consecutive tests with the same reason share a row.
 fn failing_table(page: &mut String, failing: &[(&str, &str)]) {
     page.push_str("| reason | tests that fail |\n| --- | --- |\n");
     for group in failing.chunk_by(|(_, one), (_, next)| one == next) {

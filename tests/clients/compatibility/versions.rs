@@ -3,8 +3,8 @@ use std::fmt::Write as _;
 use super::Status::{self, Differs, Missing, Ours, Same};
 use super::label;
 
-/// What newer versions of Consul brought for clients and operators: version, feature, status and note. What only Consul
-/// Enterprise has is here if this agent has it, too. Source: the release notes and changelogs of Consul.
+/// Features that newer Consul versions added for clients and operators: version, feature, status and note. An Enterprise-only
+/// feature is listed if this agent has it too. Source: Consul's release notes and changelogs.
 const ROWS: &[(&str, &str, Status, &str)] = &[
     (
         "1.20",
