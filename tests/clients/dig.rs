@@ -127,7 +127,7 @@ fn cluster_with_names() -> Cluster {
 }
 
 #[test]
-fn dig_is_answered() {
+fn dig_queries_get_the_expected_records_codes_and_sizes() {
     let cluster = cluster_with_names();
     records(&cluster["D"]);
     codes(&cluster["D"]);
@@ -304,7 +304,7 @@ fn sizes(d: &Agent, e: &Agent) {
 
 #[test]
 #[ignore = "make test-all"]
-fn no_concurrent_query_of_dnsperf_is_lost() {
+fn dnsperf_loses_no_concurrent_query() {
     let cluster = cluster_with_names();
     let names = [
         "web.service.consul A",
