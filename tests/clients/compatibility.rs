@@ -178,10 +178,11 @@ fn client_versions_match_the_pinned_ones() {
             .find(|(name, _)| *name == client)
             .expect("it is in the list");
         let version = package.split(' ').next_back().expect("a version");
-        let version = version
-            .strip_prefix("2.")
-            .filter(|_| client == "prometheus")
-            .unwrap_or(version);
+        let version = if client == "prometheus" {
+            version.strip_prefix("2.").unwrap_or(version)
+        } else {
+            version
+        };
         let pinned = fs::read_to_string(folder.join(file)).expect("it is there");
         assert!(
             pinned.contains(&format!("{pin}{version}")),

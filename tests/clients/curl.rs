@@ -164,7 +164,7 @@ fn documented(cluster: &Cluster) {
     assert!(nodes.contains(&node), "{nodes:?}");
     let services = get("$/v1/internal/ui/services");
     let services = services.as_array().expect("a list");
-    let redis = services.iter().find(|one| one["Name"] == "redis");
+    let redis = services.iter().find(|service| service["Name"] == "redis");
     assert_eq!(redis.expect("redis")["ChecksPassing"], 1);
     let overview = get("$/v1/internal/ui/catalog-overview");
     assert_eq!(overview["Nodes"][0]["Total"], nodes.len());

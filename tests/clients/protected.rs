@@ -73,7 +73,10 @@ impl Protected {
         let flag = format!("-{role}");
         let words = ["cert", "create", &flag, "-additional-ipaddress", &ip];
         self.tls("tls", &words);
-        let number = SERVERS.iter().position(|one| *one == name).unwrap_or(0);
+        let number = SERVERS
+            .iter()
+            .position(|server| *server == name)
+            .unwrap_or(0);
         let own = self.file(&format!("tls/dc1-{role}-consul-{number}"));
         let text = format!(
             r#"ports {{ https = 8501 }}

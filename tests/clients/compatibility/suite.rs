@@ -107,7 +107,7 @@ pub(super) fn page() -> String {
 /// Appends a table of failing tests and their reasons. Consecutive tests with the same reason share a row.
 fn failing_table(page: &mut String, failing: &[(&str, &str)]) {
     page.push_str("| reason | tests that fail |\n| --- | --- |\n");
-    for group in failing.chunk_by(|(_, one), (_, next)| one == next) {
+    for group in failing.chunk_by(|(_, reason), (_, next)| reason == next) {
         let names: Vec<_> = group.iter().map(|(name, _)| format!("`{name}`")).collect();
         let _ = writeln!(page, "| {} | {} |", group[0].1, names.join(", "));
     }
