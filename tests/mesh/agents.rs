@@ -1,4 +1,4 @@
-//! How Envoy reaches its agent.
+//! Tests of how Envoy connects to its agent.
 
 use std::process::Command;
 
@@ -19,6 +19,7 @@ fn a_server_configures_a_proxy_of_the_catalog_over_tls() {
     let ca = write("ca.pem", &certificate);
     let key = write("key.pem", &both[certificate.len()..]);
     let other_ca = write("other.pem", &self_signed("localhost").0);
+
     let agent = mesh.start_agent("A", json!({
         "server": true, "bootstrap": true, "ports": {"grpc_tls": 8503}, "tls": {"grpc": {"cert_file": ca, "key_file": key}},
     }));
@@ -31,6 +32,7 @@ fn a_server_configures_a_proxy_of_the_catalog_over_tls() {
         "Kind": "connect-proxy", "ID": "web-proxy", "Service": "web-proxy", "Address": ip, "Port": 21000,
         "Proxy": {"DestinationServiceName": "web", "LocalServicePort": 8080, "Upstreams": [upstream]},
     }}));
+
     let address = format!("-grpc-addr=https://{}:8503", agent.ip);
     let start = |ip, ca: &str| {
         mesh.envoy(
@@ -60,7 +62,7 @@ fn a_server_configures_a_proxy_of_the_catalog_over_tls() {
     });
 }
 
-/// As Nomad's sidecars do in bridge mode.
+/// Nomad's sidecars use a Unix socket in bridge mode.
 #[test]
 #[ignore = "make test-all"]
 fn envoy_reaches_its_agent_through_a_unix_socket_and_gets_the_tls_versions_of_the_mesh() {
@@ -88,7 +90,7 @@ fn envoy_reaches_its_agent_through_a_unix_socket_and_gets_the_tls_versions_of_th
     client.wait_for_all("/", &["api"]);
 }
 
-/// The only case that runs the agent although `CONSUL` is set.
+/// This is the only test that runs this project's agent even though `CONSUL` is set.
 #[test]
 #[ignore = "needs CONSUL=PATH"]
 fn a_bootstrap_of_consuls_command_works() {

@@ -28,6 +28,7 @@ fn an_api_gateway_routes_connections_and_requests() {
     ]}));
     let parents = json!([{"Kind": "api-gateway", "Name": "edge"}]);
     agent.entry(json!({"Kind": "tcp-route", "Name": "db", "Parents": parents, "Services": [{"Name": "db"}]}));
+
     let to_api = json!([{"Name": "api"}]);
     let set = |value: &str| json!([{"Set": {"x-edge": value}}]);
     let mut rules = vec![
@@ -41,6 +42,7 @@ fn an_api_gateway_routes_connections_and_requests() {
             {"Method": "DELETE", "Path": {"Match": "exact", "Value": "/item"}},
         ]}),
     ];
+
     let configure =
         |rules: &[Value]| agent.entry(http_route("web", "web", &["shop.example"], rules.into()));
     configure(&rules);
@@ -131,11 +133,13 @@ fn an_api_gateway_serves_each_certificate_and_a_bad_one_closes_only_its_listener
         agent.entry(json!({"Kind": "file-system-certificate", "Name": name, "Certificate": path, "PrivateKey": path}));
         json!({"Kind": "file-system-certificate", "Name": name})
     };
+
     let first = inline("a", "a.example");
     let (second, both) = self_signed("b.example");
     std::fs::write(mesh.cluster.path("b"), both).expect("room");
     let garbage = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     agent.entry(json!({"Kind": "inline-certificate", "Name": "garbage", "Certificate": garbage, "PrivateKey": garbage}));
+
     let listener = |port: u16, tls: Value| json!({"Name": port.to_string(), "Port": port, "Protocol": "http", "TLS": tls});
     agent.entry(json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [
         listener(7000, json!({"Certificates": [{"Name": "a"}, in_file("b")]})),

@@ -14,7 +14,7 @@ use crate::common::{echo, upstreams, wait_until};
 struct Services {
     agent: Api,
     client: Client,
-    /// The address of `client`.
+    /// The upstream address that `client` connects to.
     upstream: SocketAddr,
     v1: Instance,
     _others: [Instance; 3],
@@ -184,7 +184,7 @@ fn splitter(Services { agent, client, .. }: &Services) {
     });
     let tally = client.tally("/", 400);
     assert!(tally.keys().eq(["v1", "v2"]), "{tally:?}");
-    // Six standard deviations.
+    // Allow six standard deviations around the expected 80.
     assert!((32..=128).contains(&tally["v2"]), "{tally:?}");
 }
 
@@ -257,7 +257,7 @@ fn timeouts_retries_and_headers(
     );
 }
 
-/// Envoy's default timeout would give the same status.
+/// Asserts a 504 within 15 s. The time is checked because Envoy's default timeout would give the same status.
 #[track_caller]
 fn assert_times_out(client: &Client, path: &str) {
     let start = Instant::now();

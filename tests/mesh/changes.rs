@@ -1,8 +1,8 @@
-//! Changes of a mesh that a seed draws, under steady requests.
+//! Applies random changes to a mesh under steady traffic.
 //!
-//! No request to a healthy, allowed upstream may fail, none that is denied may pass, and each proxy must end with what a
-//! fresh one gets. `SEEDS` seeds run (default 1), from `FIRST_SEED` on; `SEED=N` runs one. A seed fixes the changes and
-//! their order, but not their timing.
+//! No request to a healthy, allowed upstream may fail, no denied request may pass, and each proxy must end with the same
+//! configuration as a newly started one. The test runs `SEEDS` seeds (default 1), starting at `FIRST_SEED`. `SEED=N` runs a
+//! single seed. A seed fixes the changes and their order, but not their timing.
 
 mod config_dump;
 mod entries;
@@ -31,7 +31,7 @@ enum Change {
     RestartAgent,
 }
 
-/// How often a plan has each change. Those that start processes are rare, because they are slow.
+/// How often each change occurs in a plan. Changes that start processes are rare, because they are slow.
 const CHANGES: [(Change, usize); 12] = [
     (Change::Router, 4),
     (Change::Splitter, 4),
@@ -47,7 +47,8 @@ const CHANGES: [(Change, usize); 12] = [
     (Change::RestartAgent, 1),
 ];
 
-/// Seed 0 has all kinds of changes. Each other one has about half of them twice as often, so that rare combinations occur.
+/// Seed 0 includes every kind of change. Other seeds include about half of the kinds, each twice as often, so that rare
+/// combinations occur.
 fn plan(seed: u64, random: &mut Random) -> Vec<Change> {
     let mut plan = Vec::new();
     for (change, count) in CHANGES {
@@ -80,7 +81,7 @@ fn run(seed: u64) {
             Change::RestartProxy => world.restart_proxy(random),
             Change::RestartAgent => world.restart_agent(random),
         }
-        // Without requests in between, the next change meets proxies that still apply this one.
+        // Often wait for no requests, so that the next change reaches proxies that are still applying this one.
         world.traffic.wait_for(*random.pick(&[0, 0, 1, 5]));
     }
     world.finish();

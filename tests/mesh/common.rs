@@ -1,4 +1,4 @@
-//! What several subjects need.
+//! Helpers shared by the mesh tests.
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
@@ -7,8 +7,8 @@ use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_
 use serde_json::{Value, json};
 use tests::{Api, Backend, Client, Envoy, Instance, consul_binary, eventually};
 
-/// Whether to check a fact in which the agent differs from Consul 1.16. With Consul it prints the reason instead, unless
-/// `SKIP_NOTHING` is set.
+/// Whether to run a check of behaviour in which the agent differs from Consul 1.16. When testing Consul, prints the reason and
+/// returns false, unless `SKIP_NOTHING` is set.
 pub(crate) fn unless_consul(reason: &str) -> bool {
     let is_skipped = consul_binary().is_some() && std::env::var_os("SKIP_NOTHING").is_none();
     if is_skipped {
@@ -20,7 +20,7 @@ pub(crate) fn unless_consul(reason: &str) -> bool {
     !is_skipped
 }
 
-/// A sidecar with these upstreams, on the ports from 9000 on.
+/// A sidecar definition with these upstreams, on consecutive ports from 9000.
 pub(crate) fn upstreams(names: &[&str]) -> Value {
     let upstream = |(name, port)| json!({"DestinationName": name, "LocalBindPort": port});
     let upstreams: Vec<Value> = names.iter().zip(9000..).map(upstream).collect();
@@ -39,7 +39,7 @@ pub(crate) fn echo(client: &Client, path: &str) -> Value {
     client.get(path).expect("a response").json()
 }
 
-/// Sends a request that stays unanswered until the result is dropped, and waits until the backend has it.
+/// Sends a request that stays unanswered until the returned stream is dropped, and waits until the backend has received it.
 #[track_caller]
 pub(crate) fn hanging_request(address: SocketAddr, backend: &Backend) -> TcpStream {
     let before = backend.requests();
@@ -57,7 +57,7 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     eventually(what, || condition().then_some(()).ok_or("not yet"));
 }
 
-/// A self-signed certificate for a host name, and the same followed by its key.
+/// Returns a self-signed certificate for a host name, and the same certificate followed by its key.
 pub(crate) fn self_signed(name: &str) -> (String, String) {
     let key = if unless_consul(
         "lets Envoy connect only with TLS 1.2, in which it accepts no P-384 key",
@@ -73,7 +73,7 @@ pub(crate) fn self_signed(name: &str) -> (String, String) {
     (certificate, both)
 }
 
-/// Makes the CA change to a new root.
+/// Rotates the CA to a new root.
 #[track_caller]
 pub(crate) fn rotate_ca(agent: &Api) {
     let root = || agent.get("connect/ca/roots")["ActiveRootID"].clone();

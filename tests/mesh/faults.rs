@@ -8,7 +8,7 @@ use tests::{Api, Backend, Client, Instance, LAST_RELEASE, Mesh, SERVERS, release
 
 use crate::common::{client_as, rotate_ca, serials, unless_consul, upstreams, wait_until};
 
-/// Runs `action` while requests go to `api`, on one connection and on new ones. All must succeed.
+/// Runs `action` while sending requests to `api`, both on one open connection and on new ones. All requests must succeed.
 fn under_traffic(client: &Client, action: impl FnOnce()) {
     struct Stop<'a>(&'a AtomicBool);
     impl Drop for Stop<'_> {
@@ -25,7 +25,7 @@ fn under_traffic(client: &Client, action: impl FnOnce()) {
                 assert_eq!(open.outcome("/"), "api", "on the open connection");
                 assert_eq!(client.outcome("/"), "api", "on a new connection");
                 rounds.fetch_add(1, Ordering::SeqCst);
-                // Bounds the load.
+                // Pause to limit the load.
                 std::thread::sleep(Duration::from_millis(2));
             }
         });
@@ -42,7 +42,7 @@ fn under_traffic(client: &Client, action: impl FnOnce()) {
     });
 }
 
-/// `api` and `web`, whose protocol is TCP: each new connection has a TLS handshake.
+/// Starts `api` and `web`. Their protocol is TCP, so each new connection makes a TLS handshake.
 fn services(mesh: &Mesh, of_api: &Api, of_web: &Api) -> [Instance; 2] {
     of_api.intentions(
         "api",
@@ -54,7 +54,7 @@ fn services(mesh: &Mesh, of_api: &Api, of_web: &Api) -> [Instance; 2] {
     [api, web]
 }
 
-/// Shows that changes reach the sidecars of both services.
+/// Checks that changes reach the sidecars of both services.
 fn assert_changes_arrive(agent: &Api, api: &Instance, web: &Instance) {
     let batch = client_as(agent, "batch", api);
     assert_eq!(batch.outcome("/"), "closed");
@@ -82,7 +82,7 @@ fn the_ca_rotates_without_a_failed_request() {
             });
         }
     });
-    // A client that knows only the new root.
+    // A client that trusts only the new root can connect.
     let roots = server.get("connect/ca/roots");
     let mut roots = roots["Roots"].as_array().expect("a list").iter();
     let active = roots.find(|root| root["Active"] == true).expect("a root");
@@ -169,7 +169,7 @@ fn the_agent_restarts_without_a_failed_request() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
     let [api, web] = services(&mesh, &agent, &agent);
-    // A TTL check keeps its status over a restart only once it was updated.
+    // A TTL check keeps its status across a restart only after it has been updated.
     agent.set_health("api", "passing");
     under_traffic(&web.port(9000), || {
         let before = [&api, &web].map(|one| serials(&one.envoy));
@@ -270,7 +270,7 @@ fn a_prepared_query_keeps_its_instances_while_their_datacenter_does_not_answer()
     });
 }
 
-/// At that code, consul-dataplane moves to a server that may have a leader, and so the current intentions.
+/// On this status code, consul-dataplane moves to another server, which may have a leader and thus the current intentions.
 #[test]
 #[ignore = "make test-all"]
 fn a_server_without_a_leader_ends_the_streams_of_dataplanes_with_resource_exhausted() {

@@ -37,7 +37,7 @@ fn the_mistakes_of_one_service_harm_no_other_of_an_ingress_listener() {
     agent.entry(json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]}));
 
     let (ip, mut gateway) = mesh.gateway(&agent, "ingress", "edge");
-    // Only Envoy knows the names of its variables.
+    // Allow rejections, because only Envoy can validate the names of header variables.
     gateway.allow_rejections();
     let api = Client::to((ip, 7000).into()).host("api.ingress.consul");
     api.wait_for("/", "api");
@@ -108,6 +108,7 @@ fn an_ingress_gateway_gets_its_certificate_from_an_sds_server() {
     let (certificate, both) = self_signed("shop.example");
     let key = &both[certificate.len()..];
     let _sds = SdsServer::start((ip, 9090).into(), "shop", &certificate, key);
+
     let endpoint =
         json!({"endpoint": {"address": {"socket_address": {"address": ip, "port_value": 9090}}}});
     let options = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
@@ -116,6 +117,7 @@ fn an_ingress_gateway_gets_its_certificate_from_an_sds_server() {
         "name": "sds", "connect_timeout": "5s", "typed_extension_protocol_options": {options: http2},
         "load_assignment": {"cluster_name": "sds", "endpoints": [{"lb_endpoints": [endpoint]}]},
     });
+
     let config = json!({"envoy_extra_static_clusters_json": cluster.to_string()});
     agent.register(json!({"Kind": "ingress-gateway", "Name": "edge", "Address": ip, "Port": 8443, "Proxy": {"Config": config}}));
     agent.entry(json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [{
@@ -149,6 +151,7 @@ fn a_terminating_gateway_presents_a_client_certificate() {
     let service = json!({"Service": "bank", "Address": ip, "Port": 8080});
     let registration = json!({"Node": "outside", "Address": ip, "Service": service});
     agent.call("PUT", "catalog/register", &registration);
+
     let link = |service: &Value| {
         agent.entry(json!({"Kind": "terminating-gateway", "Name": "exit", "Services": [service]}));
     };
@@ -203,6 +206,7 @@ fn a_terminating_gateway_leads_to_services_outside_the_mesh() {
         &ip.to_string(),
         Backend::start_tls("bank", (ip, 8080).into(), &both, None),
     );
+
     agent.protocol("legacy", "http");
     let link = |sni: &str| {
         let services = json!([{"Name": "legacy"}, {"Name": "named"}, {"Name": "bank", "CAFile": ca, "SNI": sni}]);
@@ -270,7 +274,7 @@ fn mesh_gateways_connect_datacenters() {
         assert_eq!([after[0] - before[0], after[1] - before[1]], passed);
     }
 
-    // A service without instances here fails over to the other datacenter.
+    // A service without local instances fails over to the other datacenter.
     east.entry(json!({"Kind": "service-resolver", "Name": "api", "Failover": {"*": {"Datacenters": ["dc2"]}}}));
     let mut sidecar = upstreams(&["api"]);
     sidecar["Proxy"]["MeshGateway"] = json!({"Mode": "local"});

@@ -1,4 +1,4 @@
-//! Intentions, as clients with the certificates of several services meet them.
+//! Tests intentions with clients that present the certificates of different services.
 
 use std::io::Read as _;
 
@@ -19,7 +19,7 @@ fn path_rule(action: &str, prefix: &str) -> Value {
     json!({"Action": action, "HTTP": {"PathPrefix": prefix}})
 }
 
-/// Starts the HTTP service `api`, and a client that is `web`.
+/// Starts the HTTP service `api`, and returns a client with the identity of `web`.
 fn http_service(mesh: &mut Mesh) -> (Api, Instance, Client) {
     let agent = mesh.start_server();
     agent.protocol("api", "http");
@@ -138,7 +138,7 @@ fn a_new_intention_applies_to_an_open_connection() {
     let mut mesh = Mesh::new();
     let (agent, _api, web) = http_service(&mut mesh);
     for (source, before, outcome) in [(deny("web"), "api", "403"), (allow("web"), "403", "api")] {
-        // Envoy may close a connection that drains after any response.
+        // Open a new connection each round, because Envoy may close a draining connection after any response.
         let mut open = web.connect().expect("a connection");
         assert_eq!(open.outcome("/"), before);
         agent.intentions("api", json!([source]));
@@ -152,7 +152,7 @@ fn a_denial_ends_an_open_stream_after_the_drain_time() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
     agent.protocol("api", "http");
-    // Nothing else may end the stream.
+    // Disable the request timeout, so that only the denial can end the stream.
     let unlimited = json!({"Proxy": {"Config": {"local_request_timeout_ms": 0}}});
     let (ip, backend) = mesh.register(&agent, "api", "api", unlimited);
     let _api = mesh.envoy(
@@ -224,7 +224,7 @@ fn a_permission_that_envoy_rejects_denies() {
     let (agent, mut api, web) = http_service(&mut mesh);
     api.envoy.allow_rejections();
     web.wait_for("/", "api");
-    // Only Envoy knows the names of Unicode classes.
+    // Only Envoy can validate the names of Unicode classes, so the agent accepts this pattern.
     let invalid = json!({"Action": "deny", "HTTP": {"PathRegex": r"/\p{Typo}"}});
     agent.intentions("api", json!([{"Name": "web", "Permissions": [invalid]}]));
     web.wait_for("/", "403");

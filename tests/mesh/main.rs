@@ -1,6 +1,6 @@
-//! Real requests through real Envoys.
+//! Service mesh tests that send requests through real Envoy proxies.
 //!
-//! `ENVOY=VERSION` selects the version of Envoy. With `CONSUL=PATH`, that binary takes the agent's place.
+//! `ENVOY=VERSION` selects the version of Envoy. With `CONSUL=PATH`, that binary runs instead of the agent.
 
 mod agents;
 mod api_gateway;

@@ -14,7 +14,7 @@ fn connections_need_mutual_tls_and_the_right_identity() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
     let api = mesh.instance(&agent, "api", "api-1", json!({}));
-    // The catalog says that the sidecar of `api` is that of `billing`.
+    // Register the sidecar of `api` as a proxy of `billing`, so that its certificate has the wrong identity.
     agent.register(json!({
         "Kind": "connect-proxy", "Name": "billing-proxy", "Address": api.ip, "Port": 21000,
         "Proxy": {"DestinationServiceName": "billing"},

@@ -1,4 +1,5 @@
-//! `connect proxy-status`, the problems of proxies in `agent status`, and `troubleshoot`. Each remedy is followed.
+//! Tests of `connect proxy-status`, of proxy problems in `agent status`, and of `troubleshoot`. Each test follows the printed
+//! remedy.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -37,7 +38,8 @@ fn wait_for_state(agent: &Api, service: &str, state: &str) -> Value {
     })
 }
 
-/// Waits until `agent status` has exactly this problem with proxies, or none, and returns it.
+/// Waits until the only proxy problem in `agent status` is of this kind, or until there is none if `kind` is empty. Returns the
+/// problem.
 #[track_caller]
 fn wait_for_problem(agent: &Api, kind: &str) -> Value {
     eventually(&format!("the problem is {kind:?}"), || {
@@ -313,7 +315,7 @@ fn agents_of_this_and_the_last_release_list_the_proxies_of_both() {
     }
 }
 
-/// Envoy trusts the roots of its bootstrap, and a root cross-signs only its successor.
+/// Envoy trusts only the roots in its bootstrap, and a root cross-signs only its successor.
 #[test]
 #[ignore = "make test-all"]
 fn with_auto_encrypt_a_proxy_is_cut_off_after_five_rotations_until_it_gets_the_new_root() {
@@ -332,6 +334,7 @@ fn with_auto_encrypt_a_proxy_is_cut_off_after_five_rotations_until_it_gets_the_n
     );
     assert_eq!(made.code, Some(0), "{made:?}");
     let ca = format!("{folder}/consul-agent-ca.pem");
+
     let server = mesh.start_agent("A", json!({
         "server": true, "bootstrap": true, "auto_encrypt": {"allow_tls": true},
         "tls": {"internal_rpc": {
@@ -348,6 +351,7 @@ fn with_auto_encrypt_a_proxy_is_cut_off_after_five_rotations_until_it_gets_the_n
     client.leaf("first");
     let (ip, _backend) = mesh.register(&client, "web", "web", json!({}));
     client.set_health("web", "passing");
+
     let start = |mesh: &Mesh| -> Envoy {
         let roots = format!("{folder}/roots.pem");
         std::fs::write(&roots, server.roots()).expect("room");

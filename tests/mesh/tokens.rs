@@ -1,4 +1,4 @@
-//! The token of a proxy.
+//! Tests of the ACL token that a proxy uses.
 
 use serde_json::{Value, json};
 use tests::{Api, Backend, Client, Mesh};
@@ -172,7 +172,7 @@ fn a_denial_reaches_a_proxy_whose_token_is_limited() {
     let limits = json!({"Clients": [{"AccessorID": token["AccessorID"], "Rate": 0}]});
     let entry = json!({"Kind": "rate-limit", "Name": "global", "Config": limits});
     agent.call("PUT", "config", &entry);
-    // The first change may end a blocking query from before the limit.
+    // Make several changes, because the first may only end a blocking query that started before the limit.
     for action in ["deny", "allow", "deny"] {
         agent.intentions("api", json!([{"Name": "web", "Action": action}]));
         wait_until(action, || {

@@ -1,7 +1,7 @@
 //! A transparent proxy behind the rules of `connect redirect-traffic`.
 //!
-//! The network namespace of the test is that of the service `web`. Agent, proxies and backends run as the proxy's user,
-//! whose traffic is not redirected. The application is curl, as another user.
+//! The test runs in the network namespace of the service `web`. Agent, proxies and backends run as the proxy's user, whose
+//! traffic is not redirected. The application is curl, running as another user.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
@@ -13,7 +13,7 @@ use crate::common::unless_consul;
 
 const NOBODY: u32 = 65534;
 
-/// The address of `web` for the namespace `outside`.
+/// The address of `web` as seen from the namespace `outside`.
 const POD: &str = "10.0.0.1";
 
 #[test]
@@ -70,7 +70,7 @@ fn applications_reach_the_mesh_without_upstreams() {
     agent.intentions("api", json!([{"Name": "web", "Action": "deny"}]));
     wait_for(application, &virtual_ip, "");
 
-    // Nothing listens on this address and port: only the redirection leads to the application.
+    // Nothing listens on this address and port, so only the redirect can reach the application.
     let inbound = format!("{POD}:8080");
     for (mode, backend) in [("permissive", "web"), ("strict", "")] {
         agent.entry(json!({"Kind": "service-defaults", "Name": "web", "MutualTLSMode": mode}));
@@ -128,7 +128,7 @@ fn outsider() -> Command {
     curl
 }
 
-/// Waits until this backend answers at an address. Empty: until none does.
+/// Waits until this backend answers at an address. If `backend` is empty, waits until no backend answers.
 #[track_caller]
 fn wait_for(curl: fn() -> Command, address: &str, backend: &str) {
     eventually(&format!("{address} leads to {backend:?}"), || {

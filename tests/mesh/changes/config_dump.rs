@@ -1,11 +1,11 @@
-//! Compares what two Envoys run.
+//! Compares the active configuration of two Envoys.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 use tests::Envoy;
 
-/// The lists of `/config_dump`, and where the resource and its name are in each item.
+/// The lists in `/config_dump`, each with the JSON pointer of an item's resource and the field that holds its name.
 const LISTS: [(&str, &str, &str); 7] = [
     ("dynamic_active_clusters", "/cluster", "name"),
     ("dynamic_warming_clusters", "/cluster", "name"),
@@ -36,7 +36,7 @@ pub(super) fn compare(old: &Envoy, fresh: &Envoy) -> Result<(), String> {
             }
         }
     }
-    // A listener that drains keeps its routes.
+    // Ignore leftover routes, because a draining listener keeps its routes.
     match old.keys().find(|(list, ..)| *list != ROUTES) {
         Some(key) => Err(format!("{key:?} is left over")),
         None => Ok(()),
@@ -50,7 +50,7 @@ fn resources(envoy: &Envoy) -> BTreeMap<(&'static str, &'static str, String), Va
         let parts = dump["configs"].as_array().into_iter().flatten();
         let items = parts.filter_map(|part| part[list].as_array()).flatten();
         for mut resource in items.filter_map(|item| item.pointer(place).cloned()) {
-            // Envoy lists endpoints in the order in which it has learnt of them.
+            // Sort the endpoints, because Envoy lists them in the order in which it received them.
             if let Some(Value::Array(localities)) = resource.get_mut("endpoints") {
                 for locality in localities.iter_mut() {
                     let endpoints = locality

@@ -1,4 +1,4 @@
-//! Draws config entries. With any combination of them, `api` and `db` have a healthy instance for each request.
+//! Generates random config entries. With any combination of them, `api` and `db` have a healthy instance for each request.
 
 use serde_json::{Value, json};
 use tests::{Random, merge};
@@ -10,7 +10,7 @@ pub(super) enum Write {
     Delete(&'static str, &'static str),
 }
 
-/// The resolver of `api` or `db` without options. No instance is in the subset `none`, so it always has a failover.
+/// The resolver of `api` or `db` without options. The subset `none` has no instances, so it always has a failover.
 pub(super) fn plain_resolver(service: &str) -> Value {
     let version = |name: &str| json!({"Filter": format!("Service.Meta.version == {name}")});
     json!({
@@ -66,7 +66,7 @@ pub(super) fn splitter(random: &mut Random) -> Write {
     Write::Set(json!({"Kind": "service-splitter", "Name": "api", "Splits": splits}))
 }
 
-/// The protocol of `api` stays that of the gateway's listener.
+/// Changes the protocol of `db` only, because the protocol of `api` must match the gateway's listener.
 pub(super) fn protocol(random: &mut Random) -> Write {
     let protocol = random.pick(&["tcp", "http", "http2", "grpc"]);
     Write::Set(json!({"Kind": "service-defaults", "Name": "db", "Protocol": protocol}))

@@ -1,4 +1,4 @@
-//! Steady requests, each kind from a thread of its own.
+//! Sends steady traffic, with one thread for each kind of request.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -10,13 +10,13 @@ use tests::{Client, ClientSession};
 
 use crate::common::wait_until;
 
-/// Requests, and the outcomes that they may have.
+/// A repeated request, and its allowed outcomes.
 pub(super) struct Probe {
     pub(super) client: Client,
     pub(super) outcomes: &'static [&'static str],
     /// Whether every other request uses one connection that stays open.
     pub(super) keeps_connection: bool,
-    /// Between two requests. It bounds the load.
+    /// Pause between two requests, which limits the load.
     pub(super) pause: Duration,
 }
 
@@ -37,7 +37,7 @@ struct State {
 }
 
 impl Traffic {
-    /// Starts a probe. Until its first success, connections may be closed: the proxy may not listen yet.
+    /// Starts a probe. Closed connections are tolerated until its first success, because the proxy may not be listening yet.
     pub(super) fn start(&mut self, name: &'static str, probe: Probe) {
         self.stop(name);
         let state = Arc::new(State::default());

@@ -1,4 +1,4 @@
-//! The mesh that is changed.
+//! The mesh to which the random changes are applied.
 //!
 //! The server A has `api-1` (v1), `api-2` (v2) and `db` (v1). The client agent B has `api-3` (v1), the sidecar of `web`
 //! with both services as upstreams, and the ingress gateway `edge`. `batch` and `guest` connect to sidecars directly.
@@ -25,10 +25,10 @@ pub(super) struct World {
     _backends: Vec<Backend>,
     server: Api,
     client: Api,
-    /// One of the two instances of `api` in v1.
+    /// The instance that is currently critical, if any: one of the two instances of `api` in v1.
     critical: Option<&'static str>,
     has_host_name: bool,
-    /// Whether that has changed since the last restart of an agent.
+    /// Whether `has_host_name` has changed since the last restart of an agent.
     has_changed_host_name: bool,
     denies_guest: bool,
     mesh: Mesh,
@@ -44,6 +44,7 @@ impl World {
         };
         let server = mesh.start_server();
         let client = start_client(&mut mesh, &server);
+
         for service in ["api", "files"] {
             server.protocol(service, "http");
         }
@@ -66,11 +67,12 @@ impl World {
             (&client, "web", "web", upstreams(&["api", "db"])),
         ] {
             let (ip, backend) = mesh.register(agent, name, id, sidecar);
-            // A TTL check keeps its status over a restart only once it was updated.
+            // A TTL check keeps its status across a restart only after it has been updated.
             agent.set_health(id, "passing");
             ips.insert(id, ip);
             backends.push(backend);
         }
+
         ips.extend(["api-3", "edge"].map(|id| (id, mesh.new_ip())));
         backends.push(Backend::start("api-3", (ips["api-3"], 8080).into()));
         client.register(json!({"Kind": "ingress-gateway", "Name": "edge", "Address": ips["edge"], "Port": 8443}));
@@ -87,6 +89,7 @@ impl World {
             denies_guest: true,
             mesh,
         };
+
         world.register_third("passing");
         for (id, ip) in world.ips.clone() {
             world.envoys.insert(id, world.start_envoy(id, ip));
@@ -165,7 +168,8 @@ impl World {
         self.set_health("api-3", "passing");
     }
 
-    /// A new root is cross-signed only by the one before it, so all proxies must know that one.
+    /// Rotates the CA. A new root is cross-signed only by its predecessor, so first waits until all proxies know the current
+    /// root.
     pub(super) fn rotate_ca(&mut self) {
         let count = |text: &str| text.matches("BEGIN CERTIFICATE").count();
         let roots = count(&self.server.roots());
@@ -181,7 +185,7 @@ impl World {
         self.probe_denied();
     }
 
-    /// Does not wait for the new process, so that the next changes meet it while it starts.
+    /// Restarts a proxy without waiting for it, so that the next changes happen during its startup.
     pub(super) fn restart_proxy(&mut self, random: &mut Random) {
         let id = *random.pick(&["web", "edge"]);
         println!("  {id}");
@@ -194,7 +198,7 @@ impl World {
     }
 
     pub(super) fn restart_agent(&mut self, random: &mut Random) {
-        // The node of `api-3` may be declared failed meanwhile.
+        // Make all instances healthy, because the node of `api-3` may be marked as failed during the restart.
         self.make_critical(None);
         self.wait_until_ready();
         if std::mem::take(&mut self.has_changed_host_name) {
@@ -211,7 +215,8 @@ impl World {
         self.set_health("api-3", "passing");
     }
 
-    /// Waits until no cluster is changing from host names to EDS. The manual promises nothing if the stream ends then.
+    /// Waits until no cluster is changing from host names to EDS. The manual gives no guarantee if the xDS stream ends during
+    /// that change.
     fn wait_for_cluster_types(&self) {
         for id in ["web", "edge"] {
             let envoy = &self.envoys[id];
@@ -223,8 +228,8 @@ impl World {
         }
     }
 
-    /// Ends the stream of `edge` just after a cluster has lost its host name, which it has again on the next stream.
-    /// Returns how often `edge` was then left without endpoints.
+    /// Ends the xDS stream of `edge` just after a cluster has lost its host name, and restores the host name before the next
+    /// stream. Returns how often `edge` was then left without endpoints.
     pub(super) fn end_stream_while_a_cluster_warms(&mut self) -> u64 {
         let wait_for = |world: &Self, id: &str| {
             wait_until("the proxy has the cluster of this kind", || {
@@ -233,12 +238,13 @@ impl World {
                 dump.contains("localhost") == world.has_host_name
             });
         };
+
         self.traffic = Traffic::default();
         self.change_host_name();
         wait_for(self, "web");
         wait_for(self, "edge");
         let modified = |edge: &Envoy| edge.stat("^cluster_manager.cluster_modified$");
-        // The agent may be killed before it has sent to `edge` what `web` has. Then `edge` sees no change.
+        // Retry, because the agent may be killed before it sends the change to `edge`, which then sees no change.
         for port in 7001..7010 {
             let before = modified(&self.envoys["edge"]);
             self.envoys["edge"].signal(Signal::STOP);
@@ -262,7 +268,7 @@ impl World {
         panic!("edge has never got both versions of the cluster");
     }
 
-    /// Compares each proxy with one that starts now. Both can listen on one port.
+    /// Compares each proxy with a newly started one. Both can listen on the same port.
     pub(super) fn finish(mut self) {
         self.wait_until_ready();
         self.traffic.wait_for(10);
@@ -296,7 +302,8 @@ impl World {
         self.envoys.values().for_each(Envoy::wait_until_ready);
     }
 
-    /// `localhost` is the only name that resolves everywhere, so this sidecar has a port of its own on that address.
+    /// The sidecar port of `api-3`. The sidecar listens on `localhost`, the only name that resolves everywhere, so each test
+    /// needs a distinct port.
     fn third_port(&self) -> u16 {
         let [_, high, low, _] = self.ips["api-3"].octets();
         23_000 + u16::from_be_bytes([high, low]) % 9_000
@@ -327,7 +334,7 @@ impl World {
         }
     }
 
-    /// Waits for the catalog, so that proxies see the changes of two agents in their order.
+    /// Sets a check's status and waits for the catalog, so that proxies see the changes of two agents in order.
     fn set_health(&self, id: &str, status: &str) {
         self.agent_of(id).set_health(id, status);
         self.wait_for_catalog(|rows| {
@@ -351,7 +358,8 @@ impl World {
         });
     }
 
-    /// The listener of `db` drains when its protocol or its cluster changes, and so closes open connections.
+    /// The probes that go through a proxy. The `db` probe keeps no connection open, because its listener drains when its protocol
+    /// or cluster changes.
     fn probes_through(&self, id: &str) -> Vec<(&'static str, Probe)> {
         let probe = |port: u16, outcomes| Probe {
             client: Client::to((self.ips[id], port).into()).host("api.ingress.consul"),
