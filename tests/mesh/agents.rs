@@ -8,7 +8,7 @@ use tests::{Api, Client, Envoy, Mesh, consul_binary, envoy_binary, eventually};
 use crate::common::{client_as, self_signed, upstreams};
 
 #[test]
-fn a_server_configures_a_proxy_of_the_catalog_over_tls() {
+fn a_server_configures_an_agentless_proxy_over_tls() {
     let mut mesh = Mesh::with_acls();
     let write = |name: &str, pem: &str| {
         let path = mesh.cluster.path(name);
@@ -93,7 +93,7 @@ fn envoy_reaches_its_agent_through_a_unix_socket_and_gets_the_tls_versions_of_th
 /// This is the only test that runs this project's agent even though `CONSUL` is set.
 #[test]
 #[ignore = "needs CONSUL=PATH"]
-fn a_bootstrap_of_consuls_command_works() {
+fn envoy_works_with_a_bootstrap_generated_by_consul() {
     consul_binary().expect("set CONSUL to the path of a Consul binary");
     let mut mesh = Mesh::new();
     let settings = "connect { enabled = true }\nports { grpc = 8502 }";

@@ -114,7 +114,7 @@ fn an_api_gateway_routes_connections_and_requests() {
 
 #[test]
 #[ignore = "make test-all"]
-fn an_api_gateway_serves_each_certificate_and_a_bad_one_closes_only_its_listener() {
+fn an_api_gateway_serves_each_certificate_and_an_invalid_one_closes_only_its_listener() {
     if !unless_consul("has no file-system-certificate") {
         return;
     }

@@ -88,7 +88,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn random_changes_fail_no_request_and_leave_nothing_behind() {
+fn random_changes_fail_no_request_and_leave_no_stale_configuration() {
     if !unless_consul("fails requests during changes") {
         return;
     }
@@ -106,7 +106,7 @@ fn random_changes_fail_no_request_and_leave_nothing_behind() {
 }
 
 #[test]
-fn a_cluster_that_warms_gets_endpoints_although_it_has_a_host_name_by_now() {
+fn a_warming_cluster_gets_endpoints_even_if_it_now_uses_a_host_name() {
     if unless_consul("sends no endpoints then") {
         assert_eq!(World::start(false).end_stream_while_a_cluster_warms(), 0);
     }

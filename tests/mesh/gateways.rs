@@ -6,7 +6,7 @@ use tests::{Backend, Client, Mesh, SdsServer};
 use crate::common::{echo, self_signed, unless_consul, upstreams, wait_until};
 
 #[test]
-fn the_mistakes_of_one_service_harm_no_other_of_an_ingress_listener() {
+fn an_invalid_route_of_one_service_does_not_affect_others_on_an_ingress_listener() {
     if !unless_consul("lets Envoy reject the routes of all services") {
         return;
     }
@@ -169,7 +169,7 @@ fn a_terminating_gateway_presents_a_client_certificate() {
 }
 
 #[test]
-fn a_terminating_gateway_leads_to_services_outside_the_mesh() {
+fn a_terminating_gateway_connects_to_services_outside_the_mesh() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
     let register = |name: &str, id: &str, host: &str, backend: Backend| {

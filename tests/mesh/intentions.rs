@@ -30,7 +30,7 @@ fn http_service(mesh: &mut Mesh) -> (Api, Instance, Client) {
 }
 
 #[test]
-fn the_most_specific_intention_decides_on_a_connection() {
+fn the_most_specific_intention_applies_to_a_connection() {
     for (mut mesh, by_default) in [(Mesh::new(), "api"), (Mesh::with_acls(), "closed")] {
         let agent = mesh.start_server();
         let api = mesh.instance(&agent, "api", "api", json!({}));
@@ -63,7 +63,7 @@ fn the_most_specific_intention_decides_on_a_connection() {
 }
 
 #[test]
-fn the_first_matching_permission_decides_on_a_request() {
+fn the_first_matching_permission_applies_to_a_request() {
     for (mut mesh, by_default) in [(Mesh::new(), "api"), (Mesh::with_acls(), "403")] {
         let (agent, api, web) = http_service(&mut mesh);
         let staff = json!({"PathPrefix": "/admin", "Methods": ["GET"], "Header": [{"Name": "x-role", "Exact": "staff"}]});
@@ -183,7 +183,7 @@ fn a_denial_ends_an_open_stream_after_the_drain_time() {
 }
 
 #[test]
-fn what_cannot_be_enforced_denies() {
+fn unenforceable_jwt_requirements_and_required_extensions_deny_requests() {
     let mut mesh = Mesh::new();
     let (agent, _api, web) = http_service(&mut mesh);
     web.wait_for("/", "api");
@@ -216,7 +216,7 @@ fn what_cannot_be_enforced_denies() {
 }
 
 #[test]
-fn a_permission_that_envoy_rejects_denies() {
+fn a_permission_that_envoy_rejects_denies_requests() {
     if !unless_consul("leaves the old intentions in force when Envoy rejects new ones") {
         return;
     }
@@ -240,7 +240,7 @@ fn a_permission_that_envoy_rejects_denies() {
 }
 
 #[test]
-fn a_cluster_that_envoy_rejects_holds_up_no_intention() {
+fn a_cluster_that_envoy_rejects_does_not_block_intention_updates() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
     let _db = mesh.instance(&agent, "db", "db", json!({}));

@@ -90,7 +90,7 @@ fn says(value: &Value, part: &str) -> bool {
 }
 
 #[test]
-fn a_proxy_of_a_client_is_refused_rejects_and_is_cut_off_and_each_remedy_ends_that() {
+fn unauthorized_rejecting_and_disconnected_proxies_are_reported_until_remedied() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -176,7 +176,7 @@ fn a_proxy_of_a_client_is_refused_rejects_and_is_cut_off_and_each_remedy_ends_th
 }
 
 #[test]
-fn troubleshoot_says_where_the_way_ends_until_requests_pass() {
+fn troubleshoot_names_the_first_failing_check_until_requests_pass() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -236,7 +236,7 @@ fn troubleshoot_says_where_the_way_ends_until_requests_pass() {
 }
 
 #[test]
-fn any_server_lists_a_proxy_of_the_catalog_that_another_one_serves() {
+fn any_server_lists_an_agentless_proxy_that_another_server_serves() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -263,7 +263,7 @@ fn any_server_lists_a_proxy_of_the_catalog_that_another_one_serves() {
 }
 
 #[test]
-fn a_proxy_is_behind_without_servers_but_not_without_another_datacenter() {
+fn a_proxy_is_behind_when_servers_are_down_but_not_when_another_datacenter_is() {
     if !unless_consul(NO_STATUS) {
         return;
     }

@@ -21,7 +21,7 @@ fn holder(agent: &Api, token: &Value) -> Api {
 }
 
 #[test]
-fn a_revoked_or_weak_token_gets_no_secrets() {
+fn a_revoked_or_insufficient_token_gets_no_secrets() {
     let mut mesh = Mesh::with_acls();
     let agent = mesh.start_server();
     agent.intentions("api", json!([{"Name": "web", "Action": "allow"}]));
@@ -101,7 +101,7 @@ fn each_proxy_gets_the_instances_that_its_token_may_read() {
 
 /// Nomad registers a gateway with its own token, and gives Envoy a service identity.
 #[test]
-fn a_local_proxy_reads_with_the_token_of_its_registration_what_its_own_cannot() {
+fn a_local_proxy_uses_its_registration_token_for_reads_that_its_own_token_lacks() {
     let mut mesh = Mesh::with_acls();
     let agent = mesh.start_server();
     let legacy = Backend::start("legacy", (mesh.new_ip(), 8080).into());
@@ -156,7 +156,7 @@ fn a_sidecar_restarts_while_the_servers_are_down_but_only_with_a_known_token() {
 }
 
 #[test]
-fn a_denial_reaches_a_proxy_whose_token_is_limited() {
+fn a_denial_reaches_a_proxy_whose_token_is_rate_limited() {
     if !unless_consul("has no limits of tokens") {
         return;
     }
