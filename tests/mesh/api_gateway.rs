@@ -106,7 +106,7 @@ fn an_api_gateway_routes_connections_and_requests() {
             .as_array()
             .into_iter()
             .flatten();
-        conditions.any(|one| one["Type"] == "Bound" && one["Status"] == "True")
+        conditions.any(|condition| condition["Type"] == "Bound" && condition["Status"] == "True")
     });
     agent.delete_entry("tcp-route", "db");
     port(7000).wait_for("/", "closed");

@@ -89,7 +89,8 @@ pub(crate) fn rotate_ca(agent: &Api) {
 pub(crate) fn serials(envoy: &Envoy) -> Vec<String> {
     let all = envoy.admin_json("/certs");
     let all = all["certificates"].as_array().into_iter().flatten();
-    let serials = all.filter_map(|one| one["cert_chain"][0]["serial_number"].as_str());
+    let serials =
+        all.filter_map(|certificate| certificate["cert_chain"][0]["serial_number"].as_str());
     let mut serials: Vec<String> = serials.map(str::to_owned).collect();
     serials.sort();
     serials.dedup();

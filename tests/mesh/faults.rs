@@ -72,11 +72,11 @@ fn the_ca_rotates_without_a_failed_request() {
     mesh.cluster["B"].wait_for_leader();
     let both = services(&mesh, &server, &client);
     under_traffic(&both[1].port(9000), || {
-        let before = both.each_ref().map(|one| serials(&one.envoy));
+        let before = both.each_ref().map(|instance| serials(&instance.envoy));
         rotate_ca(&server);
-        for (one, before) in both.iter().zip(before) {
+        for (instance, before) in both.iter().zip(before) {
             wait_until("the sidecar has a new certificate", || {
-                serials(&one.envoy)
+                serials(&instance.envoy)
                     .iter()
                     .any(|serial| !before.contains(serial))
             });
@@ -172,12 +172,12 @@ fn the_agent_restarts_without_a_failed_request() {
     // A TTL check keeps its status across a restart only after it has been updated.
     agent.set_health("api", "passing");
     under_traffic(&web.port(9000), || {
-        let before = [&api, &web].map(|one| serials(&one.envoy));
+        let before = [&api, &web].map(|instance| serials(&instance.envoy));
         mesh.cluster["A"].kill();
         mesh.start_server();
-        for (one, before) in [&api, &web].into_iter().zip(before) {
+        for (instance, before) in [&api, &web].into_iter().zip(before) {
             wait_until("the sidecar has a certificate of the new process", || {
-                serials(&one.envoy)
+                serials(&instance.envoy)
                     .iter()
                     .any(|serial| !before.contains(serial))
             });

@@ -144,7 +144,8 @@ fn the_protocol_changes_while_sidecars_run() {
     let grpc = client.http2().header("content-type", "application/grpc");
     eventually("both sidecars count gRPC calls", || {
         let reply = grpc.request("POST", "/shop.Cart/Add", "")?;
-        let counts = [&web, &api].map(|one| one.envoy.stat(r"grpc\.shop\.Cart\.Add\.success"));
+        let counts =
+            [&web, &api].map(|instance| instance.envoy.stat(r"grpc\.shop\.Cart\.Add\.success"));
         let is_done = reply.header("grpc-status") == Some("0") && !counts.contains(&0);
         is_done.then_some(()).ok_or(format!("{counts:?} {reply:?}"))
     });

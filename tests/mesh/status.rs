@@ -45,10 +45,15 @@ fn wait_for_problem(agent: &Api, kind: &str) -> Value {
     eventually(&format!("the problem is {kind:?}"), || {
         let status = agent.get("internal/ui/cluster");
         let mut problems = status["Problems"].as_array().expect("a list").clone();
-        problems.retain(|one| one["Kind"].as_str().expect("a kind").starts_with("proxies"));
+        problems.retain(|problem| {
+            problem["Kind"]
+                .as_str()
+                .expect("a kind")
+                .starts_with("proxies")
+        });
         match &problems[..] {
             [] if kind.is_empty() => Ok(Value::Null),
-            [one] if one["Kind"] == kind => Ok(one.clone()),
+            [problem] if problem["Kind"] == kind => Ok(problem.clone()),
             _ => Err(format!("{problems:#?}")),
         }
     })
@@ -71,8 +76,12 @@ fn wait_for_gauge(agent: &Api, name: &str, value: u8) {
     eventually(name, || {
         let metrics = agent.get("agent/metrics");
         let mut gauges = metrics["Gauges"].as_array().expect("a list").iter();
-        let gauge = gauges.find(|one| one["Name"].as_str().is_some_and(|all| all.ends_with(name)));
-        let is_equal = gauge.is_some_and(|one| one["Value"].as_f64() == Some(value.into()));
+        let gauge = gauges.find(|gauge| {
+            gauge["Name"]
+                .as_str()
+                .is_some_and(|all| all.ends_with(name))
+        });
+        let is_equal = gauge.is_some_and(|gauge| gauge["Value"].as_f64() == Some(value.into()));
         is_equal.then_some(()).ok_or(format!("{gauge:?}"))
     });
 }

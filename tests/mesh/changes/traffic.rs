@@ -60,7 +60,11 @@ impl Traffic {
     #[track_caller]
     pub(super) fn wait_for(&self, more: usize) {
         let count = |running: &Running| running.state.successes.load(SeqCst);
-        let goals: Vec<usize> = self.0.values().map(|one| count(one) + more).collect();
+        let goals: Vec<usize> = self
+            .0
+            .values()
+            .map(|running| count(running) + more)
+            .collect();
         for ((name, running), goal) in self.0.iter().zip(goals) {
             wait_until(&format!("requests of {name} flow"), || {
                 running.state.check(name);
