@@ -172,7 +172,7 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     // New columns come last, also after those of `-o wide`, because scripts count columns.
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason", description = "Why the cluster is not ready"),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must have at most 40 characters, because pod and Service names contain it"),
-    // Only for new resources: the status of an existing one must still be written.
+    // Only checked for new resources, so that the status of an existing one can still be written.
     validation = Rule::new("has(self.status) || self.metadata.name.matches('^[a-z][-a-z0-9]*$')").message("metadata.name must start with a letter and have no dots, because it is the name of a Service")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -180,9 +180,9 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     validation = Rule::new("!has(self.ephemeral) || !self.ephemeral || self.servers == 1").message("ephemeral storage is only allowed with servers: 1"),
     validation = Rule::new("(has(self.ephemeral) && self.ephemeral) == (has(oldSelf.ephemeral) && oldSelf.ephemeral)").message("ephemeral cannot change"),
     validation = Rule::new("!(has(self.hibernate) && self.hibernate && has(self.ephemeral) && self.ephemeral)").message("hibernate needs persistent storage: ephemeral data would be lost"),
-    // On the spec and not on the fields: the API server does not run a transition rule of a field
-    // that is removed and set again. There is none for storage.size, which can return to the size
-    // of the volumes if they may not grow. Only the operator sees them.
+    // These rules are on the spec instead of the fields, because the API server skips a field's transition rule if the field is
+    // removed and set again. storage.size has no such rule: it must be able to return to the volumes' size if they cannot grow,
+    // and only the operator knows that size.
     validation = Rule::new("(has(self.storage) && has(self.storage.storageClassName) ? self.storage.storageClassName : '') == (has(oldSelf.storage) && has(oldSelf.storage.storageClassName) ? oldSelf.storage.storageClassName : '')").message("storage.storageClassName cannot change"),
     validation = Rule::new("has(self.nodePrefix) == has(oldSelf.nodePrefix) && (!has(self.nodePrefix) || self.nodePrefix == oldSelf.nodePrefix)").message("nodePrefix cannot change"),
     validation = Rule::new("!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)").message("restoreFrom is only used when the cluster is created: it can be removed, but not set or changed"),
@@ -430,7 +430,7 @@ pub struct ConsulClusterSpec {
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
 
-    /// Settings of the servers alone. A change restarts them one at a time.
+    /// Settings that apply only to the servers. A change restarts them one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_pods: Option<RoleSettings>,
 
@@ -567,12 +567,12 @@ impl ConsulClusterSpec {
         self.bootstrap.as_ref()?.from.as_ref()
     }
 
-    /// The settings of the CA ConfigMaps, if there are to be any.
+    /// The settings of the CA ConfigMaps, if they are enabled.
     pub fn ca_bundle(&self) -> Option<&CaBundle> {
         self.tls.as_ref()?.ca_bundle.as_ref()
     }
 
-    /// The Service for DNS, if there is to be one.
+    /// The settings of the DNS Service, if it is enabled.
     pub fn dns_service(&self) -> Option<&Dns> {
         self.dns.as_ref().filter(|dns| dns.enabled)
     }
@@ -631,6 +631,7 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
             ((*key).to_owned(), schema)
         })
         .collect();
+
     for (key, field) in SHARED_KEYS {
         let text = format!("Not allowed with `{field}`, which sets it.");
         named.insert(
@@ -638,6 +639,7 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
             serde_json::json!({ "type": "string", "description": text }),
         );
     }
+
     let absent: Vec<_> = OPERATOR_KEYS
         .iter()
         .map(|key| format!("!has(self.{key})"))

@@ -5,8 +5,8 @@ pub mod k8s;
 pub mod names;
 pub mod readiness;
 
-/// The parts of the agent's crates that need no network, clock or random source. Crates that decide import them from
-/// here, so that they cannot name the agent's client or runtime.
+/// The parts of the agent's crates that need no network, clock or random source. Pure planning crates import them from here, so
+/// that they cannot depend on the agent's client or runtime.
 pub mod agent {
     pub use agent_client::{Address, escape_path};
     pub use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
@@ -16,7 +16,7 @@ pub mod agent {
     pub mod tls {
         pub use agent_client::tls::{digest, digest_of, pem};
 
-        /// Only the types: the functions that issue certificates generate keys.
+        /// Only the types are re-exported, because the issuing functions generate random keys.
         pub mod issue {
             pub use agent_client::tls::issue::{Authority, Names, Pair};
         }

@@ -20,19 +20,18 @@ pub const DATA_COPY: &str = "data-copy";
 pub const SERVES: &str = "consulcluster.dev/serves";
 /// Label: hash of the configuration that a pod was started with.
 pub const REVISION: &str = "consulcluster.dev/revision";
-/// Annotation of a workload whose pods have a label of release 0.1.0: that label and the hash that it
-/// stands for.
+/// Annotation of a workload whose pods have a revision label from release 0.1.0: that label and the equivalent current hash.
 pub const FORMER_REVISION: &str = "consulcluster.dev/former-revision";
 /// Annotation of the servers' StatefulSet: hash of their configuration without the agent's resources,
 /// and the labels that pods with that configuration can have.
 pub const RESIZABLE: &str = "consulcluster.dev/resizable-revisions";
-/// Annotation of a server pod while it gets changed resources without a restart: the label that it has
-/// after that, and the time when Kubernetes accepted them.
+/// Annotation of a server pod during an in-place resize: the revision label that it gets afterwards, and the time when Kubernetes
+/// accepted the resize.
 pub const RESIZING: &str = "consulcluster.dev/resizing";
 /// Annotation of volume claims: ID of the cluster whose data is on the volume.
 pub const CLUSTER_ID: &str = "consulcluster.dev/cluster-id";
-/// Annotation of volume claims: `NAMESPACE/NAME` of the ConsulCluster that the data belongs to. Not its
-/// UID, so that the same cluster can be restored into another Kubernetes.
+/// Annotation of volume claims: `NAMESPACE/NAME` of the ConsulCluster that the data belongs to. The UID is not used, so that the
+/// same cluster can be restored into another Kubernetes cluster.
 pub const OWNER: &str = "consulcluster.dev/owner";
 /// Annotation of a claim without data: UID of the resource that created it for the bootstrap, or found it empty then.
 pub const RESERVED_BY: &str = "consulcluster.dev/reserved-by";
@@ -42,12 +41,12 @@ pub const HIBERNATED: &str = "consulcluster.dev/hibernated-servers";
 /// Annotation beside [`HIBERNATED`]: configuration hash of the spec when the servers were started
 /// again.
 pub const WOKEN: &str = "consulcluster.dev/woken-revision";
-/// Annotation of a ConsulCluster and of its server pods: they have the defaults of release 0.4.0.
+/// Annotation of a ConsulCluster and of its server pods, which marks that they use the defaults of release 0.4.0.
 pub const DEFAULTS: &str = "consulcluster.dev/defaults";
-/// Annotation of the servers' StatefulSet: hashes of the pods and configurations whose check is over.
+/// Annotation of the servers' StatefulSet: hashes of the completed checks of pods and configurations.
 pub const CHECKED: &str = "consulcluster.dev/checked";
 
-/// Annotation of a StatefulSet whose template has not been ready in all pods: the last revision that was.
+/// Annotation of a StatefulSet whose template has not yet been ready in all pods: the last revision that was ready.
 pub const TRIAL: &str = "consulcluster.dev/trial";
 
 /// Annotation of a StatefulSet whose pods are refused. Each new value makes its controller try again.
@@ -62,10 +61,10 @@ pub const FORMER_TEMPLATE: &str = "consulcluster.dev/former-template";
 /// Annotation of a ConsulCluster: while it is `true`, every new pod gets the latest template.
 pub const SKIP_TRIAL: &str = "consulcluster.dev/skip-trial";
 
-/// Annotation of a ConsulCluster: each new value asks for another try of a change that has failed.
+/// Annotation of a ConsulCluster: each new value retries a failed change.
 pub const RETRY: &str = "consulcluster.dev/retry";
 
-/// Annotation of the servers' StatefulSet: the server that was last admitted to stop.
+/// Annotation of the servers' StatefulSet: the lock for stopping a server, with its last holder and pod.
 pub const STOP_LOCK: &str = "consulcluster.dev/stop-lock";
 
 /// Annotation of server pods, and of the resource in memory: number of rotations of the management token.
@@ -76,8 +75,8 @@ pub const COMMON_METADATA: &str = "consulcluster.dev/common-metadata";
 /// Annotation of the DaemonSet: the nodes whose agent was unavailable before its last change of revision.
 pub const UNAVAILABLE_NODES: &str = "consulcluster.dev/unavailable-nodes";
 
-/// Start of the label `ca.consulcluster.dev/CLUSTER=NAMESPACE`, by which a namespace asks for a cluster's CA ConfigMap.
-/// The copy has the same label.
+/// Prefix of the label `ca.consulcluster.dev/CLUSTER=NAMESPACE`, by which a namespace requests a cluster's CA ConfigMap. The
+/// copied ConfigMap has the same label.
 pub const CA_OF: &str = "ca.consulcluster.dev/";
 /// Annotation of a CA ConfigMap: when its certificates last changed.
 pub const CA_CHANGED: &str = "consulcluster.dev/ca-changed";
@@ -88,7 +87,7 @@ pub const RELOAD: &str = "consulcluster.dev/reload";
 pub const WATCHED_NAMESPACE: &str = "consulcluster.dev/watched-namespace";
 /// Label of an operator's Lease.
 pub const OPERATOR_LEASE: &str = "consulcluster.dev/operator-lease";
-/// Duration of that Lease without renewal.
+/// Duration of the operator's Lease without renewal.
 pub const OPERATOR_LEASE_DURATION: Duration = Duration::from_secs(15);
 /// Label that marks the objects of the operator.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -102,8 +101,8 @@ pub const PERMIT: &str = "AGENT_BOOTSTRAP_PERMIT";
 pub const SET_ASIDE: &str = "AGENT_SET_ASIDE_CLUSTER";
 /// Environment variable with the time for which an agent serves after SIGTERM.
 pub const SHUTDOWN_DELAY: &str = "AGENT_SHUTDOWN_DELAY";
-/// Start of the key in the agents' ConfigMap with a configuration that has not passed its check. The key has no
-/// extension, so agents ignore the file.
+/// Prefix of the key in the agents' ConfigMap for a configuration that has not passed its check. The key has no file extension,
+/// so agents ignore the file.
 pub const UNCHECKED: &str = "unchecked-";
 /// Key in the agents' ConfigMap with a recovery order. The key is also the name of a configuration
 /// file that the agents read.
@@ -111,16 +110,13 @@ pub const RECOVERY: &str = "recovery.json";
 /// Key in the agents' ConfigMap with the order to clone. Agents of 0.2.0 refuse this configuration
 /// file, so they do not start as copies.
 pub const CLONE: &str = "clone.json";
-/// Key in the agents' ConfigMap that confirms a move. No configuration file, so agents of 0.2.0 ignore
-/// it.
+/// Key in the agents' ConfigMap that confirms a move. It is not a configuration file, so agents of 0.2.0 ignore it.
 pub const MOVED: &str = "moved";
-/// Key in the metadata of the agents' nodes: hash of the settings that they took over at their last
-/// reload.
+/// Key in the agents' node metadata: hash of the settings that they loaded at their last reload.
 pub const LIVE_SETTINGS: &str = "operator-live-settings";
-/// Key in the agents' ConfigMap with the file that sets it. Agents read files in the order of their
-/// names. If the kubelet replaces the files meanwhile, an agent that read this one first may show an
-/// old hash with new settings, and is told to reload again. The other way round, old settings would
-/// pass for new ones.
+/// Key in the agents' ConfigMap of the file that sets [`LIVE_SETTINGS`]. Agents read files in name order, so this file comes
+/// first. If the kubelet replaces the files during a reload, the agent may show an old hash with new settings, and is told to
+/// reload again. In the opposite order, old settings would be reported as new.
 pub const LIVE_SETTINGS_FILE: &str = "0-live-settings.json";
 /// Annotation of volume claims: last `recovery.moveAside` token that was applied to the server.
 pub const MOVED_ASIDE: &str = "consulcluster.dev/moved-aside";
@@ -135,7 +131,7 @@ pub const HTTP: &str = "http";
 pub const HTTPS: &str = "https";
 /// Name of the gRPC port in pods and Services, without TLS.
 pub const GRPC: &str = "grpc";
-/// Its name with TLS. Load balancers and meshes take a port named `grpc` for plain HTTP/2.
+/// Name of the gRPC port with TLS. Load balancers and meshes treat a port named `grpc` as plaintext HTTP/2.
 pub const GRPC_TLS: &str = "tls-grpc";
 
 /// Name of the StatefulSet, headless Service, PodDisruptionBudget and NetworkPolicy of the servers.
@@ -239,8 +235,8 @@ pub fn any() -> String {
     format!("{MANAGED_BY}={MANAGER}")
 }
 
-/// Annotations of objects without an owner. Argo CD takes them for its own by their label
-/// `app.kubernetes.io/instance`, if an application has the cluster's name.
+/// Annotations that keep Argo CD from pruning objects without an owner. If an Argo CD application has the cluster's name, Argo CD
+/// claims these objects by their label `app.kubernetes.io/instance`.
 pub const NOT_PRUNED: [(&str, &str); 2] = [
     (
         "argocd.argoproj.io/sync-options",

@@ -1,6 +1,6 @@
 //! When a resource is `Ready`, `Reconciling` or `Stalled`. A `ConsulCluster` follows the same rule with its own deadlines.
 //!
-//! Helm and Flux take `Stalled` as final. So it needs evidence that a person must act, or a deadline that has passed.
+//! Helm and Flux treat `Stalled` as final. So it is only set if user action is certainly needed, or after a deadline.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -10,16 +10,16 @@ use crate::crd::condition::{self, State};
 /// How long a resource may be [blocked](Readiness::Blocked) before it is stalled.
 pub const DEADLINE: SignedDuration = SignedDuration::from_mins(10);
 
-/// How a resource is doing, from best to worst.
+/// The readiness of a resource, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Readiness {
     /// The resource matches its spec.
     Ready,
     /// Work is in progress, or the resource waits for another one that reports its own problems. There is no deadline.
     Waiting,
-    /// Something is missing or in the way. That may end by itself, because the objects of a chart arrive in any order.
+    /// A dependency is missing or a conflict exists. This may resolve by itself, because a chart's objects arrive in any order.
     Blocked,
-    /// Nothing improves until a person acts.
+    /// The resource cannot make progress without user action.
     Stalled,
 }
 

@@ -1,6 +1,6 @@
 //! The resource `ConsulAuthMethod`.
 
-// Columns of a resource have attributes of the same name.
+// Each printer column repeats the `printcolumn` attribute.
 #![allow(clippy::duplicated_attributes)]
 
 use kube::{CustomResource, KubeSchema};
@@ -81,7 +81,7 @@ fn default_ttl() -> String {
 /// Gives permissions to the ServiceAccounts of one namespace.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-// With the account's name as the default, anybody who creates accounts could choose any policy.
+// If bindName defaulted to the ServiceAccount's name, anyone who can create ServiceAccounts could choose any policy.
 #[x_kube(validation = Rule::new("has(self.bindName) || self.bindType == 'service'").message("set bindName to the name of the policy or role"))]
 pub struct BindingRule {
     /// Namespace of the pods.
@@ -91,7 +91,7 @@ pub struct BindingRule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9.-]+$"))]
     pub service_account: Option<String>,
-    /// What the token gets.
+    /// Kind of permission that the token is bound to.
     pub bind_type: BindType,
     /// Name of the policy, role or service. Default for a service: the ServiceAccount's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -99,7 +99,7 @@ pub struct BindingRule {
     pub bind_name: Option<String>,
 }
 
-/// What the token gets.
+/// Kind of permission that the token is bound to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum BindType {

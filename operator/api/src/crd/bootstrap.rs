@@ -6,12 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{ConsulClusterSpec, Invalid};
 
-/// CEL rule for the address, without a backslash, which YAML, CEL and the regular expression would
-/// each read in their own way.
+/// CEL rule for the address. It avoids backslashes, which YAML, CEL and the regular expression would each interpret differently.
 const ADDRESS_RULE: &str = "self.address.matches('^https?://[^/?#@ ]+/?$')";
 const ADDRESS_MESSAGE: &str = "address must be the http or https URL of an agent, without a path or credentials, such as https://consul.example.com:8501";
 
-/// CEL rule for the fields that only TLS has.
+/// CEL rule for the fields that need an https address.
 const TLS_RULE: &str =
     "self.address.startsWith('https:') || !(has(self.caSecret) || has(self.tlsServerName))";
 const TLS_MESSAGE: &str = "caSecret and tlsServerName need an address that begins with https://";
@@ -79,7 +78,7 @@ pub enum CopiedCatalog {
 }
 
 impl BootstrapSource {
-    /// The Secrets that it names: field, name and key.
+    /// The referenced Secrets, as field name, Secret name and key.
     pub fn secrets(&self) -> impl Iterator<Item = (&'static str, &str, &'static str)> {
         let token = self.token_secret.as_deref();
         let authorities = self.ca_secret.as_deref();
@@ -112,7 +111,7 @@ pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
     Err(Invalid::new("spec.bootstrap.from", problem))
 }
 
-/// Whether the text is a URL as [`ADDRESS_RULE`] demands it.
+/// Whether the text is a URL that satisfies [`ADDRESS_RULE`].
 fn is_agent_url(text: &str) -> bool {
     let host = text
         .strip_prefix("https://")

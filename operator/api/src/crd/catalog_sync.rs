@@ -165,7 +165,7 @@ pub struct ToKubernetes {
     pub tag: Option<String>,
 }
 
-/// Type of the Services that stand for services of the catalog.
+/// Type of the Kubernetes Services that represent catalog services.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum SyncedServiceType {
     /// An alias of `NAME.service.consul`. The cluster's DNS must forward that domain.

@@ -1,7 +1,7 @@
 //! The resources for Consul's own objects: `ConsulConfigEntry`, `ConsulACLPolicy`, `ConsulACLRole`
 //! and `ConsulACLToken`.
 
-// Columns of a resource have attributes of the same name.
+// Each printer column repeats the `printcolumn` attribute.
 #![allow(clippy::duplicated_attributes)]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -9,7 +9,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// Rule and message for specs with a name: without it, the object under the old name would remain.
+/// CEL rule and message that make `name` immutable. A rename would leave the object with the old name behind in Consul.
 pub(super) const NAME_IS_KEPT: &str =
     "has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)";
 pub(super) const NAME_IS_KEPT_MESSAGE: &str = "name cannot change: create a new resource";

@@ -1,4 +1,4 @@
-//! `spec.externalAccess`: how servers are reached from where pod addresses are not routed.
+//! `spec.externalAccess`: how servers are reached from networks that have no route to pod addresses.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub(super) const POLICY_CHANGE_MESSAGE: &str = "networkPolicy would block server
 pub(super) const ADVERTISE_RULE: &str = "!has(self.externalAccess) || ((!has(self.config) || !has(self.config.advertise_addr_wan)) && (!has(self.extraArgs) || self.extraArgs.all(a, !a.contains('advertise_addr'))))";
 pub(super) const ADVERTISE_MESSAGE: &str = "externalAccess sets the advertised addresses: remove advertise_addr and advertise_addr_wan from config and extraArgs";
 
-/// Gossip port of the DaemonSet's agents. Not 8301, which a server on the same node has as a host port.
+/// Default gossip port of the DaemonSet's agents. It differs from 8301, which a server on the same node uses as a host port.
 const CLIENT_GOSSIP_PORT: u16 = 8303;
 
 /// Addresses of the servers for agents and datacenters that have no route to pod addresses.

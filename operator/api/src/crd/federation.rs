@@ -42,7 +42,7 @@ pub struct Federation {
 }
 
 impl ConsulClusterSpec {
-    /// The datacenter as agents name it.
+    /// The datacenter name in lower case, as agents use it.
     pub fn agent_datacenter(&self) -> String {
         self.datacenter.to_ascii_lowercase()
     }

@@ -1,5 +1,5 @@
-//! Reads stored resources, which a newer release may have written, for commands that need a part of
-//! them. A file of a user is read strictly instead, because an unknown field there is a mistake.
+//! Leniently reads stored resources, which a newer release may have written, for commands that need only some fields. A user's
+//! file is read strictly instead, because an unknown field there is a mistake.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray,
@@ -11,10 +11,10 @@ use serde_json::Value;
 
 /// The resource without the fields and the enum values that this release does not know.
 ///
-/// Never write the result: the stored resource would lose them.
+/// Never write the result back: the stored resource would lose the unknown fields.
 ///
 /// # Errors
-/// A field that this release knows has another form.
+/// A known field has an unexpected type or format.
 pub fn read_lenient<K>(object: DynamicObject) -> Result<K, serde_json::Error>
 where
     K: CustomResourceExt + DeserializeOwned,
@@ -26,7 +26,7 @@ where
     }
     for version in K::crd().spec.versions {
         let schema = version.schema.and_then(|schema| schema.open_api_v3_schema);
-        // Only `spec` and `status`: Kubernetes knows the others.
+        // The schema has properties only for `spec` and `status`. The other fields are Kubernetes' own.
         let fields = schema.and_then(|schema| schema.properties);
         for (name, schema) in fields.unwrap_or_default() {
             if let Some(value) = object.get_mut(&name) {

@@ -17,14 +17,14 @@ use crate::names::RETRY;
 const API_VERSION: &str = "consulcluster.dev/v1alpha1";
 const KIND: &str = "ConsulCluster";
 
-/// `status.observedGeneration` until the operator has written a status. Without this default, Helm
-/// and Flux take a new resource for ready.
+/// `status.observedGeneration` until the operator has written a status. Without this default, Helm and Flux consider a new
+/// resource ready.
 pub const UNOBSERVED: i64 = -1;
 
 /// All CRDs as pairs of name and YAML, as they are under `crds/`.
 ///
 /// # Errors
-/// The error of the serializer; none is known to be possible.
+/// Serialization errors, which are not expected.
 pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml::Error> {
     let all = [
         ConsulCluster::crd(),
@@ -55,7 +55,8 @@ pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml::Error> {
     all.into_iter().map(text).collect()
 }
 
-/// The default repeats those of the fields, because the API server validates it without applying them.
+/// Sets the default of `status`. It repeats the defaults of the fields, because the API server validates it without applying
+/// those.
 fn set_default_status(status: &mut JSONSchemaProps) {
     let fields = status.properties.iter().flatten();
     let defaults =
@@ -71,14 +72,14 @@ pub enum ReadError {
     /// column.
     #[error("{}", without_value(.0))]
     Yaml(serde_yaml::Error),
-    /// Invalid YAML, and a line with characters that look like something else in an editor.
+    /// Invalid YAML in a file that has a line with misleading characters, such as a tab or a non-ASCII space.
     #[error("{}; line {line} {what}", without_value(.error))]
     Character {
         /// The parser's error.
         error: serde_yaml::Error,
         /// The first such line.
         line: usize,
-        /// What is wrong with it, and the remedy.
+        /// What is wrong with the line, and the remedy.
         what: &'static str,
     },
     /// The file has no content.
@@ -102,8 +103,7 @@ pub enum ReadError {
     Invalid(#[from] Invalid),
 }
 
-/// The parser's message without a string that has the wrong type: it may be a secret, and the
-/// message has its position.
+/// The parser's message without the offending string value, which may be a secret. The message still gives its position.
 fn without_value(error: &serde_yaml::Error) -> String {
     let text = error.to_string();
     let quoted = text.split_once(": string \"");
@@ -149,7 +149,7 @@ pub fn read(text: &str) -> Result<ConsulCluster, ReadError> {
     })
 }
 
-/// The first line with characters that the parser does not take for what they look like, and the remedy.
+/// Finds the first line with characters that look harmless but confuse the parser. Returns its number and the remedy.
 fn misleading_line(text: &str) -> Option<(usize, &'static str)> {
     // Tabs are allowed in JSON.
     let is_json = text.trim_start().starts_with('{');
@@ -175,21 +175,24 @@ fn read_only_cluster(text: &str) -> Result<ConsulCluster, ReadError> {
     if found.iter().any(|resource| !resource.is_other_kind) {
         found.retain(|resource| !resource.is_other_kind);
     }
+
     let several = found.len();
     let only = match found.pop() {
         None => return Err(ReadError::Empty),
         Some(_) if several > 1 => return Err(ReadError::Several(several)),
         Some(only) => only,
     };
+
     let file = match only.item {
         Some(item) => File::deserialize(item),
-        // Again from the text, so that errors have line and column.
+        // Parse the text again, so that errors have a line and a column.
         None => serde_yaml::Deserializer::from_str(text)
             .nth(only.document)
             .ok_or(ReadError::Empty)
             .map(File::deserialize)?,
     };
     let file = file.map_err(ReadError::Yaml)?;
+
     for (field, found, expected) in [
         ("apiVersion", file.api_version, API_VERSION),
         ("kind", file.kind, KIND),
@@ -221,7 +224,7 @@ struct Resource {
     document: usize,
     /// The resource, if it is an item of a list.
     item: Option<Value>,
-    /// Whether it certainly is no `ConsulCluster`.
+    /// Whether the resource has a `kind` other than `ConsulCluster`.
     is_other_kind: bool,
 }
 

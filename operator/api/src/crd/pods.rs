@@ -1,5 +1,4 @@
-//! Fields of `ConsulCluster.spec` that add something to the pods, and the names that the operator
-//! keeps for itself.
+//! Fields of `ConsulCluster.spec` that add something to the pods, and the names that the operator reserves.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +11,15 @@ use serde_json::{Map, Value, json};
 use super::{ClientStorage, ConsulClusterSpec, Invalid};
 use crate::names;
 
-/// An object of Kubernetes' own, as the user wrote it. Its schema only has the fields that a rule
-/// needs: with the whole schemas of containers and volumes, the manifest would be too large for
-/// `kubectl apply`. The API server checks the rest when the operator applies the pods.
+/// A Kubernetes object, such as a container or a volume, as the user wrote it. Its schema has only the fields that a validation
+/// rule needs: with the full schemas, the CRD would be too large for `kubectl apply`. The API server validates the rest when the
+/// operator applies the pods.
 pub type KubernetesObject = Map<String, Value>;
 
 /// Volumes of the operator. `volumes` must not contain these names.
 pub const OPERATOR_VOLUMES: [&str; 3] = ["data", "config", "secure"];
 
-/// Folder in which the operator mounts its volumes. `volumeMounts` must not contain folders in it.
+/// Directory in which the operator mounts its volumes. `volumeMounts` must not use paths below it.
 pub const OPERATOR_FOLDER: &str = "/consul";
 
 /// Environment variables that the operator sets. `env` must not contain them.
@@ -42,7 +41,7 @@ pub(super) const DNS_RULE: &str = "has(self.dnsConfig) && has(self.dnsConfig.nam
 pub(super) const DNS_MESSAGE: &str =
     "dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None";
 
-/// Servers pass their trial without DNS, but Jobs connect to `NAME.NAMESPACE.svc`.
+/// Requires search domains, because Jobs connect to `NAME.NAMESPACE.svc`. The servers' trial would pass without DNS.
 pub(super) const SEARCH_RULE: &str = "!has(self.dnsPolicy) || self.dnsPolicy != 'None' || (has(self.dnsConfig) && has(self.dnsConfig.searches) && size(self.dnsConfig.searches) > 0)";
 pub(super) const SEARCH_MESSAGE: &str = "dnsPolicy: None must resolve Services: add the cluster domain, such as cluster.local, to dnsConfig.searches, and set the option ndots to 5";
 
@@ -166,7 +165,8 @@ pub struct ClientPods {
 }
 
 impl ClientPods {
-    /// The fields that servers have, too. Serde cannot flatten a struct that refuses unknown fields.
+    /// The fields that clients share with servers. They are duplicated because serde cannot flatten a struct that denies unknown
+    /// fields.
     pub fn role_settings(&self) -> RoleSettings {
         RoleSettings {
             config: self.config.clone(),
@@ -199,9 +199,8 @@ pub fn percentage(text: &str) -> Option<i32> {
     (1..=100).find(|percent| text == format!("{percent}%"))
 }
 
-/// Schema of a list of Kubernetes' own objects. `fields` are pairs of name and description. The first
-/// `required` of them must be there; they are short, so that the rule is cheap. `rule` must hold for
-/// the whole list.
+/// Schema of a list of Kubernetes objects. `fields` are pairs of name and description. The first `required` fields are mandatory,
+/// and their length is limited to keep the CEL cost low. `rule` must hold for the whole list.
 fn list(max: usize, required: usize, fields: &[(&str, &str)], rule: String, why: String) -> Schema {
     let mut properties: KubernetesObject = fields
         .iter()
@@ -233,7 +232,7 @@ fn list(max: usize, required: usize, fields: &[(&str, &str)], rule: String, why:
     })
 }
 
-/// CEL list of texts.
+/// Formats strings as a CEL list.
 fn cel(texts: &[&str]) -> String {
     format!("['{}']", texts.join("', '"))
 }
@@ -362,7 +361,7 @@ pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
     })
 }
 
-/// Checks a text of each object. `refusal` returns why one is not allowed.
+/// Checks the string field `key` of each object. `refusal` returns why a value is not allowed.
 fn check(
     field: &'static str,
     objects: &[KubernetesObject],

@@ -1,4 +1,4 @@
-//! Quantities of Kubernetes.
+//! Parses Kubernetes resource quantities.
 
 use super::ConsulClusterSpec;
 

@@ -1,4 +1,4 @@
-//! Fields of `ConsulCluster.spec` for the Services that lead to the servers.
+//! Fields of `ConsulCluster.spec` for the Services in front of the servers.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ const BALANCER_RULE: &str = "self.type == 'LoadBalancer' || !(has(self.loadBalan
 const BALANCER_MESSAGE: &str =
     "loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer";
 
-/// CEL rule for the field that only a Service with access from outside has.
+/// CEL rule for `externalTrafficPolicy`, which needs an externally reachable Service.
 const OUTSIDE_RULE: &str = "self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)";
 const OUTSIDE_MESSAGE: &str = "externalTrafficPolicy needs type: NodePort or LoadBalancer";
 
@@ -114,7 +114,7 @@ pub struct Dns {
 }
 
 impl Dns {
-    /// What it has in common with the Service for applications.
+    /// The options that the DNS Service shares with the Service for applications.
     pub fn service(&self) -> ServiceOptions {
         let Dns {
             enabled: _,

@@ -1,5 +1,5 @@
-//! Types of `ConsulCluster.status`. The operator computes it anew from what it observes, except
-//! `clusterID` and `bootstrapServer`, which record the bootstrap.
+//! Types of `ConsulCluster.status`. The operator recomputes the status from its observations, except `clusterID` and
+//! `bootstrapServer`, which record the bootstrap.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -25,20 +25,20 @@ pub mod condition {
     pub const BOOTSTRAPPED: &str = "Bootstrapped";
     /// No server of another cluster is visible.
     pub const SINGLE_CLUSTER: &str = "SingleCluster";
-    /// No server reports that its history or state differs from that of others. The message lists all
-    /// alarms, also those that leave it `True`.
+    /// No server reports that its history or state differs from the others'. The message lists all alarms, including those that
+    /// do not make the condition `False`.
     pub const CONSISTENT: &str = "Consistent";
     /// The state is well below its quota. Only for agents of 0.4.0 or later. `Ready` does not depend on it.
     pub const WITHIN_QUOTA: &str = "WithinQuota";
     /// There is a leader with a quorum, so writes are accepted.
     pub const AVAILABLE: &str = "Available";
-    /// Nothing that the spec asks for is impossible. If something is, everything else goes on.
+    /// All objects were applied. An object that cannot be applied does not block the others.
     pub const OBJECTS_APPLIED: &str = "ObjectsApplied";
     /// Kubernetes enforces `spec.deletionProtection`. Absent without that field.
     pub const DELETION_PROTECTED: &str = "DeletionProtected";
     /// Reason of [`AVAILABLE`] and [`READY`] while the agents are stopped by `spec.hibernate`.
     pub const HIBERNATED: &str = "Hibernated";
-    /// Of a resource for an object in Consul: the object matches the spec.
+    /// For resources that manage an object in Consul: the object matches the spec.
     pub const SYNCED: &str = "Synced";
 
     /// Whether the condition of that type is `True`.
@@ -47,14 +47,14 @@ pub mod condition {
         conditions.any(|found| found.type_ == name && found.status == "True")
     }
 
-    /// How far a resource is, in the terms of kstatus.
+    /// The state of a resource, in kstatus terms.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub enum State {
-        /// It matches its spec.
+        /// The resource matches its spec.
         Ready,
-        /// The operator is working on it.
+        /// The operator is working on the resource.
         Reconciling,
-        /// It needs an administrator.
+        /// The resource needs an administrator.
         Stalled,
     }
 
@@ -450,7 +450,7 @@ pub struct Remedy {
 }
 
 impl Remedy {
-    /// The change as a JSON merge patch. `new_token` is used where any new value will do.
+    /// The change as a JSON merge patch. `new_token` is used for `moveAside.token`, which accepts any new value.
     pub fn patch(&self, new_token: &str) -> String {
         let mut recovery = Map::new();
         if let Some(token) = &self.token {

@@ -200,7 +200,7 @@ fn a_file_must_contain_one_consul_cluster() {
     assert!(error(&document.replace("demo", "Demo")).contains("is not a DNS label"));
 }
 
-/// Files that are short and mean much.
+/// Small files must not expand to huge documents.
 #[test]
 fn nesting_and_aliases_are_limited() {
     for depth in [200, 5_000] {
@@ -257,8 +257,8 @@ fn kubectl_can_apply_every_manifest() {
     }
 }
 
-/// The API server adds these defaults to every resource, also for operators of earlier releases, which
-/// may run on after the CRDs were updated. They refuse a resource with a field that they do not know.
+/// The API server adds these defaults to every resource. An operator of an earlier release may still run after the CRDs were
+/// updated, and it rejects resources with unknown fields.
 #[test]
 fn defaults_have_only_fields_that_release_0_1_0_knows() {
     fn add_defaults(schema: &Value, object: &mut Value) {

@@ -29,7 +29,7 @@ impl Invalid {
         Invalid { field, problem }
     }
 
-    /// The message of the first rule that is broken.
+    /// Fails with the message of the first broken rule.
     pub(super) fn first(field: &'static str, rules: &[(bool, &str)]) -> Result<(), Invalid> {
         let broken = rules.iter().find(|(is_broken, _)| *is_broken);
         broken.map_or(Ok(()), |(_, message)| Err(Invalid::new(field, *message)))
@@ -51,8 +51,8 @@ impl fmt::Display for Warning {
     }
 }
 
-/// Deserializes and checks a single value. An error that is raised later would have the position of
-/// the whole mapping.
+/// Deserializes and validates a single value. Validating during deserialization gives the error the value's position instead of
+/// the whole mapping's.
 struct Scalar<T>(&'static str, fn(T) -> Result<T, String>);
 
 impl Visitor<'_> for Scalar<i64> {
@@ -200,6 +200,7 @@ pub fn validate(cluster: &ConsulCluster) -> Result<(), Invalid> {
     if let Some(prefix) = &spec.node_prefix {
         label("spec.nodePrefix", prefix)?;
     }
+
     let word = |text: &str| {
         !text.is_empty()
             && text
@@ -221,6 +222,7 @@ pub fn validate(cluster: &ConsulCluster) -> Result<(), Invalid> {
         let problem = "not allowed with ephemeral: true, because the data would be lost";
         return Err(Invalid::new("spec.hibernate", problem));
     }
+
     let policy = &spec.update_policy;
     range(
         "spec.updatePolicy.minReadySeconds",
@@ -244,6 +246,7 @@ pub fn validate(cluster: &ConsulCluster) -> Result<(), Invalid> {
         let problem = "needs either a snapshot, or a file and its destination";
         return Err(Invalid::new("spec.restoreFrom", problem));
     }
+
     super::bootstrap::validate(spec)?;
     super::service::validate(spec)?;
     super::client_data::validate(spec)?;
@@ -353,9 +356,10 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         restore_from,
         catalog_sync,
         recovery,
-        // Refused instead.
+        // `operator local` rejects this field instead of warning.
         bootstrap: _,
     } = spec;
+
     let pods = "it only applies to Kubernetes";
     let gossip_on = gossip.as_ref().is_some_and(|gossip| gossip.enabled);
     let tls_on = tls
@@ -377,6 +381,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
             }
     });
     let except_config = "it only applies to Kubernetes, except for its config";
+
     let fields = [
         ("spec.clientDaemonSet", *client_daemon_set, pods),
         ("spec.networkPolicy", *network_policy, pods),
@@ -459,6 +464,7 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
             "only a local file can be restored, with restoreFrom: {file: PATH}",
         ),
     ];
+
     let set = fields.into_iter().filter(|(_, set, _)| *set);
     set.map(|(field, _, why)| Warning {
         field,

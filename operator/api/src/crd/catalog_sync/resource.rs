@@ -1,6 +1,6 @@
 //! The `ConsulCatalogSync` resource.
 
-// Columns of a resource have attributes of the same name.
+// Each printer column repeats the `printcolumn` attribute.
 #![allow(clippy::duplicated_attributes)]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -91,7 +91,7 @@ pub struct ConsulCatalogSyncSpec {
     pub deletion_policy: DeletionPolicy,
 }
 
-/// A Consul cluster that runs elsewhere, and the access to it.
+/// A Consul cluster that runs elsewhere, and how to connect to it.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
@@ -177,7 +177,7 @@ pub struct CatalogSyncSummary {
 }
 
 impl CatalogSync {
-    /// The spec of the resource that carries these settings out for a cluster.
+    /// The ConsulCatalogSync spec that implements these settings for a cluster.
     pub fn for_cluster(&self, cluster: &str) -> ConsulCatalogSyncSpec {
         let Self {
             to_consul,

@@ -1,4 +1,5 @@
-//! A label selector. It has the fields of Kubernetes' own, whose schema lets any operator pass.
+//! A label selector with the same fields as Kubernetes' own. Kubernetes' type is not used, because its schema accepts any
+//! operator.
 
 use std::collections::BTreeMap;
 
