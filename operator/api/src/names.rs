@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_that_a_stateful_set_gives_have_a_number() {
+    fn only_stateful_set_names_have_an_ordinal() {
         assert_eq!(number("demo-server", "demo-server-12"), Some(12));
         for name in [
             "demo-server",

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blocked_resource_is_stalled_from_its_deadline_on() {
+    fn a_blocked_resource_stalls_at_its_deadline() {
         let first = blocked("Refused", &[], 1, 0);
         assert!(!is_stalled(&first));
         assert_eq!(

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_address_of_an_agent_is_one() {
+    fn only_http_urls_without_path_or_credentials_are_accepted() {
         for good in [
             "http://10.0.0.1:8500",
             "https://consul.example.com:8501/",

@@ -24,7 +24,7 @@ pub(super) const CONFIG_MESSAGE: &str =
     "federation.primaryDatacenter sets primary_datacenter: remove that key from config";
 
 pub(super) const CHANGE_RULE: &str = "(has(self.federation) && has(self.federation.secretName) ? self.federation.primaryDatacenter : '') == (has(oldSelf.federation) && has(oldSelf.federation.secretName) ? oldSelf.federation.primaryDatacenter : '')";
-pub(super) const CHANGE_MESSAGE: &str = "federation: a cluster is a secondary datacenter of one primary from its creation on, because its ACLs are those of the primary: create another ConsulCluster instead";
+pub(super) const CHANGE_MESSAGE: &str = "federation: the primary of a secondary datacenter is fixed at creation, because the secondary uses the primary's ACLs: create another ConsulCluster instead";
 
 /// The cluster as one of several datacenters.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn known_values_stay() {
+    fn known_values_are_kept() {
         let cluster: ConsulCluster =
             read(json!({"metadata": {"name": "demo"}, "spec": {}, "status": {"phase": "Running"}}));
         assert_eq!(cluster.status.unwrap().phase, Some(Phase::Running));

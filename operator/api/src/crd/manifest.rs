@@ -161,7 +161,7 @@ fn misleading_line(text: &str) -> Option<(usize, &'static str)> {
         } else if line.contains(is_odd) {
             Some("has a space that is not ASCII, as in text from a web page: type it again")
         } else if line.starts_with("```") {
-            Some("is a fence of Markdown: remove it")
+            Some("is a Markdown code fence: remove it")
         } else {
             None
         }

@@ -161,12 +161,12 @@ fn a_file_must_contain_one_consul_cluster() {
     );
     assert!(
         read(&format!("---\n{document}---\n")).is_ok(),
-        "an empty second document is no document"
+        "an empty second document is ignored"
     );
     let namespace = "apiVersion: v1\nkind: Namespace\nmetadata: {name: demo}\n";
     assert!(
         read(&format!("# Two\r\n{namespace}---\r\n{document}")).is_ok(),
-        "resources of other kinds are no concern of this program"
+        "resources of other kinds are ignored"
     );
     let list = |items: &[&str]| {
         let items: Vec<_> = items
@@ -232,7 +232,7 @@ fn fields_without_a_local_effect_cause_warnings() {
 }
 
 #[test]
-fn the_committed_manifest_is_what_the_program_prints() {
+fn committed_crds_are_up_to_date() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crds");
     let list = std::fs::read_to_string(format!("{folder}/kustomization.yaml")).unwrap();
     for (name, text) in manifests().unwrap() {
@@ -315,7 +315,7 @@ fn names_in_added_lists_are_checked_by_rules() {
 }
 
 #[test]
-fn characters_that_mislead_are_named() {
+fn errors_point_out_misleading_characters() {
     let good = format!("{HEAD}spec:\n  servers: 3\n");
     for (text, expected) in [
         (
@@ -328,7 +328,7 @@ fn characters_that_mislead_are_named() {
         ),
         (
             format!("```yaml\n{good}```\n"),
-            "; line 1 is a fence of Markdown: remove it",
+            "; line 1 is a Markdown code fence: remove it",
         ),
     ] {
         let message = error(&text);
