@@ -78,7 +78,7 @@ pub mod condition {
         generation: Option<i64>,
         now: Timestamp,
     ) -> Vec<Condition> {
-        let one = |(name, holds): (&str, bool)| {
+        let condition = |(name, holds): (&str, bool)| {
             let status = if holds { "True" } else { "False" };
             Condition {
                 type_: name.to_owned(),
@@ -89,7 +89,7 @@ pub mod condition {
                 last_transition_time: transition_time(before, name, status, now),
             }
         };
-        holding.into_iter().map(one).collect()
+        holding.into_iter().map(condition).collect()
     }
 
     /// Transition time of a condition. It only changes with the status.
