@@ -13,7 +13,7 @@ use agent_rpc::{Answer, Request, ServerActivity};
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Node {
-    /// The totals of this server, or with `all_servers` of those in the datacenter that respond. Works without a leader.
+    /// The totals of this server or, with `all_servers`, of every responding server in the datacenter. Works without a leader.
     ///
     /// # Errors
     /// Without `operator:read`, or if no server of 0.7.0 or later responds.

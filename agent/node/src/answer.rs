@@ -15,17 +15,17 @@ use agent_config::Config;
 use agent_rpc::{self as rpc, Answer, Request, Response};
 use agent_state::{Command, Query, SMALL_ROWS_MAX, Stamped};
 
-/// What the reply to a read depends on, apart from the request.
+/// Context for building the reply to a read, in addition to the request itself.
 #[derive(Default)]
 pub(crate) struct ReplyContext {
-    /// Takes the memory of a large reply.
+    /// Holds the memory reservation of a large reply.
     pub(crate) share: ReplyShare,
     /// Set if the request came in a [`Request::Watch`].
     pub(crate) watcher: Option<Watcher>,
 }
 
-/// Matches the requests that only the leader answers, and that other datacenters may send too. A pattern keeps the match of
-/// all requests exhaustive.
+/// Matches the requests that only the leader answers, and that other datacenters may also send. This is a pattern so that the
+/// match over all requests stays exhaustive.
 macro_rules! for_the_leader {
     () => {
         Request::RemovePeer(_)
@@ -46,7 +46,7 @@ macro_rules! for_the_leader {
     };
 }
 
-/// Matches the requests that are never forwarded, such as those with which servers form a cluster.
+/// Matches the requests that are never forwarded, such as the bootstrap requests between servers.
 macro_rules! never_forwarded {
     () => {
         Request::Promise(_)
@@ -63,7 +63,7 @@ macro_rules! never_forwarded {
     };
 }
 
-/// Matches the requests that contain no command or other request, and are anonymous without a token.
+/// Matches the requests that wrap no command or other request, and that run as the anonymous token unless they carry a token.
 macro_rules! plain_request {
     () => {
         for_the_leader!()
@@ -104,21 +104,23 @@ impl Node {
                 node.route().fetch_primary_token().await;
             }
         }
+
         let (caller, request) = match request {
             Request::WithToken { token, request } => (Caller::Token(token.0.into()), *request),
-            // A leaving server checks whether it was removed. The configuration is no secret: gossip shows the servers
-            // to everybody.
+            // A leaving server uses this to check whether it was removed. The Raft configuration needs no token, because gossip
+            // already reveals the servers.
             request @ Request::RaftConfiguration(_) => (Caller::Agent, request),
             request @ (plain_request!() | Request::Propose(_) | Request::InDatacenter { .. }) => {
                 (Caller::Token("".into()), request)
             }
         };
+
         let node = self.with_caller(caller).without_rate_limits();
         node.answer_caller(request, deadline, context).await
     }
 
-    /// Answers with the permissions of this handle's caller. Each future is boxed separately, or all would have the
-    /// size of the largest one.
+    /// Answers with the permissions of this handle's caller. Each future is boxed separately; otherwise all would be as large as
+    /// the largest.
     fn answer_caller<'a>(
         &'a self,
         request: Request,
@@ -134,6 +136,7 @@ impl Node {
         {
             return at_once(Err(error));
         }
+
         match request {
             Request::WithToken { .. } => at_once(Err(Error::Refused(
                 "a request cannot have two tokens".to_owned(),
@@ -313,13 +316,13 @@ impl Node {
             Request::Traffic { .. } => node.traffic(true).await.map(Box::new).map(Answer::Traffic),
             Request::Activity { .. } => node.activity(true).await.map(Answer::Activity),
             Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
-            // Fetched before it gets a slot, so that a silent datacenter blocks no backup of this one.
+            // Fetch the snapshot before taking a slot, so that an unresponsive remote datacenter cannot block local backups.
             Request::Save { stale } => match node.route().save(stale).await {
                 Ok(saved) => server.hold_snapshot(std::future::ready(Ok(saved))).await,
                 Err(error) => Err(error),
             },
             request @ for_the_leader!() => node.route().call_leader(request).await,
-            // From a client that cannot reach its leader.
+            // Sent by a client that cannot reach the leader.
             request @ Request::SignLeaf(_) if datacenter == own && !forwarded => {
                 node.route().call_leader(request).await
             }
@@ -377,13 +380,13 @@ impl Server {
     }
 }
 
-/// A response that is ready.
+/// Wraps an answer in a future that is immediately ready.
 fn at_once<'a>(answer: Result<Answer, Error>) -> BoxFuture<'a, Response> {
     ready(Response(answer)).boxed()
 }
 
-/// Refuses a command for this datacenter that cannot be decoded, such as one of a newer client. In the log, it would stop
-/// every server. Also refuses a change of a config entry that replication would undo.
+/// Rejects a command for this datacenter that cannot be decoded, such as one from a newer client: once in the Raft log, it would
+/// stop every server. Also rejects a config entry change that replication would overwrite.
 fn check_command(request: &Request, config: &Config) -> Result<(), Error> {
     match request {
         Request::InDatacenter {
@@ -401,7 +404,7 @@ fn check_command(request: &Request, config: &Config) -> Result<(), Error> {
                 "this server cannot decode the command ({error}): upgrade the servers first"
             ))),
         },
-        // Another datacenter checks its own commands, and a second token is refused later.
+        // A remote datacenter validates its own commands, and a nested token is rejected later.
         Request::InDatacenter { .. }
         | Request::WithToken { .. }
         | Request::RaftConfiguration(_)

@@ -1,4 +1,4 @@
-//! The diagnosis: problems of a cluster, each with the steps that end it in this state. Pure.
+//! Diagnoses the problems of a cluster, each with remedy steps that fit the observed state. This module is pure.
 //!
 //! `docs/operate/status.md` lists the problems, and `tests/processes/diagnosis.rs` follows each remedy.
 
@@ -30,7 +30,7 @@ use agent_types::diagnosis::{CatalogHealth, Kind, Problem, Step, quote};
 pub use quorum::survivor;
 pub use restarts::restarting;
 
-/// Most names in a list. More are counted.
+/// Maximum number of names shown in a list. The rest are only counted.
 const NAMES_MAX: usize = 5;
 
 /// All problems, critical ones first. `servers` are those of the Raft configuration.
@@ -57,6 +57,7 @@ pub fn problems(
             .iter()
             .map(|server| non_voters::name_in_use(server)),
     );
+
     match &observed.health {
         // Any other explanation would be a guess.
         None if local::explains_missing_leader(observed) => {}
@@ -64,7 +65,7 @@ pub fn problems(
             found.extend(takeover::waits_for_data(observed))
         }
         None => found.push(outage::problem(observed, servers)),
-        // The remedies of these need a leader, or would take another server away.
+        // These remedies need a leader, or would stop another server.
         Some(health) => {
             found.extend(non_voters::problems(observed, servers, unix_ms));
             found.extend(servers::problems(observed, health, servers, unix_ms));
@@ -81,15 +82,18 @@ pub fn problems(
             found.extend(proxies::problems(&observed.proxies, &observed.node));
         }
     }
+
     found.extend(datacenters::problems(observed));
     found.extend(datacenters::not_replicated(observed, servers));
     found.extend(expiring_certificates(observed, unix_ms));
     found.extend(observed.catalog.iter().flat_map(failing_checks));
+
     consequences::mark_checks(&mut found, observed, servers);
     if let Some(owner) = &observed.owner {
         let managed = found.iter_mut().filter(|one| one.kind.changes_agents());
         managed.for_each(|problem| problem.set_steps(vec![ask_operator(owner)]));
     }
+
     found.sort_by_key(|problem| problem.severity);
     found
 }
@@ -101,7 +105,7 @@ pub(crate) fn missing_leader(observed: &ClusterObservations, unix_ms: u64) -> Op
     found.find(|problem| kinds.contains(&problem.kind))
 }
 
-/// The remedy in a pod of the ConsulCluster `NAMESPACE/NAME`.
+/// The remedy for an agent that runs in a pod of the ConsulCluster `owner` (`NAMESPACE/NAME`).
 fn ask_operator(owner: &str) -> Step {
     let (namespace, name) = owner.split_once('/').unwrap_or(("default", owner));
     let namespace = quote(namespace);
@@ -253,7 +257,7 @@ fn expiring_intermediate(
     expiring(Kind::MeshRootExpiry, name, validity, unix_ms, steps)
 }
 
-/// A step that makes the agent on `node` leave, and no other that the shell's address may point to.
+/// A step that makes the agent on `node` leave. `-node` protects any other agent that the shell's address may point to.
 fn leave(text: String, node: &str) -> Step {
     Step::agent(text, "leave", &[&format!("-node={node}")]).on(node)
 }
@@ -299,7 +303,7 @@ fn failing_checks(catalog: &CatalogHealth) -> Vec<Problem> {
     problems.collect()
 }
 
-/// The names, or the first ones and the number of the others.
+/// Joins up to `NAMES_MAX` names, followed by a count of the rest.
 fn list(names: &[impl AsRef<str>]) -> String {
     let shown: Vec<&str> = names.iter().take(NAMES_MAX).map(AsRef::as_ref).collect();
     match names.len() - shown.len() {

@@ -1,4 +1,4 @@
-//! User events, and remote execution, which they start.
+//! User events, and the remote execution jobs that they trigger.
 
 pub(crate) mod remote_exec;
 pub(super) mod user_events;

@@ -1,4 +1,4 @@
-//! Whether this agent and its cluster work, and what a server does when it cannot lead.
+//! The health of this agent and its cluster, and leadership transfer when a server is unfit to lead.
 
 pub(super) mod alarms;
 pub(super) mod disk_full;

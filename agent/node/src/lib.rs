@@ -122,7 +122,7 @@ struct Inner {
     /// Service certificates that this agent requested.
     leaves: agent_ca::LeafCache,
     phase: watch::Sender<Phase>,
-    /// Whether the process stays after its leave.
+    /// Whether the process keeps running after the node has left the cluster.
     lingers: std::sync::atomic::AtomicBool,
     dropped: Arc<listen::DroppedConnections>,
     /// Tasks that are aborted when the node shuts down.
@@ -145,7 +145,7 @@ impl Node {
         &self.inner.local
     }
 
-    /// The services and checks of this agent, as far as these permissions allow.
+    /// The services and checks of this agent, filtered by these permissions.
     pub fn view(&self, permissions: Permissions) -> LocalView<'_> {
         self.inner.local.view(permissions)
     }
@@ -160,7 +160,7 @@ impl Node {
         &self.inner.env
     }
 
-    /// Sends requests in this handle's scope.
+    /// Returns a router handle that sends requests in this handle's scope.
     pub fn route(&self) -> Route<'_> {
         self.inner.router.route(&self.scope)
     }
@@ -222,7 +222,7 @@ impl Node {
             .await
     }
 
-    /// The blocks that `info` prints, also `Stats` of `/v1/agent/self`.
+    /// The sections that the `info` command prints, which are also `Stats` in `/v1/agent/self`.
     pub fn info(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         telemetry::info::info(self)
     }
@@ -247,7 +247,7 @@ impl Node {
     pub async fn shutdown(&self) {
         self.inner.local.stop().await;
         self.inner.router.clear_cache();
-        // Tasks first, because one of them would report Raft's shutdown as a failure.
+        // Abort the tasks first, because one of them would report Raft's shutdown as a failure.
         self.inner
             .tasks
             .lock()
@@ -266,7 +266,7 @@ impl Node {
         self.abort_on_shutdown(tokio::spawn(task));
     }
 
-    /// Spawns a task that has a deadline.
+    /// Spawns a timing-sensitive task.
     fn spawn_timer(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.abort_on_shutdown(self.inner.env.threads.spawn_timer(task));
     }
@@ -286,7 +286,7 @@ impl Node {
         &self.inner.events
     }
 
-    /// Whether this agent checks tokens. A client also does if its servers deny by default.
+    /// Whether this agent enforces ACLs. A client also enforces them if its servers deny by default.
     pub fn has_acls(&self) -> bool {
         self.inner.resolver.policy.get().is_some()
     }
@@ -296,7 +296,7 @@ impl Node {
         self.inner.resolver.policy.is_inherited()
     }
 
-    /// Whether this is a client that denies connections without a matching intention because its servers do.
+    /// Whether this client inherits from its servers the policy of denying connections without a matching intention.
     pub fn inherits_intention_policy(&self) -> bool {
         self.inner.resolver.policy.denies_connections()
     }
@@ -306,7 +306,8 @@ impl Node {
         self.inner.resolver.policy.watch()
     }
 
-    /// The caller's permissions for the administration of this agent, to which only its own configuration applies.
+    /// The caller's permissions for administering this agent. Only the agent's own ACL configuration applies, not an inherited
+    /// one.
     ///
     /// # Errors
     /// As [`Node::permissions`].
@@ -333,7 +334,7 @@ impl Node {
             .await
     }
 
-    /// As [`Node::permissions`], but if the servers are slow, a client uses the token that it has cached. Their response then
+    /// As [`Node::permissions`], but if the servers are slow, a client uses its cached token. The servers' late response then
     /// only updates the cache.
     ///
     /// # Errors
@@ -383,8 +384,7 @@ impl Node {
         self.route().read(query, options)
     }
 
-    /// As [`Node::read`], but leaves it to the caller to build the answer. With `cache`, a read that another agent would
-    /// answer uses the agent cache.
+    /// As [`Node::read`], but the caller builds the answer. With `cache`, a read that would be forwarded uses the agent cache.
     pub fn find<'a>(
         &'a self,
         query: &'a Query,
@@ -394,8 +394,8 @@ impl Node {
         self.route().find(query, options, cache)
     }
 
-    /// Whether [`Node::read`] would answer immediately from this node's own state, and with the same result as at this
-    /// index. Always false while rate limits are enabled, or cached responses would bypass them.
+    /// Whether [`Node::read`] would answer immediately from local state, with the same result as at `index`. Always false while
+    /// rate limits are enabled, because cached responses would bypass them.
     pub fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
         self.route().is_unchanged(query, options, index)
     }

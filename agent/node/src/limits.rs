@@ -1,5 +1,4 @@
-//! Limits of requests: how many at once, how many a second, and how much they may store.
-//! Those of connections are in `agent_env::connection_limit`.
+//! Request limits: concurrency, rate, and the state quota. Connection limits are in `agent_env::connection_limit`.
 
 mod bucket;
 mod limiter;

@@ -1,8 +1,8 @@
-//! Blocking queries on lists between agents, for which only the changes travel.
+//! Blocking queries on lists between agents, which transfer only the changes.
 //!
-//! The asking agent keeps a copy of the list, and names its version in the next request. The server keeps the newest version
-//! and the patches that led to it, once for all watchers with the same query and permissions. In any doubt, it sends the whole
-//! list. Waiting, consistency and permissions are those of any other read.
+//! The requesting agent keeps a copy of the list, and sends its version with the next request. The server keeps the newest
+//! version and the patches that led to it, shared by all watchers with the same query and permissions. If in doubt, the server
+//! sends the whole list. Blocking, consistency and permissions work as for any other read.
 
 mod copies;
 mod kept;
@@ -15,7 +15,7 @@ pub(crate) use lists::{WatchedLists, Watcher};
 use serde::Serialize;
 use uuid::Uuid;
 
-/// A key of fixed size for the parts of a query, whose size the caller controls.
+/// Hashes the parts of a query to a fixed-size key, because the caller controls their size.
 fn hash(parts: &impl Serialize) -> Uuid {
     let mut bytes = Vec::new();
     agent_state::encoding::append(parts, &mut bytes);

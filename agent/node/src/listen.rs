@@ -28,19 +28,19 @@ use agent_rpc::{Mark, Request, Response};
 use agent_tls::{Peer, Tls};
 use agent_types::ReportedErrors;
 
-/// Most open connections of clients without a certificate, which are unauthenticated, and the time limit of each.
+/// Maximum number of open connections from clients without a certificate, which are unauthenticated, and the time limit of each.
 /// Clients over the limit retry after a random pause.
 const CERTIFICATE_CONNECTIONS_MAX: usize = 256;
 const CERTIFICATE_CONNECTION_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Longest time until a connection that no longer meets the settings of TLS is replaced. Each takes a random part of
-/// it, so that a server does not make thousands of handshakes at once. With [`REPLACED_TIME_MAX`], less than a minute.
+/// Maximum delay before a connection that no longer meets the TLS settings is replaced. Each delay is random, so that a server
+/// does not perform thousands of handshakes at once. Together with [`REPLACED_TIME_MAX`], less than a minute.
 const REPLACEMENT_DELAY_MAX: Duration = Duration::from_secs(15);
 
 /// Counters of dropped connections, by reason.
 #[derive(Debug, Default)]
 pub(crate) struct DroppedConnections {
-    /// Errors that were logged: an agent of another version reconnects again and again.
+    /// Errors that were already logged, to avoid repeating them while an agent of another version keeps reconnecting.
     reported: ReportedErrors,
     /// Connections without the expected preamble, or with a protocol error later.
     garbage: AtomicU64,
@@ -114,7 +114,7 @@ struct Calls {
     node: Node,
     /// The other node's address.
     from: SocketAddr,
-    /// The cluster that this server had when the connection began. The other node has checked that one only.
+    /// The cluster ID that this server announced when the connection began. The other node has verified only this ID.
     named: Option<Uuid>,
 }
 
@@ -150,6 +150,7 @@ impl Handler for Calls {
             }
             request
         });
+
         let calls = unlimited.as_deref().unwrap_or(self);
         let mut count = |response: Bytes| {
             if let Some(sample) = &mut sample {
@@ -158,9 +159,10 @@ impl Handler for Calls {
             }
             response
         };
+
         let answered = match request {
             Ok(_) if !is_admitted => Response(Err(crate::Error::RateExceeded)),
-            // The sender tries again, on a connection whose start names the cluster.
+            // The sender retries on a new connection, whose handshake includes the cluster ID.
             Ok(request) if self.is_unchecked() && request.needs_cluster() => {
                 Response(Err(crate::Error::NoLeader))
             }
@@ -177,7 +179,7 @@ impl Handler for Calls {
                 None => return Ok(None),
             },
             Err(error) if error.is_other_version() => return Err(error),
-            // A request that a later version added. The sender falls back to an older one.
+            // The request was added in a later version. The sender falls back to an older request.
             Err(error) => Response(Err(crate::Error::Refused(error.to_string()))),
         };
         if let Some((timer, started)) = write.filter(|_| answered.0.is_ok()) {
@@ -224,7 +226,8 @@ fn encode_read(response: Response) -> Bytes {
 }
 
 impl Calls {
-    /// Whether this server belongs to a cluster by now that the other node could not check (safety rule 10).
+    /// Whether this server joined a cluster after the handshake, so that the other node has not verified the cluster ID (safety
+    /// rule 10).
     fn is_unchecked(&self) -> bool {
         self.named.is_none() && self.node.own_cluster().is_some()
     }
@@ -250,7 +253,8 @@ impl Calls {
         self.within_limits(request, deadline, answer)
     }
 
-    /// The response of `answer`, or the refusal of a limit; `None` after the deadline, when the sender has given up.
+    /// Runs `answer` unless a rate or concurrency limit refuses the request. `None` after the deadline, when the sender has given
+    /// up.
     async fn within_limits<F: Future<Output = Response>>(
         &self,
         request: Request,
@@ -274,13 +278,14 @@ impl Calls {
         let Some(_permit) = permit else {
             return Some(Response(Err(crate::Error::Busy)));
         };
-        // What has been proposed by the deadline may still be committed.
+        // A command that was proposed before the deadline may still be committed.
         let answer = answer(request);
         tokio::time::timeout_at(deadline, answer).await.ok()
     }
 }
 
-/// Serves until it is dropped. Requests of agents run on the runtime `requests`, Raft messages on the current one.
+/// Serves the server port until the future is dropped. Requests of agents run on the runtime `requests`, Raft messages on the
+/// current one.
 pub(crate) async fn serve(
     node: Node,
     service: Arc<Service>,
@@ -296,7 +301,7 @@ pub(crate) async fn serve(
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // Mostly "too many open files", so wait for others to be closed.
+                    // Usually "too many open files", so wait for other connections to close.
                     tracing::warn!(target: "rpc", "failed to accept a connection: {error}");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
@@ -304,11 +309,13 @@ pub(crate) async fn serve(
             },
             Some(_) = connections.join_next() => continue,
         };
+
         let max = node.inner.config.limits.rpc_max_conns_per_client;
         let Some(permit) = limit.take(from.ip(), max) else {
             dropped.note_over_limit(from, max);
             continue;
         };
+
         let requests = requests.clone();
         let calls = Arc::new(Calls {
             node: node.clone(),
@@ -346,7 +353,8 @@ async fn connection(
         };
 
         let accepted = if tls.accepts_rpc() && !is_peer(&calls.node, calls.from) {
-            // Thousands of clients connect at once when a server returns, and each takes a millisecond.
+            // Spread client handshakes over threads: each takes a millisecond, and thousands of clients reconnect at once when a
+            // server returns.
             let tls = tls.clone();
             let threads = calls.node.env().threads.clone();
             let accept = async move {
@@ -367,7 +375,9 @@ async fn connection(
         let (connection, purpose) = transport::accept(stream, versions, calls.named).await?;
         Ok(Some((connection, purpose, peer)))
     };
-    // Boxed, like the purposes of servers below: the task of each of thousands of clients would keep room for them.
+
+    // Box the handshake, like the server-only futures below. Otherwise they would enlarge the task of each of thousands of
+    // clients.
     let handshake = Box::pin(slot.run(handshake));
     let accepted = tokio::time::timeout(handshake_timeout, handshake)
         .await
@@ -376,6 +386,7 @@ async fn connection(
     let Some((connection, purpose, peer)) = accepted else {
         return Ok(());
     };
+
     if let Some(why) = refusal(tls, peer, purpose) {
         return Err(transport::Error::Protocol(why.to_owned()));
     }
@@ -391,6 +402,7 @@ async fn connection(
         dropped.too_many.fetch_add(1, Ordering::Relaxed);
         return Ok(());
     }
+
     let outdated = settings.until_outdated(calls.clone(), peer, purpose);
     let unchecked = calls.clone().until_unchecked();
     match purpose {
@@ -440,7 +452,7 @@ async fn connection(
     }
 }
 
-/// The connection, unless it is a probe of `agent takeover`. Only a server that has replaced Consul looks for those.
+/// Returns the connection, unless it is a probe from `agent takeover`. Only a server that has replaced Consul checks for probes.
 async fn unless_takeover_probe(stream: BoxStream, node: &Node) -> Option<BoxStream> {
     let Some(server) = node.server().filter(|server| server.has_replaced_consul) else {
         return Some(stream);
@@ -463,7 +475,7 @@ fn is_peer(node: &Node, from: SocketAddr) -> bool {
     })
 }
 
-/// Why the settings of TLS do not allow a connection.
+/// The reason why the TLS settings forbid a connection, if they do.
 fn refusal(tls: &Tls, peer: Peer, purpose: Purpose) -> Option<&'static str> {
     if peer == Peer::Applicant && purpose != Purpose::Certify {
         return Some("the client has no certificate, which verify_incoming requires");
@@ -477,10 +489,10 @@ fn refusal(tls: &Tls, peer: Peer, purpose: Purpose) -> Option<&'static str> {
     None
 }
 
-/// Changes of the settings of TLS since a connection was accepted.
+/// Tracks changes to the TLS settings since a connection was accepted.
 struct TlsChanges {
     changes: watch::Receiver<u64>,
-    /// Tells whether an authority has been removed since.
+    /// The CA removal counter at that time, to detect whether a CA has been removed since.
     removals: u64,
 }
 
@@ -512,7 +524,7 @@ impl TlsChanges {
     }
 }
 
-/// Serves a connection of a leader, which opens another one by itself if this one is closed.
+/// Serves a connection from the leader, and closes it some time after it becomes outdated. The leader then reconnects.
 async fn unless_replaced(
     serving: impl Future<Output = Result<(), transport::Error>>,
     outdated: impl Future<Output = ()>,

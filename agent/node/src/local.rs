@@ -32,7 +32,7 @@ pub(super) fn settings(config: &Config, id: Uuid, tls: Arc<Tls>, acl_enabled: bo
     }
 }
 
-/// Why a reload was refused. Nothing has changed then.
+/// Why a reload was refused. A refused reload changes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum ReloadError {
     /// A service or check is invalid.
@@ -50,7 +50,7 @@ impl Node {
     /// If its services, checks or certificates are invalid. The old ones stay in use.
     pub fn reload(&self, config: &Config) -> Result<(), ReloadError> {
         let tls = self.inner.tls.prepare(&config.tls)?;
-        // A single server connects to nobody.
+        // Skip the check on a single server, which makes no outgoing connections.
         if !self.is_server()
             || self.membership().servers().len() > 1
             || self.membership().wan_members().len() > 1
@@ -58,11 +58,13 @@ impl Node {
             let now = (self.inner.env.clock.unix_ms() / 1000).cast_signed();
             self.inner.tls.check_replacement(&tls, now)?;
         }
+
         let local = self.local();
         local.reload(&config.services, &config.checks)?;
         if self.inner.tls.activate(tls) {
             self.inner.router.replace_connections();
         }
+
         self.tokens().reload(&config.acl.tokens);
         self.limiter().rates.reload(config);
         if let Some(server) = &self.inner.server {
@@ -105,7 +107,7 @@ impl Node {
         report
     }
 
-    /// The number of rows that cannot be synced for each cause, and whether the data directory lacks changes.
+    /// Gauges for the number of unsynced rows by cause, and for whether changes could not be persisted.
     pub(super) fn sync_gauges(&self) -> impl Iterator<Item = Gauge> {
         let report = self.local().sync_report();
         let unsynced = Cause::ALL.map(|cause| {
@@ -124,7 +126,7 @@ impl Node {
             .chain([("agent.unstored", f64::from(u8::from(is_unstored)))])
     }
 
-    /// The node's metadata: that of the configuration, and the keys that the agent adds.
+    /// The node's metadata: the configured entries, and those that the agent adds.
     pub fn meta(&self) -> BTreeMap<String, String> {
         self.local().node().meta.clone().into_iter().collect()
     }
@@ -145,7 +147,7 @@ impl Servers for Node {
                 tokio::select! {
                     biased;
                     reply = own.read(query.clone(), options.clone()) => return reply,
-                    // A frozen leader never responds.
+                    // Retry when the leader changes, because a frozen leader never responds.
                     () = self.inner.router.until_leader_changes() => {}
                 }
             }
@@ -159,7 +161,7 @@ impl Servers for Node {
         command: Command,
     ) -> BoxFuture<'_, Result<Outcome, Error>> {
         let mut own = self.with_caller(self.tokens().for_catalog(name));
-        // Only the leader limits changes of health.
+        // Skip the local rate limits unless services are registered: only the leader limits health updates.
         if !matches!(&command, Command::Register(rows) if !rows.services.is_empty()) {
             own = own.without_rate_limits();
         }
@@ -179,7 +181,7 @@ impl Servers for Node {
             tokio::select! {
                 biased;
                 outcome = proposal => outcome,
-                // A frozen leader never responds, and the sync can repeat any write.
+                // Give up when the leader changes: a frozen leader never responds, and the sync can safely repeat any write.
                 () = self.inner.router.until_leader_changes() => Err(Error::Unknown),
             }
         }
@@ -214,7 +216,7 @@ impl Servers for Node {
                     let led = server
                         .consensus
                         .wait_until(|status| status.leader.is_some().then_some(()));
-                    // The same condition as `led`, or callers would loop without ever yielding.
+                    // This must be the same condition as `led`. Otherwise callers would loop without ever yielding.
                     if server.consensus.status().leader.is_some() {
                         return joined.await;
                     }

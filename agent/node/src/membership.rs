@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: forming it, joining and leaving, and what gossip says about the other agents.
+//! Cluster membership: bootstrap, join and leave, and the gossip view of the other agents.
 
 pub(super) mod affiliation;
 pub(super) mod coordinate;
@@ -29,10 +29,10 @@ use agent_raft::transport::Versions;
 use agent_types::alarm::Alarm;
 use agent_types::coordinate::Coordinate;
 
-/// Pause of a task that reads all members at each change, for each of them: 5 s among 20,000.
+/// Pause per member after a task has scanned the whole member list: 5 s for 20,000 members.
 const PAUSE_PER_MEMBER: std::time::Duration = std::time::Duration::from_micros(250);
 
-/// This agent's gossip pools, and what they report about the other agents.
+/// This agent's gossip pools, and their view of the other agents.
 pub struct Membership {
     env: Env,
     config: Arc<Config>,
@@ -47,7 +47,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Also lets `versions` look up the protocol versions and the cluster of a server in the pools.
+    /// Creates the membership, and registers lookups in `versions` for a server's protocol versions and cluster ID.
     pub(super) fn new(
         env: &Env,
         config: &Arc<Config>,
@@ -77,7 +77,7 @@ impl Membership {
         self.lan.members()
     }
 
-    /// The servers among them. Unlike all members, they are quick to get in a pool of any size.
+    /// The servers of the LAN pool. Unlike the full member list, this is cheap in a pool of any size.
     pub(crate) fn servers(&self) -> Arc<[Arc<Member>]> {
         self.lan.servers()
     }
@@ -128,7 +128,7 @@ impl Membership {
             .collect()
     }
 
-    /// Those of [`Self::alive_servers`] that have a WAN pool, or all if none has.
+    /// The addresses from [`Self::alive_servers`] of servers in the WAN pool, or all of them if there are none.
     pub(crate) fn wan_servers(&self) -> Vec<SocketAddr> {
         let servers = self.servers();
         let with_wan = servers
@@ -153,7 +153,7 @@ impl Membership {
             .collect()
     }
 
-    /// The current runs of this agent and of the servers that are alive.
+    /// Identifies the current process of this agent and of each live server.
     pub(crate) fn alive_periods(&self) -> BTreeSet<MemberPeriod> {
         let members = self.servers();
         let servers = members.iter().filter(|m| server_addr(m).is_some());
@@ -173,7 +173,7 @@ impl Membership {
         self.lan.coordinate()
     }
 
-    /// Why other members have refused this node as a copy, if they have.
+    /// The alarm, if other members have refused this node for having a duplicate identity.
     fn refusal_as_copy(&self) -> Option<Alarm> {
         let own = self.local_member();
         let mut conflicts = self.lan.conflicts().into_iter();
@@ -184,7 +184,7 @@ impl Membership {
     pub(crate) fn conflicts(&self) -> Vec<Conflict> {
         let mut conflicts = self.lan.conflicts();
         if let Some(wan) = &self.wan {
-            // A server is in both pools, under two names.
+            // A server is in both pools under different names, so deduplicate by node ID.
             let mut remote = wan.gossip.conflicts();
             remote.retain(|found| conflicts.iter().all(|known| known.id != found.id));
             conflicts.append(&mut remote);
@@ -192,7 +192,7 @@ impl Membership {
         conflicts
     }
 
-    /// Pauses after a pass over all members, so that changes cost no more in a large pool than in a small one.
+    /// Pauses after a scan of all members, in proportion to their number, so that the CPU load does not grow with the pool.
     pub(crate) async fn pause_after_members(&self) {
         let count = u32::try_from(self.lan.member_list().len()).unwrap_or(u32::MAX);
         tokio::time::sleep(PAUSE_PER_MEMBER.saturating_mul(count)).await;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-/// `NAMESPACE/NAME` of the ConsulCluster whose server pod this is. `None` anywhere else.
+/// `NAMESPACE/NAME` of the ConsulCluster that owns this server pod. `None` outside a server pod.
 pub fn of_pod(variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     of_pod_in("server", variable)
 }

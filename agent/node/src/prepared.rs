@@ -1,4 +1,4 @@
-//! Prepared queries: templates, failover, and the choice of instances. Pure, but for the reads of an execution.
+//! Prepared queries: templates, failover, and instance selection. Pure, except for the reads during execution.
 
 mod execute;
 pub mod near;
@@ -16,7 +16,7 @@ const PREFIX_MATCH: &str = "name_prefix_match";
 /// Checks that a query is valid.
 ///
 /// # Errors
-/// The first problem, in Consul's words if it has them.
+/// The first problem, with Consul's error message where one exists.
 pub fn check(query: &PreparedQuery) -> Result<(), String> {
     let is_template = !query.template.kind.is_empty();
     if query.name.is_empty() && query.session.is_empty() && !is_template {

@@ -1,7 +1,8 @@
 //! The status of the proxies of a datacenter.
 //!
-//! Each agent knows the streams that it serves (`streams`). A client reports them to any server, which keeps them in memory.
-//! A server that is asked joins its catalog with what it knows, asks the other servers, and merges their rows (`list`).
+//! Each agent tracks the streams that it serves (`streams`). A client reports them to any server, which keeps them in memory. To
+//! answer a request, a server joins its catalog with its streams and reports, queries the other servers, and merges their rows
+//! (`list`).
 
 mod list;
 mod streams;
@@ -26,23 +27,23 @@ use agent_state::{CheckStatus, Query};
 pub use streams::OpenStream;
 pub(crate) use streams::Streams;
 
-/// How often a client with proxies looks for a change to report, and how often it reports without one.
+/// How often a client with proxies checks for changes to report, and how often it reports without a change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Pause after a report that no server has accepted.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// How long a server keeps a report: two may be lost.
+/// How long a server keeps a report. Long enough to tolerate two lost reports.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(100);
 
-/// Timeout of a request to one server. It is shorter than the diagnosis waits for the whole list.
+/// Timeout of a request to one server. Shorter than the diagnosis's timeout for the whole list.
 const ASK_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// The proxies of a client, with the time of their arrival.
+/// A client's report: its arrival time, and the client's proxies.
 type Report = (Instant, Arc<[ProxyStatus]>);
 
-/// A panic leaves no change half done.
+/// Locks a mutex and ignores poisoning, because a panic cannot leave a partial update.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -145,7 +146,7 @@ impl Proxies {
         let count = |is_meant: &dyn Fn(&ProxyStatus) -> bool| {
             own.iter().filter(|one| is_meant(one)).count() as f64
         };
-        // A proxy of the catalog may have moved to another server.
+        // Count only local registrations: an agentless proxy may have moved to another server.
         let is_disconnected = |one: &ProxyStatus| one.has_lost_stream() && one.node == *name;
         let is_agentless = |one: &ProxyStatus| one.state.is_connected() && one.node != *name;
         let in_state = |state: ProxyState| count(&|one| one.state == state);
@@ -177,11 +178,13 @@ impl Proxies {
                     .is_none_or(|store| store.has_instance(node, id))
             }
         };
+
         let mut own = lock(&self.streams).statuses(Instant::now(), is_registered);
         let known = own.iter().filter(|one| one.node == *name);
         for one in known {
             registered.remove(&one.id);
         }
+
         own.extend(registered.into_keys().map(|id| {
             let checks = local.checks_for(&id).into_iter();
             let checks = checks.filter(|check| check.service_id == id);
@@ -206,7 +209,7 @@ impl Proxies {
 
     /// The catalog, joined with this server's streams and the reports that it has.
     async fn known_proxies(&self, route: Route<'_>, server: &Server) -> Result<ProxyList, Error> {
-        // Without the state, it would seem that there are no proxies (safety rule 15).
+        // A server that has not loaded the state would wrongly report no proxies (safety rule 15).
         if server.consensus.state_age().is_none() {
             return Err(Error::NoLeader);
         }
@@ -216,6 +219,7 @@ impl Proxies {
         if store.is_large(&Query::NodeInfos { node: None }) {
             agent_env::move_to_pool().await;
         }
+
         let members = self.membership.members();
         let alive = members
             .iter()
@@ -226,6 +230,7 @@ impl Proxies {
             let current = reports.filter(|(arrived, _)| arrived.elapsed() < REPORT_AGE_MAX);
             current.map(|(_, proxies)| proxies.clone()).collect()
         };
+
         let own = self.with_report_time(self.own_proxies());
         let reported = own.iter().chain(reports.iter().flat_map(|all| all.iter()));
         Ok(list::join(store.proxies(), reported, &permissions))
@@ -254,7 +259,7 @@ impl Proxies {
         Ok(list::merge(own, others, &agents.collect::<BTreeSet<_>>()))
     }
 
-    /// Reports the proxies of a client to a server: at each change of them or of the servers, and at an interval.
+    /// Reports a client's proxies to a server: whenever the proxies or the servers change, and periodically.
     pub(super) async fn report_proxies(
         self: Arc<Self>,
         router: Arc<Router>,
@@ -266,7 +271,7 @@ impl Proxies {
         loop {
             let current = (self.own_proxies(), self.membership.alive_periods());
             if current.0.is_empty() {
-                // Servers list only what the catalog has, so nothing needs to be withdrawn.
+                // Servers list only proxies that are in the catalog, so the last report need not be withdrawn.
                 reported = None;
                 tokio::select! {
                     () = self.changed.notified() => {}

@@ -10,9 +10,9 @@ use agent_gossip::UserEvent;
 use agent_state::filter::pattern;
 pub use agent_types::event::index_of;
 
-/// Most stored events. Consul's value.
+/// Maximum number of stored events. Same as in Consul.
 pub const EVENTS_MAX: usize = 256;
-/// Largest event in Serf's encoding. Serf's default.
+/// Maximum size of an event in Serf's encoding, in bytes. Serf's default.
 pub const SIZE_MAX: usize = 512;
 /// Length of the prefix that Consul adds to event names in Serf.
 const SERF_PREFIX: usize = "consul:event:".len();
@@ -41,7 +41,7 @@ impl<'a> Filters<'a> {
     /// Checks that the filters are valid.
     ///
     /// # Errors
-    /// The first problem, in Consul's words.
+    /// The first problem, with Consul's error message.
     pub fn check(self) -> Result<(), String> {
         if !self.tag.is_empty() && self.service.is_empty() {
             return Err("Cannot provide tag filter without service filter".to_owned());
@@ -79,7 +79,7 @@ impl<'a> Filters<'a> {
 /// Checks that an event is valid and not too large.
 ///
 /// # Errors
-/// The problem, in Consul's and Serf's words.
+/// The problem, with Consul's or Serf's error message.
 pub fn check(event: &UserEvent) -> Result<(), String> {
     if event.name.is_empty() {
         return Err("User event missing name".to_owned());

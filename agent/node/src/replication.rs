@@ -21,7 +21,7 @@ use lineage::VerifiedPrimary;
 use agent_env::with_jitter;
 use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query, name};
 
-/// Longest wait for a change in the primary datacenter. Entries are compared again after it.
+/// Timeout of the blocking query in the primary datacenter. Entries are compared again after it.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Pause after a failure, plus a random time of up to the same length.
@@ -30,7 +30,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Pause after the first failure, and between checks whether a new primary was restored or accepted.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
-/// What identifies a config entry: its kind and its folded name.
+/// The identity of a config entry: its kind and its case-folded name.
 fn key(entry: &ConfigEntry) -> (String, String) {
     (entry.kind.clone(), name::fold(&entry.name).into_owned())
 }
@@ -83,8 +83,8 @@ async fn confirm_deletions<F: Future<Output = Result<Answer, Error>>>(
     Ok(confirmed)
 }
 
-/// Applies replicated rows in their order. One that is refused does not keep out those behind it: the first refusal is
-/// returned when all have been tried.
+/// Applies replicated rows in order. A refused row does not block the later ones: the first refusal is returned after all have
+/// been tried.
 async fn apply_all<F: Future<Output = Result<Outcome, Error>>>(
     commands: impl Iterator<Item = Command>,
     mut propose: impl FnMut(Command) -> F,
@@ -128,9 +128,9 @@ fn log_change(what: Replicated, datacenter: &str, problem: Option<&ReplicationPr
 struct Position {
     /// Index in the primary datacenter; 0 before the first replication.
     index: u64,
-    /// Time of the next step even without a change there, in milliseconds since the Unix epoch.
+    /// When the next step is due even without a change in the primary, in milliseconds since the Unix epoch.
     until_ms: u64,
-    /// Why a part of the data was left out. Further changes are still followed at once.
+    /// Why part of the data was not replicated. Further changes are still replicated without a pause.
     omission: Option<ReplicationProblem>,
 }
 
@@ -141,7 +141,7 @@ pub(crate) async fn replicate_from_primary(
     tokens: Arc<AgentTokens>,
     what: Replicated,
 ) {
-    // A limit in the primary must not hold up a denial or the deletion of a token.
+    // Bypass rate limits, so that a limit in the primary cannot delay a deny intention or the deletion of a token.
     let scope = Scope {
         limited_by: LimitedBy::Nobody,
         ..Scope::of(Caller::Agent)
@@ -166,7 +166,8 @@ pub(crate) async fn replicate_from_primary(
             let leads = |status: &agent_raft::Status| status.is_leader().then_some(());
             server.consensus.wait_until(leads).await;
         }
-        // Another token may see other rows, without a change of the index.
+
+        // Start over when the token changes: a different token may see different rows at the same index.
         let token = tokens.replication();
         if last_token.replace(token.clone()).as_ref() != Some(&token) {
             position = Position::default();
@@ -175,6 +176,7 @@ pub(crate) async fn replicate_from_primary(
             .with_caller(token)
             .for_datacenter(datacenter, &server.config);
         let primary = router.route(&primary);
+
         let step = async {
             match what {
                 Replicated::ConfigEntries => {
@@ -188,7 +190,7 @@ pub(crate) async fn replicate_from_primary(
         };
         let result = tokio::select! {
             biased;
-            // The snapshot may have rows that the primary datacenter has deleted, such as tokens.
+            // Start over after a local restore: the snapshot may contain rows, such as tokens, that the primary has deleted.
             Ok(()) = restores.changed() => None,
             result = step => Some(result),
         };
@@ -196,6 +198,7 @@ pub(crate) async fn replicate_from_primary(
             position = Position::default();
             continue;
         };
+
         let problem = match &result {
             Ok(now) => now.omission.clone(),
             Err(problem) => Some(problem.clone()),
@@ -208,6 +211,7 @@ pub(crate) async fn replicate_from_primary(
             last_problem.is_none() && matches!(result, Err(ReplicationProblem::Failed(_)));
         report(problem.clone().filter(|_| !is_first_failure));
         last_problem = problem;
+
         position = match result {
             Ok(now) => {
                 // A lower index means that the primary was restored.
@@ -221,7 +225,7 @@ pub(crate) async fn replicate_from_primary(
             Err(ReplicationProblem::Failed(error)) if !is_first_failure => {
                 let pause = with_jitter(RETRY_PAUSE, &*server.env.random);
                 match (&server.membership.wan, error) {
-                    // A join ends the pause.
+                    // Retry early when the WAN membership changes.
                     (Some(wan), Error::NoPath | Error::Unreachable) => {
                         let mut members = wan.gossip.watch();
                         tokio::select! {
@@ -270,6 +274,7 @@ async fn copy_entries(
     let Answer::Entries(own) = server.shared.load().query(&query()) else {
         return Err(Error::Unknown.into());
     };
+
     let mut steps = steps(&wanted, &own);
     if reply.filtered {
         let read = |query: Query| async move {
@@ -278,6 +283,7 @@ async fn copy_entries(
         };
         steps = confirm_deletions(steps, read).await?;
     }
+
     verified.confirm(primary, server).await?;
     let steps = steps.into_iter().map(|step| {
         if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
@@ -363,7 +369,7 @@ mod tests {
         );
         assert_eq!(tried, 4);
 
-        // Without a leader, the others would fail as well.
+        // Without a leader, the remaining commands would fail as well.
         tried = 0;
         let result = apply_all(commands(), |_| {
             tried += 1;

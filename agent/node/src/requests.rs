@@ -52,7 +52,7 @@ impl Node {
         }
     }
 
-    /// Has the leader compare the state of all servers now.
+    /// Asks the leader to compare the state of all servers now.
     pub async fn verify_state(&self) -> Result<StateReport, Error> {
         match self.route().call_leader(Request::VerifyState).await? {
             Answer::StateReport(report) => Ok(report),
@@ -60,7 +60,7 @@ impl Node {
         }
     }
 
-    /// Has all servers reread their files now, and repair them. A leader of a release before 0.7.0 refuses that.
+    /// Asks all servers to verify and repair their files now. A leader of a release before 0.7.0 refuses the request.
     pub async fn verify_files(&self) -> Result<agent_rpc::FileReport, Error> {
         match self.route().call_leader(Request::VerifyFiles).await? {
             Answer::FileReport(report) => Ok(report),
@@ -68,8 +68,8 @@ impl Node {
         }
     }
 
-    /// The size of the state and its quota, from the leader. Unless `is_detailed`, it has the largest parts only if the
-    /// state is near its quota.
+    /// The size of the state and its quota, from the leader. The largest prefixes and services are included if `is_detailed` is
+    /// set, or the state is near its quota.
     ///
     /// # Errors
     /// Without `operator:read`, or without a leader of 0.4.0 or later.
@@ -151,7 +151,7 @@ impl Node {
         Ok(())
     }
 
-    /// The auth methods with which people can log in in a browser. Everybody may see them.
+    /// The auth methods that support a browser login. Needs no token.
     ///
     /// # Errors
     /// If the leader does not answer.
@@ -173,7 +173,7 @@ impl Node {
         }
     }
 
-    /// Creates a token for somebody whom a provider sent back.
+    /// Completes a browser login: creates a token for the user that the OIDC provider redirected back.
     ///
     /// # Errors
     /// As [`Node::login`].
@@ -204,7 +204,7 @@ impl Node {
                 {
                     return Err(Error::Denied("Permission denied".into()));
                 }
-                // Its Lamport clock is behind, so the pool would discard the event after the join.
+                // A client that has not joined has a stale Lamport clock, so the pool would discard the event after the join.
                 if !self.is_server() && self.membership().lan.member_list().len() == 1 {
                     return Err(Error::NoServers);
                 }
@@ -244,7 +244,7 @@ impl Node {
         watch.wait(self.route(), wait).await
     }
 
-    /// Starts to follow the certificate of a service. An ingress gateway's may be valid for host names, too.
+    /// Starts watching the certificate of a service. An ingress gateway's certificate may also be valid for `hosts`.
     pub fn watch_leaf(&self, service: &str, hosts: &[String]) -> LeafWatch {
         LeafWatch::new(&self.inner.leaves, service, hosts)
     }

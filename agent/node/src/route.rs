@@ -60,7 +60,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LEADER_POLL_PER_AGENT: Duration = Duration::from_micros(100);
 
-/// Each agent's share of [`Router::spread_time`], which allows 2,000 requests a second.
+/// Time per agent in [`Router::spread_time`]. Limits all agents together to 2,000 requests a second.
 const SPREAD_TIME_PER_AGENT: Duration = Duration::from_micros(500);
 
 /// Interval at which anti-entropy checks for a leader change during a request.
@@ -69,7 +69,7 @@ const LEADER_CHANGE_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of agents above which a client always asks the same server, and closes idle connections.
 const LARGE_DATACENTER: usize = 1024;
 
-/// A connection is closed if it has had no call for this time, or up to twice that.
+/// A connection is closed after it has been idle for one to two times this duration.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 
 /// Chooses servers for requests, and owns the connections, the known leader and the agent cache.
@@ -153,7 +153,7 @@ impl Router {
         }
     }
 
-    /// Counts a request that has failed for good. As in Consul, only clients do.
+    /// Counts a request that has finally failed. As in Consul, only clients count failures.
     #[cold]
     fn count_failure(&self, error: Error) -> Error {
         if self.server.is_none() {
@@ -170,7 +170,7 @@ impl Router {
             tokio::time::sleep_until((Instant::now() + interval / 2 + jitter).min(deadline));
         match &self.server {
             Some(server) => {
-                // Only a new leader counts. Attempts change the status too, so that two waiting requests would wake
+                // Wake up only for a new leader. Attempts also change the status, so two waiting requests would otherwise wake
                 // each other forever.
                 let now = server.consensus.status();
                 let new_leader = |status: &raft::Status| {
@@ -197,7 +197,7 @@ impl Router {
         }
     }
 
-    /// The number of agents that may send the same request at the same moment. Servers are too few to count.
+    /// The number of agents that may send the same request at the same moment. 0 on a server, because servers are few.
     fn competing_agents(&self) -> u32 {
         if self.config.server {
             0
@@ -206,13 +206,13 @@ impl Router {
         }
     }
 
-    /// The period over which clients spread a request that a slow server makes all of them send.
+    /// The period over which clients spread their requests, when a slow server would make all of them send one at once.
     fn spread_time(&self) -> Duration {
         SPREAD_TIME_PER_AGENT * self.competing_agents()
     }
 
     /// Picks one of `count` servers. In a large datacenter each client always picks the same one, so that no server has
-    /// connections to all clients. So does a watch, because only that server has patches for the client's copy.
+    /// connections to all clients. Watches also stay on one server, because only that server has patches for the client's copy.
     fn pick_server(&self, count: usize, request: &Request) -> usize {
         if is_watch(request) || self.membership.alive_count() > LARGE_DATACENTER {
             crc32c::crc32c(self.membership.id.as_bytes()) as usize % count
@@ -221,7 +221,7 @@ impl Router {
         }
     }
 
-    /// Closes the idle connections of a client in a large datacenter. Each takes a descriptor and memory of its server.
+    /// Closes the idle connections of a client in a large datacenter. Each uses a file descriptor and memory on the server.
     pub(super) async fn close_idle_connections(self: Arc<Self>) {
         loop {
             tokio::time::sleep(IDLE_TIME).await;
@@ -231,7 +231,7 @@ impl Router {
         }
     }
 
-    /// The error when no server can be asked.
+    /// The error to return when no server is available.
     fn no_server_error(&self) -> Error {
         let knows_server = self.server.is_some()
             || self
@@ -272,7 +272,7 @@ impl Router {
 
 /// Sends requests through the router, with one target datacenter and token.
 ///
-/// It only borrows, so that a request changes no reference count.
+/// It holds only references, so that a request changes no reference count.
 #[derive(Clone, Copy)]
 pub struct Route<'a> {
     pub(crate) router: &'a Arc<Router>,
@@ -339,7 +339,7 @@ impl<'a> Route<'a> {
                 };
             }
             self.fetch_primary_token_for(bytes).await;
-            // References, because the future holds three copies of what the closure captures.
+            // Capture references, because the future holds three copies of the closure's captures.
             let route = &self;
             let until = &deadline;
             let answer = self
@@ -367,7 +367,7 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Server address of the leader, as far as this node or the server that it asks knows.
+    /// Server address of the leader, as known to this server or, on a client, to any server.
     ///
     /// # Errors
     /// If the request is for another datacenter that is not reachable.
@@ -453,7 +453,7 @@ impl<'a> Route<'a> {
             .await
     }
 
-    /// Boxed, so that the leader's handlers are compiled in this crate only.
+    /// Sends a request to the leader. Boxed, so that the leader's handlers are compiled only in this crate.
     pub(crate) fn call_leader(self, request: Request) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
             self.check_rate_limit(|| Operation::of_request(&request))?;
@@ -498,7 +498,7 @@ impl<'a> Route<'a> {
             .await
     }
 
-    /// As [`Self::ask_any`], with a request that is made for each server.
+    /// As [`Self::ask_any`], but builds the request anew for each server.
     async fn ask_any_with<'r>(
         &self,
         mut servers: Vec<SocketAddr>,
@@ -555,7 +555,7 @@ impl<'a> Route<'a> {
     ) -> Option<Response> {
         let can_repeat = remote_datacenter::is_repeatable(request);
         let monitor = self.router.monitor(server, request);
-        // A server of another datacenter never counts as down, so holding a write back would gain nothing.
+        // A server of another datacenter is never marked as down, so delaying a write to it would not help.
         let is_remote = matches!(
             request,
             Request::InDatacenter {
@@ -566,7 +566,7 @@ impl<'a> Route<'a> {
         if !can_repeat && !is_remote && !monitor.has_recent_response() {
             // Boxed, to keep the future of every request small.
             match Box::pin(self.router.hold_write(&monitor, server, deadline)).await? {
-                // The request itself reports a full connection.
+                // If the connection is busy, sending the request below reports that.
                 Ok(()) | Err(transport::Error::Busy(_)) => {}
                 Err(error) => {
                     local_shortage::report(&error);
@@ -579,6 +579,7 @@ impl<'a> Route<'a> {
         if timeout.is_zero() {
             return None;
         }
+
         let signed = self.with_caller_token(request);
         let sent = signed.as_ref().unwrap_or(request);
         let is_counted =
@@ -588,6 +589,7 @@ impl<'a> Route<'a> {
             (LimitedBy::Nobody, false) => Some(Mark::Unlimited),
             (LimitedBy::Servers | LimitedBy::All, _) => is_counted.then_some(Mark::Counted),
         };
+
         let pool = &self.router.rpc_pool;
         let copies = &self.router.copies;
         let send = if is_watch(sent) {
@@ -601,6 +603,7 @@ impl<'a> Route<'a> {
             () = monitor.wait_for(|now| now == Liveness::Down), if can_repeat => return None,
             result = send => result,
         };
+
         match result {
             Ok(answered) => {
                 monitor.record_response();
@@ -624,7 +627,7 @@ impl<'a> Route<'a> {
     pub(crate) fn with_caller_token(self, request: &Request) -> Option<Request> {
         match (&self.scope.caller, request) {
             (Caller::Agent, _) | (_, Request::WithToken { .. }) => None,
-            // A request without a wrapper is anonymous, but that for the Raft configuration counts as an agent's own.
+            // An unwrapped request is anonymous, except that a Raft configuration request would get the agent's own permissions.
             (Caller::Token(secret), _)
                 if secret.is_empty()
                     && !self.router.config.acl.enabled
@@ -653,7 +656,7 @@ impl<'a> Route<'a> {
         request.send(&pool, server, timeout).await
     }
 
-    /// Whether this agent is a server of this route's datacenter, and the command is bad news in its state.
+    /// Whether this agent is a server of this route's datacenter, and the command would worsen health in its state.
     pub fn is_bad_news(self, command: &Command) -> bool {
         let server = self.server();
         self.scope.remote_datacenter.is_none()

@@ -16,7 +16,7 @@ pub(crate) struct Scope {
     pub(crate) limited_by: LimitedBy,
 }
 
-/// Whose permissions a handle's requests have.
+/// The identity whose permissions apply to a handle's requests.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Caller {
     /// The agent itself: the local server allows everything. Other servers treat its requests as anonymous.
@@ -25,13 +25,13 @@ pub(crate) enum Caller {
     Token(Arc<str>),
 }
 
-/// Whose rate limits apply to the requests of a handle.
+/// Which rate limits apply to the requests of a handle.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LimitedBy {
     Nobody,
-    /// The servers that they are sent to.
+    /// Only the limits of the servers that receive the requests.
     Servers,
-    /// This agent, too.
+    /// The limits of the servers and of this agent.
     All,
 }
 
@@ -107,7 +107,7 @@ impl Node {
         self.with_caller(Caller::Agent)
     }
 
-    /// A handle with which the audit log looks up a token. It must not use up the rate limits of requests.
+    /// A handle for token lookups by the audit log, which must not count against the rate limits.
     #[must_use]
     pub fn for_audit(&self, secret: &str) -> Self {
         self.with_token(secret).without_rate_limits()
@@ -120,8 +120,9 @@ impl Node {
         self
     }
 
-    /// A handle that is exempt from the servers' limits, too. For reads that carry bad news, and whose number the agent
-    /// decides, not an application: a flood with the same token must not keep a denial from a proxy.
+    /// A handle that is also exempt from the servers' limits. Use it for reads that deliver failures and denials, and whose
+    /// number the agent controls: an application's flood with the same token must not keep a deny intention from reaching a
+    /// proxy.
     pub fn unlimited(mut self) -> Self {
         self.scope.limited_by = LimitedBy::Nobody;
         self

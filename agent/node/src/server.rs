@@ -1,4 +1,4 @@
-//! The state that only a server has. Its methods are next to their subjects, such as `route/server.rs`.
+//! The state that only a server has. Its methods are in the modules of their topics, such as `route/server.rs`.
 
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub(crate) struct Server {
     pub(super) authorizer: Option<security::access::Authorizer>,
     /// The locks of writes in flight; `None` if ACLs are disabled.
     pub(super) row_locks: Option<Arc<agent_leader::RowLocks>>,
-    /// The leader's work on tokens.
+    /// The leader's ACL token maintenance.
     pub(super) acl_duty: Arc<AclDuty>,
     /// The features that commands may use.
     pub(super) features: Arc<agent_leader::FeatureGate>,
@@ -66,7 +66,7 @@ pub(crate) struct Server {
     pub(super) logins: security::login::Logins,
     /// Reads that this server answers as a follower.
     pub(super) read_indexes: Arc<route::ReadIndexes>,
-    /// For blocking queries that must not wait on a server that is cut off.
+    /// Ends blocking queries when this server is cut off from the leader.
     pub(super) leaderless_since: route::LeaderlessSince,
     /// The size of the state, while this server leads.
     pub(super) quota: limits::quota::StateQuota,
@@ -124,7 +124,7 @@ impl Server {
         self.consensus.identity().cluster()
     }
 
-    /// What this server tells `agent takeover` on other hosts.
+    /// The status that this server reports to `agent takeover` on other hosts.
     pub(super) fn takeover_responder(&self) -> Responder {
         let status = self.consensus.status();
         let has_data = status.last_term > takeover::FOUNDING_TERM && status.applied_index > 0;

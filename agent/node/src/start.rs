@@ -59,14 +59,14 @@ const LAN_SNAPSHOT: &str = "serf/local.snapshot";
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A file or folder in the data directory cannot be read or written.
+    /// A file or directory in the data directory cannot be read or written.
     #[error("cannot {action} {path}: {source}")]
     DataDir {
         /// The operation: `create`, `read` or `write`.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The node id in the data dir is not a UUID.
@@ -74,7 +74,7 @@ pub enum StartError {
         "{path} does not contain a node id (a UUID): restore it, or remove the file to get a new one"
     )]
     NodeId {
-        /// The file.
+        /// The path of the node ID file.
         path: PathBuf,
     },
     /// `-node-id` differs from the node id in the data directory.
@@ -84,7 +84,7 @@ pub enum StartError {
     OtherNode {
         /// The data directory.
         path: PathBuf,
-        /// The node id in it.
+        /// The node ID in the data directory.
         found: Uuid,
         /// The node id of `-node-id`.
         configured: Uuid,
@@ -92,11 +92,11 @@ pub enum StartError {
     /// An address cannot be listened on: the port is in use, or the address is not this machine's.
     #[error("cannot listen on {address} for {purpose}: {source}")]
     Listen {
-        /// The address.
+        /// The bind address.
         address: SocketAddr,
-        /// What listens there.
+        /// The purpose of the listener.
         purpose: &'static str,
-        /// Why not.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// Gossip cannot start.
@@ -113,7 +113,7 @@ pub enum StartError {
         /// Why the server does not heal, and the remedy.
         reason: NotHealed,
     },
-    /// A recovery that must not be applied cannot be withdrawn.
+    /// The `peers.json` of an obsolete recovery cannot be renamed.
     #[error(transparent)]
     Recovery(#[from] agent_raft::recovery::Error),
     /// A service or check of the configuration is invalid.
@@ -124,17 +124,18 @@ pub enum StartError {
     Tls(#[from] agent_tls::Error),
 }
 
-/// Starts a node in `env`. On an error, nothing of it is left running.
+/// Starts a node in `env`. On an error, none of its tasks is left running.
 ///
-/// Raft and the server port run on `raft_runtime`, gossip, checks and the leader's tasks on the timers thread of `env`,
-/// and everything else on the caller's runtime. All may be the same one. In production they are three threads, so that
-/// requests delay nothing that has a deadline.
+/// Raft and the server port run on `raft_runtime`. Gossip, checks and the leader's tasks run on the timers thread of `env`, and
+/// everything else on the caller's runtime. All may be the same runtime. In production they are three threads, so that requests
+/// cannot delay timing-sensitive work.
 pub fn start(
     env: Env,
     config: Config,
     raft_runtime: Handle,
 ) -> BoxFuture<'static, Result<Node, StartError>> {
-    // An optimised build compiles an `async fn` again in each crate that awaits it: here all of Raft and gossip.
+    // Boxed, because an optimised build compiles an `async fn` again in each crate that awaits it, here with all of Raft and
+    // gossip.
     Box::pin(start_speaking(
         transport::CURRENT,
         env,
@@ -186,6 +187,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
         path: serf.clone(),
         source,
     })?;
+
     let node_id = node_id::load_or_create(&env, &config)?;
     let pool = gossip_settings(&config, node_id, tags(&config, node_id));
     agent_gossip::check_not_running(&env, &pool).await?;
@@ -196,6 +198,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     );
     local.open(&config.services, &config.checks).await?;
     let addresses: AddressBook = Arc::new(ArcSwap::from_pointee(BTreeMap::new()));
+
     // Connections to servers may need TLS.
     let servers = Env {
         net: tls.outgoing(env.net.clone()),
@@ -251,6 +254,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
         raft = Some((listener, (consensus, shared)));
     }
     let (listener, raft) = raft.unzip();
+
     let pools = match join(env.clone(), config.clone(), node_id, tags).await {
         Ok(started) => started,
         Err(error) => {
@@ -260,6 +264,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             return Err(error.into());
         }
     };
+
     let membership = Membership::new(&env, &config, node_id, pools, protocol);
     let server = raft.map(|raft| {
         let phase = phase.subscribe();
@@ -271,6 +276,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     let limiter = Limiter::new(&config, &membership, server, &tokens, &policy, &metrics);
     let router = Router::new(&env, &config, &membership, server, &limiter, &rpc_pool);
     let health = Health::new(&config, &membership, server, &tls, &phase.subscribe());
+
     let node = Node {
         inner: Arc::new(Inner {
             env: env.clone(),
@@ -304,6 +310,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             server.tags.get("dc").map(str::to_owned)
         });
     }
+
     node.spawn_timer(follow_servers(router.clone(), addresses));
     if let Some(wan) = &membership.wan {
         node.spawn(follow_remote_servers(router.clone(), wan.gossip.clone()));
@@ -313,6 +320,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     if let (Some(server), Some(listener)) = (server, listener) {
         node.start_server(server, listener, &raft_runtime);
     }
+
     node.spawn_vital(|node| async move {
         let has_cluster = || node.own_cluster().is_some();
         node.membership().join_at_start(has_cluster).await
@@ -321,6 +329,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
         node.spawn_vital(|node| async move { node.membership().join_wan_at_start().await });
         node.spawn(membership.clone().flood_join());
     }
+
     if let Some(server) = server {
         let replicate = |what| {
             let task = replicate_from_primary(server.clone(), router.clone(), tokens.clone(), what);
@@ -336,6 +345,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             replicate(Replicated::Acl);
         }
     }
+
     node.spawn(warn_of_expiry(env.clone(), tls.clone()));
     node.spawn(health.clone().watch_alarms());
     if config.auto_encrypt.tls {
@@ -353,6 +363,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     if let Some(server) = server.filter(|_| config.auto_encrypt.allow_tls) {
         node.spawn(follow_mesh_roots(server.clone(), tls));
     }
+
     if !node.is_server() {
         node.spawn(policy.follow(node.env().clone(), membership.lan.clone()));
         let proxies = node.inner.proxies.clone();
@@ -362,6 +373,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     if !config.disable_coordinates {
         node.spawn(membership.send_coordinate(router, tokens));
     }
+
     node.local().start(Arc::new(node.clone()));
     Ok(node)
 }
@@ -389,6 +401,7 @@ impl Node {
         self.spawn(watch_leadership(server.clone()));
         self.spawn(watch_outages(self.clone(), server.clone()));
         self.spawn(watch_leader_contact(server.clone()));
+
         let mut join = membership.join_attempted.subscribe();
         let consensus = server.consensus.clone();
         self.spawn(async move {
@@ -396,6 +409,7 @@ impl Node {
                 consensus.record_end_of_join();
             }
         });
+
         let formation = Formation {
             env: env.clone(),
             config: config.clone(),
@@ -406,6 +420,7 @@ impl Node {
             join_attempted: membership.join_attempted.subscribe(),
         };
         self.spawn(formation.run());
+
         let duties = Duties {
             env: env.clone(),
             gossip: membership.lan.clone(),
@@ -415,7 +430,7 @@ impl Node {
             name: config.node_name.clone(),
             bootstrap: config.bootstrap == Bootstrap::Alone,
             autopilot: autopilot(config),
-            // Replication would delete them again.
+            // A secondary writes no bootstrap config entries, because replication would delete them again.
             entries: if config.is_secondary() {
                 Vec::new()
             } else {
@@ -432,6 +447,7 @@ impl Node {
             timings: server.timings.clone(),
         };
         self.spawn_timer(duties.run());
+
         self.spawn(watch_disk(server.clone()));
         self.spawn(check_states(server.clone()));
         let limiter = self.inner.limiter.clone();
@@ -600,10 +616,12 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
     if config.acl.enabled {
         put(POLICY_TAG, config.acl.default_policy.name().to_owned());
     }
+
     if !config.server {
         put("role", "node".to_owned());
         return tags;
     }
+
     if let Some(policy) = config.default_intention_policy {
         put(INTENTION_POLICY_TAG, policy.name().to_owned());
     }
@@ -638,7 +656,7 @@ mod tests {
     use super::*;
     use agent_config::testing::load_text;
 
-    /// A tag that is not in the list would be in use without anybody knowing that a downgrade is impossible.
+    /// A feature that is announced but not listed could be in use without any warning that it prevents a downgrade.
     #[test]
     fn servers_announce_the_features_in_the_list_of_formats() {
         let text = r#"{"server": true, "bind_addr": "127.0.0.1", "data_dir": "/d"}"#;

@@ -1,4 +1,4 @@
-//! What a node reports about itself: `info` and metrics.
+//! A node's telemetry: the output of `info`, and metrics.
 
 pub(super) mod gauges;
 pub(super) mod info;

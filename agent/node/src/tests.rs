@@ -20,7 +20,7 @@ mod silent_server;
 mod startup;
 mod versions;
 
-/// Timeout of a test that hangs. No result depends on timing.
+/// Timeout that ends a hanging test. No result depends on timing.
 const HANG: Duration = Duration::from_secs(60);
 
 /// Each test uses the addresses 127.77.X.1 and up with its own X.
@@ -39,7 +39,7 @@ impl Fixture {
         }
     }
 
-    /// Configuration of node `n`: a server below 9, else a client.
+    /// Configuration of node `n`, which is a server if `n` is below 9, and otherwise a client.
     fn config(&self, n: u8, more: &str) -> Config {
         let data = self.dir.path().join(format!("n{n}"));
         let server = n < 9;
@@ -323,7 +323,7 @@ async fn a_client_writes_through_the_leader_and_reports_when_there_is_none() {
     .await;
     assert!(has(&client, "k", Consistency::Stale).await);
     let leader = client.route().leader_address().await.unwrap().unwrap();
-    // A kind of command that no release has yet.
+    // A command kind that no release knows yet.
     let newer = agent_rpc::Request::Propose(vec![1_u8, 0, 127].into());
     let refused = client
         .route()
@@ -392,7 +392,7 @@ async fn a_lock_is_released_after_the_session_ttl_and_the_lock_delay() {
     a.shutdown().await;
 }
 
-/// A server without a leader, which records the time that each request was given.
+/// A mock server without a leader, which records the timeout of each request.
 #[derive(Default)]
 struct Leaderless(std::sync::Mutex<Vec<Duration>>);
 

@@ -1,7 +1,7 @@
-//! Who sends the requests: reports of `agent_rpc::traffic`.
+//! Reports which clients send the most requests, from the counts in `agent_rpc::traffic`.
 //!
-//! A request counts where it enters a server: at its HTTP or DNS port, or as an RPC of a client agent or of another
-//! datacenter. Servers mark what they forward to each other. So the sum of the servers is the datacenter.
+//! A request is counted where it first enters a server: at its HTTP or DNS port, or as an RPC from a client agent or another
+//! datacenter. Servers mark the requests that they forward to each other, so the sum over the servers is the datacenter's total.
 
 use std::time::Duration;
 
@@ -80,6 +80,7 @@ impl Node {
         let permissions = node.permissions().await?;
         permissions.need(Resource::Operator, "", Access::Read)?;
         let may_read = |resource, name: &str| permissions.may(resource, name, Access::Read);
+
         let mut report = self.inner.limiter.traffic.report(Instant::now());
         let describes = may_read(Resource::Acl, "");
         let named = report
@@ -87,6 +88,7 @@ impl Node {
             .iter_mut()
             .map(|row| node.name_token(row, describes));
         join_all(named.collect::<Vec<_>>()).await;
+
         for (list, resource) in [
             (&mut report.keys, Resource::Key),
             (&mut report.services, Resource::Service),
@@ -95,6 +97,7 @@ impl Node {
                 HIDDEN.clone_into(&mut row.name);
             }
         }
+
         for member in self
             .members()
             .iter()
@@ -110,7 +113,7 @@ impl Node {
         Ok(report)
     }
 
-    /// Replaces the secret ID that names a row.
+    /// Replaces the secret ID in a row's name with the token's accessor ID, and optionally adds its description.
     async fn name_token(&self, row: &mut TrafficRow, with_description: bool) {
         let secret = std::mem::replace(&mut row.name, "(unknown token)".to_owned());
         let node = self.with_caller(Caller::Token(secret.as_str().into()));

@@ -1,4 +1,4 @@
-//! Alarms as problems.
+//! Converts alarms to problems with remedies.
 
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
                 vec![Step::manual(&alarm.remedy)]
             }
             Cause::DataOf(node) => replace_data(alarm, node),
-            // The operator's cluster is meant to exist, however small it is.
+            // Never advise abandoning a cluster that the operator manages, however small it is.
             Cause::Join(address, _) if observed.owner.is_some() => vec![Step::manual(format!(
                 "Correct the join address of {} ({}), or stop it.",
                 alarm.node,
@@ -85,7 +85,7 @@ fn refused_join(
             Step::manual(format!(
                 "{node} has probably formed a cluster of its own by mistake. Remove `bootstrap` from its flags and configuration."
             )),
-            // Its cluster has other tokens, or none.
+            // The stray cluster has different ACL tokens, or none.
             if *has_acls || observed.has_acls {
 Step::manual(format!(
                     "Writes that only it has are given up. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
@@ -100,7 +100,7 @@ set_aside("Writes that only it has are given up.", node)
         ))),
         None => steps.push(give_up("Decide which cluster to give up.")),
     }
-    // An agent that has given up its cluster has no server that knows a token.
+    // After an agent has abandoned its cluster, it has no server that could resolve a token.
     let join = if observed.has_acls {
         format!(
             "Join the two. If {} has given up its cluster, it accepts no token: restart it with `retry_join = [\"{address}\"]`. Otherwise:",

@@ -9,7 +9,7 @@ use agent_leader::peers::server_addr;
 use agent_state::{Check, SERF_HEALTH};
 use agent_types::diagnosis::{Kind, Problem, Severity};
 
-/// The kinds that report one server which does not work, the most serious first.
+/// The problem kinds that report a single unavailable server, the most serious first.
 const CAUSES: [Kind; 4] = [
     Kind::ServerDown,
     Kind::DamagedData,
@@ -17,9 +17,9 @@ const CAUSES: [Kind; 4] = [
     Kind::ServerRestarting,
 ];
 
-/// Lets the first problem of a single server also report that no other voter may fail.
+/// Appends the failure tolerance warning to the most serious single-server problem, and marks it as caused by that problem.
 pub(super) fn merge_tolerance(of_servers: &mut [Problem], tolerance: &mut Problem) {
-    // Writes that fail need a message of their own.
+    // Failing writes are reported in a separate message.
     if tolerance.severity == Severity::Critical {
         return;
     }
@@ -30,7 +30,8 @@ pub(super) fn merge_tolerance(of_servers: &mut [Problem], tolerance: &mut Proble
     }
 }
 
-/// Marks critical nodes and services, if they are critical only because gossip misses servers that `found` reports.
+/// Marks critical nodes and services as consequences if their only cause is the failed `serfHealth` check of servers that `found`
+/// already reports.
 pub(super) fn mark_checks(
     found: &mut [Problem],
     observed: &ClusterObservations,

@@ -8,12 +8,12 @@ use agent_raft::FileState;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 use agent_types::repair::DAMAGED_TAG;
 
-/// Whether a server has found damage at its last start, and has not healed.
+/// Whether a server found damaged Raft data at its last start, and has not healed since.
 pub(super) fn is_damaged(observed: &ClusterObservations, id: Uuid) -> bool {
     member(observed, id).is_some_and(|member| member.tags.contains_key(DAMAGED_TAG))
 }
 
-/// The problem of such a server, in a cluster that has a leader.
+/// The problem of a server with damaged Raft data, in a cluster that has a leader.
 pub(super) fn damaged_server(name: &str) -> Problem {
     Problem::new(
         Kind::DamagedData,
@@ -25,7 +25,7 @@ pub(super) fn damaged_server(name: &str) -> Problem {
     )
 }
 
-/// Damage that this running server has not repaired.
+/// The problem of damaged files that this running server has not repaired.
 pub(super) fn own_files(observed: &ClusterObservations) -> Option<Problem> {
     let node = &observed.node;
     let (what, remedy) = match &observed.files {

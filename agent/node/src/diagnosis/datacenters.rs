@@ -15,7 +15,7 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
     })
 }
 
-/// The problem of the replication, unless the primary is reported as unreachable.
+/// The replication problem, unless the primary is already reported as unreachable.
 pub(super) fn not_replicated(
     observed: &ClusterObservations,
     servers: &[ServerHealth],
@@ -27,6 +27,7 @@ pub(super) fn not_replicated(
     {
         return None;
     }
+
     let problem =
         |what: String, steps| Problem::new(Kind::NotReplicated, Severity::Warning, what, steps);
     let mut sentences = Vec::new();
@@ -56,10 +57,11 @@ pub(super) fn not_replicated(
             steps.push(step);
         }
     }
+
     (!steps.is_empty()).then(|| problem(sentences.join(" "), steps))
 }
 
-/// `node` is the server on which the command runs; empty for this agent.
+/// The remedy when the primary is a new cluster. `node` is the server on which to run the command; empty for this agent.
 fn new_primary_steps(address: SocketAddr, node: &str) -> Vec<Step> {
     vec![
         Step::manual("Restore a snapshot of the former primary there. This datacenter then follows it by itself."),
@@ -80,6 +82,7 @@ fn describe(datacenter: &UnreachableDatacenter, is_primary: bool) -> (String, Ve
         );
         return (what, new_primary_steps(address, ""));
     }
+
     let what = match failed[..] {
         [] => format!("Datacenter {name} is unreachable: none of its servers is in the WAN pool."),
         _ => format!(

@@ -1,4 +1,4 @@
-//! Problems of the agent that is asked: a stalled disk, and parts that are stuck.
+//! Problems of the queried agent itself: a stalled disk, and stuck tasks.
 
 use crate::ClusterObservations;
 use agent_leader::peers::server_addr;
@@ -28,7 +28,7 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
     stall.into_iter().chain(stuck)
 }
 
-/// Whether this agent cannot be expected to know a leader.
+/// Whether a local problem explains why this agent knows no leader.
 pub(super) fn explains_missing_leader(observed: &ClusterObservations) -> bool {
     observed.stuck.is_some() || (observed.disk_stall.is_some() && is_server(observed))
 }

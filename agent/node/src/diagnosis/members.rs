@@ -12,7 +12,7 @@ use agent_leader::autopilot::ServerHealth;
 use agent_leader::peers::server_addr;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// The problem of all these members. Failed peers are reported one by one.
+/// One problem for all failed members that are not Raft peers. Failed peers are reported individually.
 pub(super) fn failed(observed: &ClusterObservations, servers: &[ServerHealth]) -> Option<Problem> {
     let failed = observed.members.iter();
     let failed = failed.filter(|member| member.status == Status::Failed);
@@ -23,13 +23,14 @@ pub(super) fn failed(observed: &ClusterObservations, servers: &[ServerHealth]) -
         [only] => format!("Member {only} has failed."),
         _ => format!("{} members have failed: {}.", names.len(), list(&names)),
     };
-    // A recovery may have given these servers up, and with their data they could form a second cluster. No peer needs
-    // that data, so giving it up is also right for a server that was removed for another reason.
+
+    // A recovery may have excluded these servers, and with their old data they could form a second cluster. No peer needs that
+    // data, so discarding it is also safe for a server that was removed for another reason.
     let with_data = failed.filter(|member| member.tags.contains_key(CLUSTER));
     let with_data: Vec<&str> = with_data.map(|member| member.name.as_str()).collect();
     let mut steps = Vec::new();
     let mut join = String::new();
-    // The operator decides on the data of its servers.
+    // The operator manages the data of its own servers.
     if !with_data.is_empty() && observed.owner.is_none() {
         steps.push(Step::manual(format!(
             "Servers that are no longer in the Raft configuration must not start with their old data. On {}, run `agent operator raft set-aside -data-dir=DIR` first, with the agent's data directory.",
@@ -40,6 +41,7 @@ pub(super) fn failed(observed: &ClusterObservations, servers: &[ServerHealth]) -
             retry_join(observed, servers, "")
         );
     }
+
     steps.push(Step::manual(match names[..] {
         [only] if join.is_empty() => format!("Start the agent on {only} again."),
         _ => format!("Start their agents again{join}."),
@@ -62,7 +64,7 @@ pub(super) fn acl_mismatch(observed: &ClusterObservations) -> Option<Problem> {
         (Announced::Enabled(own), Announced::Enabled(wanted)) => {
             own.zip(wanted).is_some_and(|(own, wanted)| own != wanted)
         }
-        // Such a client passes tokens on, and the servers' settings would not close its API either.
+        // Such a client forwards tokens, and with the servers' allow policy its API would be open too.
         (Announced::Disabled, Announced::Enabled(Some(DefaultPolicy::Allow))) => false,
         (own, wanted) => own != wanted,
     };
@@ -106,7 +108,7 @@ pub(super) fn acl_mismatch(observed: &ClusterObservations) -> Option<Problem> {
     ))
 }
 
-/// The step that shows hidden names, if there are any.
+/// A step that explains how to see hidden node names, if there are any.
 fn reveal(names: &[&str]) -> Option<Step> {
     names
         .contains(&HIDDEN_NAME)

@@ -1,4 +1,4 @@
-//! Live servers that are not becoming voters. The cause only selects the remedy.
+//! Live servers that are not being promoted to voters. All are reported, whatever the cause, which only selects the remedy.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ fn shared_raft_id(holders: &[&Member]) -> (String, Vec<Step>) {
         list(&names)
     );
 
-    // The Raft configuration may name any of them, also one that has never had the data.
+    // The Raft configuration may name any of the holders, even one that never had the data.
     let empty = holders
         .iter()
         .filter(|holder| !holder.tags.contains_key(CLUSTER));

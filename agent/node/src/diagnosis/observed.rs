@@ -1,4 +1,4 @@
-//! What the observations say about the servers, with or without a leader.
+//! Derives the state of the servers from the observations, with or without a leader.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use agent_leader::autopilot::ServerHealth;
 use agent_rpc::ServerStatus;
 use agent_types::duration;
 
-/// The servers of the Raft configuration, from the leader, or from what is known without one.
+/// The servers of the Raft configuration, with the health that the leader reports, or an estimate if there is no leader.
 pub fn servers(observed: &ClusterObservations) -> Vec<ServerHealth> {
     match &observed.health {
         Some(health) => health.servers.clone(),
@@ -22,7 +22,7 @@ pub fn servers(observed: &ClusterObservations) -> Vec<ServerHealth> {
     }
 }
 
-/// What is known of a server without a leader.
+/// Estimates a server's health from its status response and gossip.
 fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
     let member = member(observed, server.id);
     let build = member.and_then(|member| member.tags.get("build"));
@@ -38,7 +38,7 @@ fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
         last_contact: None,
         last_term: status.map_or(0, |status| status.last_term),
         last_index: status.map_or(0, |status| status.last_index),
-        // An answer counts more than gossip. A server that has lost its Raft data cannot vote.
+        // A direct response takes precedence over gossip. A server that has lost its Raft data cannot vote.
         healthy: match status {
             Some(status) => status.last_index > 0,
             None if is_damaged(observed, server.id) => false,
@@ -55,18 +55,18 @@ pub fn member(observed: &ClusterObservations, id: Uuid) -> Option<&Member> {
     found.map(|member| &**member)
 }
 
-/// What the server with a node id says about itself, if there is no leader.
+/// The status that the server with this node ID reported. Only available if there is no leader.
 pub(super) fn status(observed: &ClusterObservations, id: Uuid) -> Option<&ServerStatus> {
     observed.statuses.iter().find(|status| status.id == id)
 }
 
-/// Time since a server last answered the leader, in whole milliseconds: more digits say nothing.
+/// Time since a server last responded to the leader, truncated to milliseconds for display.
 pub fn last_contact(server: &ServerHealth) -> Option<String> {
     let age = Duration::from_millis(server.last_contact?.as_millis() as u64);
     Some(duration::print(age))
 }
 
-/// Number of voters that must work together.
+/// The quorum size for a number of voters.
 pub fn quorum(voters: usize) -> usize {
     match voters {
         0 => 0,

@@ -128,7 +128,7 @@ fn not_joined(observed: &ClusterObservations) -> (String, Vec<Step>) {
     (what, steps)
 }
 
-/// The argument of `agent join` for a server. Its gossip port is the default one, unless this agent knows better.
+/// The `agent join` argument for a server: its gossip address if known, otherwise its IP, which implies the default port.
 fn join_address(observed: &ClusterObservations, id: Uuid, server_address: SocketAddr) -> String {
     let listed = member(observed, id).map(|member| member.addr);
     match listed.or_else(|| observed.remembered_addresses.get(&id).copied()) {
@@ -224,7 +224,7 @@ fn bring_back(observed: &ClusterObservations, missing: &[&ServerHealth]) -> Vec<
     steps
 }
 
-/// The steps that give missing voters up.
+/// The steps that recover the cluster without the missing voters.
 fn recovery(
     observed: &ClusterObservations,
     servers: &[ServerHealth],
@@ -281,6 +281,7 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
     let join = "run `agent join` with the address of one of its members, or set `retry_join`";
     let has_data = |one: &&Member| status(observed, one.id).is_some_and(|own| own.last_index > 0);
     let with_data: Vec<&Member> = alive.iter().copied().filter(has_data).collect();
+
     let (what, remedy) = if !with_data.is_empty() {
         (
             format!(
@@ -318,12 +319,14 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
             ),
         )
     };
+
     let what = format!("No cluster leader: {what}.");
     let steps = vec![Step::manual(remedy)];
     Problem::new(Kind::NoServers, Severity::Critical, what, steps)
 }
 
-/// Why the `alive` servers, of which one expects this number, have not formed a cluster, and the remedy.
+/// Explains why the `alive` servers have not formed a cluster, and gives the remedy. `expected` is the `bootstrap_expect` of one
+/// of them.
 fn not_formed(expected: u32, alive: &[&Member], join: &str) -> (String, String) {
     match first_voters(expected, alive) {
         Ok(_) => (

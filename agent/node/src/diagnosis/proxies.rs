@@ -7,14 +7,14 @@ use agent_state::entries::gateways::{API, TERMINATING};
 use agent_state::topology::CONNECT_PROXY;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// They are warnings, because the cluster itself works. The remedy of each is that of its first proxy. `agent` is the
-/// name of this agent.
+/// The proxy problems, all warnings because the cluster itself works. Each problem shows the remedy for its first proxy. `agent`
+/// is the name of this agent.
 pub(super) fn problems(proxies: &[ProxyStatus], agent: &str) -> impl Iterator<Item = Problem> {
     let of = |is_meant: fn(&ProxyStatus) -> bool| -> Vec<&ProxyStatus> {
         proxies.iter().filter(|one| is_meant(one)).collect()
     };
     let is_cut_off = |one: &ProxyStatus| match one.state {
-        // One that has just started is behind, too, but without a reason.
+        // A proxy that has just started is also behind, but has an empty `reason`.
         ProxyState::Behind => !one.reason.is_empty() && !one.lacks_permission(),
         _ => one.has_lost_stream(),
     };
@@ -116,7 +116,8 @@ fn unauthorized(proxies: &[&ProxyStatus]) -> Option<Problem> {
     ))
 }
 
-/// Creates a token with all that this kind of proxy needs. With less, it would lose its listeners at the restart.
+/// A step that creates a token with all permissions that this kind of proxy needs. With fewer, the proxy would lose its listeners
+/// when it restarts.
 fn create_token(proxy: &ProxyStatus) -> Step {
     let ProxyStatus { id, service, .. } = proxy;
     let text = format!("If {id} has no token with service:write on {service}, create one");
@@ -137,7 +138,8 @@ fn create_token(proxy: &ProxyStatus) -> Step {
     }
 }
 
-/// `verbs` are singular and plural. `detail` is about the first proxy, and may be empty.
+/// Builds one problem for `proxies`. The two predicates are the singular and the plural form. `detail` describes the first proxy,
+/// and may be empty.
 fn problem(
     kind: Kind,
     proxies: &[&ProxyStatus],

@@ -1,7 +1,7 @@
 //! Whether a cluster without a leader has lost its quorum, and which server a recovery continues with.
 //!
-//! A recovery beside servers that have a leader, or could elect one, forms a second cluster. Every doubt therefore counts
-//! against a recovery (safety rule 27).
+//! Recovering while other servers have a leader, or could elect one, forms a second cluster. So no recovery is offered if there
+//! is any doubt (safety rule 27).
 
 use std::cmp::Reverse;
 
@@ -25,7 +25,7 @@ pub(super) struct Voters {
 }
 
 impl Voters {
-    /// Counts the voters. A joint configuration needs a majority of both of its sets, so the weaker set counts.
+    /// Counts the voters. A joint configuration needs a majority in both sets, so a set without a quorum is returned first.
     pub(super) fn count(observed: &ClusterObservations, servers: &[ServerHealth]) -> Self {
         let count = |voters: &Vec<Uuid>| {
             let is_alive = |id: &&Uuid| {
@@ -106,8 +106,8 @@ pub(super) fn is_lost(observed: &ClusterObservations, servers: &[ServerHealth]) 
     !has_leader && !is_cut_off && !can_elect
 }
 
-/// Names of the servers with data that are alive, and have not said where their logs end. Gossip also knows those that
-/// were added after this server's Raft configuration was written.
+/// Names of the live servers with Raft data that have not reported their last log entry. Uses gossip, which also knows servers
+/// that were added after this server's Raft configuration was written.
 pub(super) fn silent(observed: &ClusterObservations) -> Vec<&str> {
     let silent = observed.members.iter().filter(|member| {
         member.status == Status::Alive
@@ -118,10 +118,11 @@ pub(super) fn silent(observed: &ClusterObservations) -> Vec<&str> {
     silent.map(|member| member.name.as_str()).collect()
 }
 
-/// The remaining server with the highest last term, then index. By the rules of Raft it has every entry that any of the
-/// others knows to be committed. Of equals, every agent chooses the same, so that two people do not recover two.
+/// The remaining server with the highest last term, then index. By Raft's rules it has every entry that any of the others knows
+/// to be committed. Ties are broken by name, so that every agent recommends the same server and two administrators do not recover
+/// different ones.
 pub fn survivor(observed: &ClusterObservations, servers: &[ServerHealth]) -> Option<Survivor> {
-    // The operator has a recovery of its own.
+    // The operator performs its own recovery.
     if observed.owner.is_some() || !is_lost(observed, servers) || !silent(observed).is_empty() {
         return None;
     }

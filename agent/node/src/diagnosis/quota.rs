@@ -1,9 +1,9 @@
-//! A state that is near its quota, or has reached it.
+//! Reports when the size of the state is near its quota, or has reached it.
 
 use agent_rpc::StateUsage;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// `has_owner`: whether the operator manages the cluster.
+/// The quota problem, if any. `has_owner` is set if the operator manages the cluster.
 pub(super) fn problem(usage: &StateUsage, has_owner: bool) -> Option<Problem> {
     let (kind, severity, effect) = match (usage.is_full(), usage.is_enforced) {
         _ if !usage.is_near_quota() => return None,

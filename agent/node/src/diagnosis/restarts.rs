@@ -25,7 +25,7 @@ pub fn restarting<'a>(
         .filter(|server| is_restarting(observed, server, unix_ms))
         .map(|server| server.name.as_str());
 
-    // The first server may also leave for good. Only an even number of voters shows that it is missed.
+    // The bootstrap server may also have left permanently. Expect it back only if the number of voters is even.
     let voters = servers.iter().filter(|server| server.voter).count();
     if voters % 2 == 1 {
         return peers.collect();
@@ -40,7 +40,7 @@ pub fn restarting<'a>(
     peers.chain(founders).collect()
 }
 
-/// The message about a restart. It has no remedy.
+/// The notice that a server is restarting. It has no remedy.
 pub(super) fn notice(name: &str, servers: &[ServerHealth]) -> Problem {
     let what = if servers.iter().any(|server| server.name == name) {
         format!("Server {name} has stopped gracefully, and is expected back.")
@@ -64,7 +64,7 @@ fn is_restarting(observed: &ClusterObservations, server: &ServerHealth, unix_ms:
         return is_tag_in_time(stopped, unix_ms);
     }
 
-    // The tag ends with the process, and the WAN pool never has it.
+    // Fall back to the history, because the tag disappears with the process and is never set in the WAN pool.
     let mut latest = observed
         .history
         .iter()
@@ -81,7 +81,8 @@ fn is_restarting(observed: &ClusterObservations, server: &ServerHealth, unix_ms:
     }
 }
 
-/// Whether a member is at the last step of the manual bootstrap. Any other leave is meant to last.
+/// Whether a member has left to restart without `-bootstrap`, the last step of a manual bootstrap. Any other leave is treated as
+/// permanent.
 fn has_left_to_drop_flag(observed: &ClusterObservations, member: &Member, unix_ms: u64) -> bool {
     let has_left = matches!(member.status, Status::Leaving | Status::Left);
     if !has_left || !member.tags.contains_key("bootstrap") {

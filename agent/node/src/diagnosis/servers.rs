@@ -10,7 +10,7 @@ use agent_gossip::Status;
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// Age up to which a response to the leader shows that a server runs: less than gossip takes to declare it failed.
+/// Maximum age of a response to the leader that shows a server is running. Shorter than gossip's failure detection time.
 const RESPONSE_AGE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) fn problems(
@@ -49,7 +49,7 @@ pub(super) fn problems(
     found
 }
 
-/// The setting with which an agent joins the healthy servers other than `except`.
+/// The `retry_join` setting that lists the healthy servers other than `except`.
 pub(super) fn retry_join(
     observed: &ClusterObservations,
     servers: &[ServerHealth],
@@ -94,7 +94,7 @@ fn unhealthy_server(
     };
     Some(match status {
         "leaving" => return None,
-        // Reported as not voting.
+        // `non_voters` reports this server.
         "alive" if !server.voter && is_alive_here => return None,
         "alive" => {
             let contact = match last_contact(server) {
@@ -170,7 +170,7 @@ impl Cluster<'_> {
         self.voters() + rejoining.count() > 2
     }
 
-    /// The first step of a remedy that stops a server, if that is not safe now.
+    /// A step to precede any remedy that stops a server, if stopping one is not safe now.
     fn repair_first(&self) -> Option<Step> {
         let (leaving, broken): (Vec<_>, Vec<_>) = self
             .broken()
@@ -204,10 +204,12 @@ impl Cluster<'_> {
             |server: &&ServerHealth| server.voter && (server.healthy || lacks_only_gossip(server));
         let working = self.servers.iter().filter(works).count();
         let quorum = quorum(voters);
-        // A server whose disk is stalled or full responds, too.
+
+        // A server with a stalled or full disk also responds, so check whether its log is behind.
         let trails = |server: &&ServerHealth| !server.healthy && server.last_index < last_index;
         let trailing = self.servers.iter().filter(works).filter(trails);
         let trailing: Vec<&str> = trailing.map(|server| server.name.as_str()).collect();
+
         let (severity, what) = if working < quorum {
             let what = format!(
                 "Writes fail or are slow: {working} of {voters} voters healthy, {quorum} needed."
@@ -228,7 +230,7 @@ impl Cluster<'_> {
 
     fn even_voters(&self) -> Option<Problem> {
         let voters = self.voters();
-        // Two voters tolerate no failure anyway, and a server that is not healthy may be about to go.
+        // Two voters tolerate no failure anyway, and an unhealthy server may be about to leave.
         let has_learner = voters < self.servers.len();
         if has_learner || voters <= 2 || voters % 2 == 1 || self.repair_first().is_some() {
             return None;

@@ -1,11 +1,11 @@
-//! Services and checks of the agent that is asked, which the catalog or the data directory does not follow.
+//! Services and checks of the queried agent that could not be synced to the catalog, stored, or loaded.
 
 use super::list;
 use crate::ClusterObservations;
 use agent_local::{Cause, Refusal, Unsynced};
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// One problem for each cause.
+/// The anti-entropy sync problems, one for each cause.
 pub(super) fn not_synced(observed: &ClusterObservations) -> impl Iterator<Item = Problem> {
     Cause::ALL
         .into_iter()
@@ -63,6 +63,7 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
         .collect();
     rows.sort_by_key(|one| !one.is_bad_news);
     let unread = report.unread.as_ref().filter(|one| one.cause == cause);
+
     let reason = |refusal: &Refusal| refusal.text.trim_end_matches('.').to_owned();
     let mut what = Vec::new();
     let mut severity = Severity::Warning;
@@ -82,6 +83,7 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
         "The agent on {node} cannot read its services and checks from the catalog, so it cannot remove stale ones: {}.",
         reason(refusal)
     )));
+
     let steps = match cause {
         _ if what.is_empty() => return None,
         Cause::Acl => token_steps(observed, &rows, unread),
@@ -109,6 +111,7 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
             "Correct what the message names, in the registration or in the agent's configuration. The agent retries by itself.",
         )],
     };
+
     Some(Problem::new(
         Kind::NotSynced,
         severity,

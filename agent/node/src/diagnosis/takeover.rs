@@ -7,7 +7,7 @@ use crate::ClusterObservations;
 use agent_data_dir::takeover::{CANCEL, awaited};
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// The problem of a former follower that has no data yet.
+/// The problem of a server that replaced a Consul follower, and has no data yet.
 pub(super) fn waits_for_data(observed: &ClusterObservations) -> Option<Problem> {
     let node = &observed.node;
     let leader = observed.awaited_leader.as_ref()?;
@@ -26,7 +26,7 @@ pub(super) fn waits_for_data(observed: &ClusterObservations) -> Option<Problem> 
     ))
 }
 
-/// The problem of all nodes whose agents have not joined.
+/// One problem for all imported nodes whose agents have not joined yet.
 pub(super) fn missing_agents(observed: &ClusterObservations) -> Option<Problem> {
     let deadline = observed
         .awaited

@@ -17,7 +17,7 @@ use agent_types::restart::{RESTART_TIME_MAX, STOPPED_TAG};
 
 const OWN: Uuid = Uuid::from_u128(500);
 const DAY: i64 = 86_400;
-/// Today.
+/// The current Unix time in these tests, in seconds.
 const NOW: i64 = 1000 * DAY;
 
 fn alarm_of(kind: AlarmKind) -> (Alarm, Cause) {
@@ -30,7 +30,7 @@ fn alarm_of(kind: AlarmKind) -> (Alarm, Cause) {
     (alarm, Cause::Unknown)
 }
 
-/// A cluster that tests damage.
+/// A cluster fixture into which tests inject faults.
 struct Cluster {
     observed: ClusterObservations,
     servers: Vec<ServerHealth>,
@@ -90,7 +90,7 @@ impl Cluster {
         Arc::make_mut(&mut self.observed.members[n - 1])
     }
 
-    /// The server does not answer, and gossip has this to say about it.
+    /// Makes server `n` unresponsive, with this gossip status.
     fn lose(&mut self, n: usize, status: Status) {
         self.member(n).status = status;
         self.servers[n - 1].member_status = status.to_string();
@@ -347,7 +347,7 @@ fn a_joint_configuration_is_recovered_only_if_one_of_its_sets_lacks_a_majority()
     assert!(what.contains("2 of 4 voters alive, 3 needed"), "{what}");
 }
 
-/// Server 1 of three has left and restarted: its gossip knows nobody, but remembers the address of server 2.
+/// Server 1 of three has left and restarted: it knows no other member, but remembers the gossip address of server 2.
 fn after_leave() -> Cluster {
     let mut cluster = Cluster::with_survivors([(2, 900); 3]);
     cluster.servers.truncate(3);
@@ -426,7 +426,7 @@ fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
         // A server is alive, and its log is unknown.
         |c| c.observed.statuses.truncate(2),
         |c| c.observed.statuses[2].has_leader = true,
-        // Gossip is wrong about a server.
+        // A server responds although gossip lists it as failed.
         |c| {
             let id = c.servers[3].id;
             c.observed.statuses.push(ServerStatus {
@@ -437,7 +437,7 @@ fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
         |c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)),
         |c| c.observed.obstacle = Some(Obstacle::Blocked(vec!["s2".to_owned()])),
         |c| c.observed.obstacle = Some(Obstacle::Superseded("s2".to_owned())),
-        // One server outside the gossip pool is no majority, but it may have a newer configuration.
+        // A single server outside the gossip pool is not a majority, but it may have a newer configuration.
         |c| c.observed.unjoined.push(address_of(&c.servers[3])),
     ];
     for (at, change) in changes.into_iter().enumerate() {
@@ -556,7 +556,7 @@ fn a_stored_root_with_a_damaged_text_is_a_problem() {
     assert!(found[0].what.starts_with("Proxies cannot use"), "{found:?}");
 }
 
-/// Three servers, of which gossip and the catalog miss the second.
+/// Three servers. The second has failed in gossip, and is critical in the catalog.
 fn without_second_server() -> Cluster {
     let mut cluster = Cluster::of(3);
     cluster.lose(2, Status::Failed);
@@ -598,7 +598,7 @@ fn entry(event: HistoryEvent, age_seconds: u64, evidence: String) -> Arc<History
 }
 
 impl Cluster {
-    /// The kinds of the problems that people are shown.
+    /// The kinds of the root-cause problems, which are the ones shown to users.
     fn causes(&self) -> Vec<Kind> {
         let problems = self.problems().into_iter();
         let causes = problems.filter(|problem| problem.caused_by.is_none());
@@ -654,7 +654,7 @@ fn a_stopped_server_is_restarting_for_a_bounded_time() {
     );
     assert!(!format!("{:?}", cluster.problems()).contains("Repair"));
 
-    // The second time is that of a clock that is far ahead.
+    // The negative age simulates a clock that is far ahead.
     for age in [time_max, -time_max] {
         cluster.announce_stop(2, age);
         assert_eq!(cluster.causes(), [Kind::ServerDown]);

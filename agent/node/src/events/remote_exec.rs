@@ -1,4 +1,4 @@
-//! Remote execution (`exec`), if the configuration allows it. Whoever may write keys and fire events can then run any
+//! Remote execution (`exec`), if the configuration allows it. Any caller that may write keys and fire events can then run any
 //! command as the agent's user. Off by default, as in Consul.
 
 use std::process::Stdio;
@@ -19,15 +19,15 @@ use agent_gossip::UserEvent;
 use agent_state::{Answer, Command as StateCommand, KvCommand, KvOp, KvWrite, Outcome, Query};
 use agent_types::remote_exec::{ACK, EXIT, JOB, OUTPUT, Spec};
 
-/// Most bytes of output in one entry. Consul's value.
+/// Maximum size of the output in one KV entry. Same as in Consul.
 const OUTPUT_ENTRY_BYTES: usize = 4 << 10;
 /// Time for which output is buffered before it is written. Consul's value.
 const OUTPUT_INTERVAL: Duration = Duration::from_millis(500);
-/// Time for which a failed write is repeated, and the pause in between. A session that is not renewed lasts as long.
+/// How long a failed write is retried, and the pause between attempts. A session that is not renewed expires after the same time.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Most concurrent jobs. More are refused, so that a flood of events does not start a flood of processes.
+/// Maximum number of concurrent jobs. More are refused, so that a flood of events cannot start unbounded processes.
 pub(crate) const JOBS_MAX: usize = 8;
 /// Exit code of a command that could not be started or was killed by a signal. Consul's value.
 const EXIT_FAILED: i32 = 255;
@@ -136,7 +136,8 @@ struct JobRun<'a> {
 }
 
 impl JobRun<'_> {
-    /// Writes a key of this node. Errors are retried, because a failure kills the command, and an election must not.
+    /// Writes a key under this node's prefix. Errors are retried, because a failed write kills the command, and a leader election
+    /// must not cause that.
     async fn write(&self, name: &str, value: Bytes) -> Result<(), JobError> {
         let key = format!("{}/{name}", self.folder);
         let command = StateCommand::Kv(KvCommand {
@@ -170,13 +171,15 @@ impl JobRun<'_> {
                 return Ok(EXIT_FAILED);
             }
         };
-        // If the session ends first, nobody reads the output any more, and everything is killed.
+
+        // If the session ends first, the caller no longer reads the output, and dropping the guard kills the process group.
         let group = ProcessGroup::led_by(child.id());
         // Half of the caller's timeout, so that one lost write does not look like the end of the job.
         let heartbeat = (spec.wait / 2).max(OUTPUT_INTERVAL);
         let mut buffered = Vec::new();
         let mut due = Instant::now() + heartbeat;
         let mut is_output_open = true;
+
         let status = loop {
             let was_empty = buffered.is_empty();
             buffered.reserve(OUTPUT_ENTRY_BYTES);
@@ -202,6 +205,7 @@ impl JobRun<'_> {
                 due = Instant::now() + heartbeat;
             }
         };
+
         group.release();
         if !buffered.is_empty() {
             self.write_output(&mut number, buffered).await?;
@@ -223,7 +227,7 @@ impl JobRun<'_> {
 fn start(spec: &Spec, script: Option<&Script>) -> std::io::Result<(Child, pipe::Receiver)> {
     let mut command = match (script, &spec.args[..]) {
         (Some(Script(path)), _) => {
-            // The shell itself runs a script that names no interpreter.
+            // Go through the shell, so that a script without a shebang line runs too.
             let mut command = Command::new("/bin/sh");
             command.args(["-c", r#""$0""#]).arg(path);
             command
@@ -277,7 +281,7 @@ mod tests {
         );
     }
 
-    /// The exit code and the output.
+    /// Runs the command to completion, and returns its exit code and output.
     async fn finish(spec: &Spec, script: Option<&Script>) -> (Option<i32>, String) {
         let (mut child, mut output) = start(spec, script).unwrap();
         let mut text = String::new();

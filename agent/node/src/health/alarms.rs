@@ -1,4 +1,4 @@
-//! The alarms of this agent: copies, other clusters, and servers with another history or state.
+//! The alarms of this agent: duplicate identities, foreign clusters, diverged Raft histories and state mismatches.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,25 +15,25 @@ use agent_gossip::affiliation::{CLUSTER, Outsider};
 use agent_raft::{Divergence, RaftId};
 use agent_types::alarm::{Alarm, AlarmKind};
 
-/// Time between two searches for new alarms.
+/// Interval between checks for new alarms.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval at which the log repeats an alarm.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What the remedy for an alarm has to change.
+/// The cause of an alarm, which selects its remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
     /// The Raft data of this server differs from that of the cluster.
     DataOf(String),
     /// A join with the agent at this gossip address was refused.
     Join(SocketAddr, Option<Outsider>),
-    /// Only a person can tell.
+    /// The cause cannot be determined automatically.
     Unknown,
 }
 
 impl Health {
-    /// The current alarms with their causes, the most severe first, and one of a kind for each node.
+    /// The current alarms with their causes, the most severe first. At most one of each kind for a node.
     pub(crate) fn alarms_with_causes(&self) -> Vec<(Alarm, Cause)> {
         let joins = self.membership.lan.conflicts();
         let cause = |alarm: &Alarm| match (alarm.kind, &self.server) {
@@ -51,6 +51,7 @@ impl Health {
             let cause = cause(&alarm).unwrap_or(Cause::Unknown);
             (alarm, cause)
         };
+
         let conflicts = self.membership.conflicts().into_iter();
         let mut alarms: Vec<_> = conflicts.map(|found| with_cause(found.alarm)).collect();
         if let Some(server) = &self.server {
@@ -58,6 +59,7 @@ impl Health {
             alarms.extend(divergences.map(|found| self.divergence_alarm(server, found)));
             alarms.extend(server.state_check.alarms().into_iter().map(with_cause));
         }
+
         alarms.sort_by(|(a, _), (b, _)| a.cmp(b));
         alarms.dedup_by(|(a, _), (b, _)| (a.kind, &a.node) == (b.kind, &b.node));
         alarms
@@ -110,6 +112,7 @@ impl Health {
         } else {
             "has no leader"
         };
+
         let alarm = Alarm {
             kind: AlarmKind::DivergedHistory,
             node,
@@ -128,7 +131,7 @@ impl Health {
         (alarm, cause)
     }
 
-    /// Logs the alarms, and compares the history with that of copies.
+    /// Logs the alarms, and compares this server's Raft history with that of servers with a duplicate identity.
     pub(crate) async fn watch_alarms(self: Arc<Self>) {
         let mut logged: BTreeMap<String, Instant> = BTreeMap::new();
         loop {
@@ -171,13 +174,14 @@ impl Health {
         match alarm.kind {
             AlarmKind::DuplicateIdentity => tracing::warn!(target: "consul", "{alarm}"),
             AlarmKind::ForeignCluster => self.log_foreign(alarm),
-            // Whoever compares the states logs the result.
+            // The state check logs its own result.
             AlarmKind::StateMismatch => {}
             AlarmKind::DivergedHistory => tracing::error!(target: "consul", "{alarm}"),
         }
     }
 
-    /// Logs an agent of another cluster. For a server, the lines begin with the words that people and tools search for.
+    /// Logs an agent of another cluster. On a server, the lines start with the well-known phrases that users and tools search
+    /// for.
     fn log_foreign(&self, alarm: &Alarm) {
         let mut conflicts = self.membership.lan.conflicts().into_iter();
         let found =

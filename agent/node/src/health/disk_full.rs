@@ -14,7 +14,7 @@ use agent_rpc::{Request, Response};
 /// Time between two attempts to transfer leadership.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
 
-/// Timeout of the question whether a server has room.
+/// Timeout of a `HasRoom` request.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout of one leadership transfer.
@@ -60,7 +60,7 @@ async fn transfer_leadership_away(server: &Server) -> std::convert::Infallible {
         let led = |status: &Status| status.is_leader().then_some(());
         server.consensus.wait_until(led).await;
         let status = server.consensus.status();
-        // Without a suitable voter, it tries again later.
+        // If no voter is suitable, retry later.
         if let Some(id) = first_with_room(server, &status).await {
             let name = status.name_of(id);
             tracing::info!(target: "consul", "transferring leadership, the log cannot grow: to={name}");
@@ -76,8 +76,8 @@ async fn transfer_leadership_away(server: &Server) -> std::convert::Infallible {
     }
 }
 
-/// The first candidate that has room. It is asked before the transfer starts, because a leader in transfer rejects writes
-/// and gives up its lease.
+/// The first candidate with free disk space. Checked before the transfer starts, because during a transfer the leader rejects
+/// writes and gives up its lease.
 async fn first_with_room(server: &Server, status: &Status) -> Option<RaftId> {
     for id in status.successors() {
         let Some(address) = server.consensus.address(id, status) else {

@@ -1,4 +1,4 @@
-//! Has all servers verify their files, for `agent operator raft verify`.
+//! Asks all servers to verify their files, for `agent operator raft verify`.
 
 use futures::future::join_all;
 use tokio::time::{Instant, timeout_at};
@@ -9,7 +9,7 @@ use agent_raft::{FileState, RaftId};
 use agent_rpc::{Answer, FileReport, StateRequest};
 
 impl Server {
-    /// Asks every server of the Raft configuration, as the leader.
+    /// Asks every server of the Raft configuration to verify its files. Runs on the leader.
     pub(crate) async fn verify_all_files(&self, deadline: Instant) -> FileReport {
         let deadline = deadline - ANSWER_TIME;
         let ids = self.consensus.status().peers.into_keys();

@@ -1,5 +1,5 @@
-//! Watches over the leadership: finds what keeps this server from taking part in an election, and hands the leadership
-//! over when nobody can connect to the leader, or its disk stalls.
+//! Monitors leadership: finds out why this server cannot take part in an election, and transfers leadership when most voters
+//! cannot connect to the leader, or its disk stalls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What keeps a server from taking part in an election. The diagnosis has the remedies.
+/// The reason why a server cannot take part in an election. The diagnosis provides the remedies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
     /// These servers cannot connect to this one. They may well have a leader.
     Blocked(Vec<String>),
-    /// This other server was recovered without this one.
+    /// The named server went through a recovery that excluded this server.
     Superseded(String),
-    /// This server lacks committed entries up to this one. If every voter does, none can be elected.
+    /// This server lacks committed entries up to this log ID. If all voters lack them, no leader can be elected.
     Behind(WireLogId),
 }
 
@@ -99,13 +99,14 @@ fn missing_voters(status: &Status, members: &[Arc<Member>]) -> Vec<String> {
         .collect()
 }
 
-/// Whether most voters cannot connect to this server. Its own vote cannot be asked for, so they must be a quorum without it.
+/// Whether a majority of the voters cannot connect to this server. They cannot request its vote, so they must form a quorum
+/// without it.
 fn is_unreachable(status: &Status, blocked: &BTreeSet<RaftId>) -> bool {
     blocked.intersection(&status.voters).count() > status.voters.len() / 2
 }
 
 impl Server {
-    /// What keeps this server from taking part in an election, while it has no leader.
+    /// Why this server cannot take part in an election. `None` while it has a leader.
     pub(crate) fn leadership_obstacle(&self) -> Option<Obstacle> {
         let consensus = &self.consensus;
         if consensus.has_active_leader() {
@@ -133,7 +134,7 @@ impl Server {
     }
 }
 
-/// Runs for as long as the server does.
+/// Periodically transfers leadership away if this server is unfit to lead. Runs until shutdown.
 pub(crate) async fn watch_leadership(server: Arc<Server>) {
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -162,7 +163,7 @@ async fn hand_over_if_unfit(server: &Server) {
         Ok(to) => {
             tracing::warn!(target: "consul", "transferred leadership, {why}: to={}", status.name_of(to));
         }
-        // While all disks stall, that is so at every check.
+        // Debug level, because this fails at every check while the disks of all servers are stalled.
         Err(error) => {
             tracing::debug!(target: "consul", "failed to transfer leadership, {why}: {error}")
         }

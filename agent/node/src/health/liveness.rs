@@ -1,4 +1,4 @@
-//! Liveness of this agent: what its watchdog probes, and what that has found.
+//! Liveness of this agent: the watchdog's probes and their result.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub enum VitalTask {
 }
 
 impl Health {
-    /// What has stopped making progress, so that only a restart helps; `None` if the agent is live.
+    /// Describes the tasks that are stuck and need a restart; `None` if the agent is live.
     pub fn not_live(&self) -> Option<String> {
         self.stuck.load().as_deref().cloned()
     }

@@ -1,4 +1,4 @@
-//! What this agent knows about the cluster, for its diagnosis.
+//! Collects this agent's observations of the cluster, which are the input of the diagnosis.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,10 +30,10 @@ use agent_tls::expiry::CertificateFile;
 use agent_types::alarm::Alarm;
 use agent_types::diagnosis::CatalogHealth;
 
-/// Timeout of each question to other servers. The overview asks again after as long.
+/// Timeout of each request to other servers. Equal to the polling interval of the overview page.
 pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What an agent knows about the cluster. What nobody tells is empty.
+/// An agent's observations of the cluster. A field is empty if no server provided it.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterObservations {
     /// Name of this agent; empty if it describes another datacenter.
@@ -46,7 +46,7 @@ pub struct ClusterObservations {
     pub primary: Option<String>,
     /// Whether this agent has ACLs enabled.
     pub has_acls: bool,
-    /// Without a leader, what each server that answers says about itself.
+    /// Without a leader, the status reported by each server that responds.
     pub statuses: Vec<ServerStatus>,
     /// Without a leader, the servers that are not in this agent's gossip pool, although they may be running: a server with
     /// data answers at the address, or its port accepts connections.
@@ -69,7 +69,7 @@ pub struct ClusterObservations {
     pub health: Option<ClusterHealth>,
     /// Time for which a learner must be healthy before it is promoted; `None` if there is no learner, or no answer.
     pub stabilization_time: Option<Duration>,
-    /// The Raft configuration as this server knows it, or as a client hears from any server.
+    /// This server's Raft configuration or, on a client, that of any server.
     pub configuration: Vec<RaftServer>,
     /// Servers that cannot join, because their name is in use.
     pub refused_servers: Vec<Arc<Member>>,
@@ -79,7 +79,7 @@ pub struct ClusterObservations {
     pub awaited: Vec<Arc<agent_state::Node>>,
     /// Name of Consul's leader, while this server waits for its data.
     pub awaited_leader: Option<String>,
-    /// The addresses from which agents of Consul try to join this agent.
+    /// The addresses from which Consul agents try to join this agent.
     pub consul_agents: Vec<std::net::IpAddr>,
     /// The history of the servers, oldest entry first.
     pub history: Vec<Arc<HistoryEntry>>,
@@ -95,23 +95,23 @@ pub struct ClusterObservations {
     pub shortage: Option<agent_env::ShortageError>,
     /// The state of this server's Raft files.
     pub files: agent_raft::FileState,
-    /// The call that this agent's disk does not complete, if it is stalled.
+    /// The pending disk call, if this agent's disk is stalled.
     pub disk_stall: Option<PendingCall>,
-    /// What this agent's watchdog has found stuck.
+    /// The tasks that this agent's watchdog has found stuck.
     pub stuck: Option<String>,
-    /// What keeps the catalog from following this agent's services and checks.
+    /// Errors in syncing this agent's services and checks to the catalog.
     pub sync: SyncReport,
-    /// Why the data directory lacks changes of them, if it does.
+    /// The error in persisting services and checks to the data directory, if any.
     pub store_error: Option<String>,
     /// The files of services and checks that this agent could not load.
     pub damaged_files: Vec<std::path::PathBuf>,
     /// This agent's alarms.
     pub alarms: Vec<(Alarm, Cause)>,
-    /// The datacenters in which this server knows no living server.
+    /// The datacenters in which this server knows no live server.
     pub unreachable: Vec<UnreachableDatacenter>,
-    /// What is not replicated from the primary datacenter, from the leader.
+    /// Problems in replicating from the primary datacenter, as reported by the leader.
     pub replication: ReplicationProblems,
-    /// What keeps this server from taking part in an election.
+    /// Why this server cannot take part in an election.
     pub obstacle: Option<Obstacle>,
 }
 
@@ -124,7 +124,7 @@ impl Node {
         &self,
         permissions: &Permissions,
     ) -> Result<ClusterObservations, Error> {
-        // The overview is needed most when a limit is exceeded.
+        // Bypass rate limits, because the overview is needed most when a limit is exceeded.
         let node = self.clone().unlimited();
         let members = node.members_of_datacenter();
         let history = node.look_up(Query::History);
@@ -137,6 +137,7 @@ impl Node {
             node.any_server_status(&members),
             timeout(ASK_TIMEOUT, node.proxy_status()),
         );
+
         let lacks_ca = matches!(&roots, Some(Answer::CaRoots(found)) if found.roots.is_empty());
         let mut observations = ClusterObservations {
             cluster_id: match cluster_id {
@@ -161,6 +162,7 @@ impl Node {
             },
             ..ClusterObservations::default()
         };
+
         observations.critical_checks = node.critical_checks(&observations).await;
         if let Some(health) = &observations.health {
             if health.servers.iter().any(|server| !server.voter)
@@ -175,6 +177,7 @@ impl Node {
                 observations.awaited = nodes.to_vec();
             }
         }
+
         if node.scope.remote_datacenter.is_none() {
             node.add_own_observations(&mut observations).await;
             let config = node.config();
@@ -201,11 +204,12 @@ impl Node {
                 observations.files = server.consensus.file_state();
             }
         }
+
         node.redact_members(&mut observations, permissions).await;
         Ok(observations)
     }
 
-    /// All critical checks, if so few nodes are critical that they may all be servers which gossip misses.
+    /// All critical checks, if so few nodes are critical that they may all be failed servers. Otherwise empty.
     async fn critical_checks(&self, observed: &ClusterObservations) -> Vec<Arc<Check>> {
         let absent = observed
             .members
@@ -224,7 +228,8 @@ impl Node {
         }
     }
 
-    /// Collects only what explains why this server has no leader. Its cost does not grow with the state or the pool.
+    /// Collects only the observations that explain why this server has no leader. The cost does not grow with the size of the
+    /// state or the gossip pool.
     pub(crate) async fn observe_outage(&self, server: &Server) -> ClusterObservations {
         let (configuration, _) = server.configuration();
         let mut observations = ClusterObservations {
@@ -236,7 +241,7 @@ impl Node {
         observations
     }
 
-    /// Adds what this agent knows about itself and, without a leader, what the servers say about themselves.
+    /// Adds this agent's own status and, without a leader, the status that each server reports.
     async fn add_own_observations(&self, observations: &mut ClusterObservations) {
         if observations.health.is_none() {
             self.ask_all_servers(observations).await;
@@ -290,7 +295,7 @@ impl Node {
         }
     }
 
-    /// Whether all living servers of this handle's datacenter announce a feature by its gossip tag.
+    /// Whether all live servers of this handle's datacenter announce a feature by its gossip tag.
     pub fn servers_support(&self, tag: &str) -> bool {
         match self.scope.remote_datacenter {
             None => all_servers_support(&self.membership().servers(), tag),
@@ -298,7 +303,7 @@ impl Node {
         }
     }
 
-    /// The gossip members of this handle's datacenter. Of another one, only servers are known.
+    /// The gossip members of this handle's datacenter. For a remote datacenter, only the servers are known.
     fn members_of_datacenter(&self) -> Vec<Arc<Member>> {
         let Some(datacenter) = &self.scope.remote_datacenter else {
             return self.members();
@@ -322,7 +327,7 @@ impl Node {
         }
     }
 
-    /// Asks the leader, if `members` are those of a secondary datacenter whose servers know the request.
+    /// Asks the leader for replication problems, if `members` form a secondary datacenter whose servers support the request.
     async fn replication_problems(&self, members: &[Arc<Member>]) -> ReplicationProblems {
         let is_secondary = members
             .iter()
@@ -348,7 +353,7 @@ impl Node {
         }
     }
 
-    /// The answer to a query from this server's own state, however old that is, or from any server.
+    /// Answers a query from this server's local state, however stale, or else with a stale read on any server.
     async fn look_up(&self, query: Query) -> Option<Answer> {
         if let (Some(server), None) = (&self.inner.server, &self.scope.remote_datacenter) {
             let found = server.found(&self.scope.caller, &query, Duration::ZERO);

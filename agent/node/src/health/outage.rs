@@ -1,5 +1,5 @@
-//! While a server has no leader, it logs the diagnosis of `agent status`. When its cluster has a leader again, it withdraws
-//! a recovery that waits for the next start.
+//! Logs the diagnosis of `agent status` while a server has no leader. When the cluster has a leader again, cancels any recovery
+//! that is pending for the next start.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use crate::diagnosis::missing_leader;
 use crate::{Node, Server};
 use agent_types::diagnosis::Kind;
 
-/// Time between two checks for a leader.
+/// Interval between checks for a leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time without a leader before the first diagnosis, and between the following ones: several elections.
+/// Time without a leader before the first diagnosis, and between later ones. Long enough for several elections.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Interval at which the log repeats a problem that has not changed.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Runs for as long as the server does.
+/// Logs the diagnosis during each leaderless period. Runs until shutdown.
 pub(crate) async fn watch_outages(node: Node, server: Arc<Server>) {
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -39,7 +39,7 @@ async fn report_until_there_is_a_leader(node: &Node, server: &Arc<Server>) {
         if server.consensus.has_active_leader() {
             return;
         }
-        // A server without voters logs what it waits for while it tries to form a cluster.
+        // A server without voters is still bootstrapping, which has its own log messages.
         if Instant::now() < diagnose_at || server.consensus.status().voters.is_empty() {
             continue;
         }
@@ -55,7 +55,7 @@ async fn report_until_there_is_a_leader(node: &Node, server: &Arc<Server>) {
         let Some(problem) = missing_leader(&observed, server.env.clock.unix_ms()) else {
             continue;
         };
-        // A recovery restarts this server, whose files may then be the last copy.
+        // Verify the files now: a recovery restarts this server, and they may then be the last copy of the data.
         if problem.kind == Kind::QuorumLost && !has_verified_files {
             has_verified_files = true;
             server.consensus.begin_to_verify_files();
@@ -71,7 +71,7 @@ async fn report_until_there_is_a_leader(node: &Node, server: &Arc<Server>) {
     }
 }
 
-/// Renames the `peers.json` of `agent operator raft recover`, with which the next start would form a second cluster.
+/// Renames the `peers.json` written by `agent operator raft recover`. Otherwise the next start would form a second cluster.
 async fn withdraw_recovery(server: &Arc<Server>) {
     let env = server.env.clone();
     let directory = server.config.data_dir.join("raft");

@@ -5,8 +5,8 @@ use agent_leader::peers::server_addr;
 use agent_raft::Stage;
 use agent_types::readiness::{LEAVING, NO_LEADER, NOT_A_VOTER, NOT_APPLIED};
 
-/// Most committed entries that a ready server has not applied yet: more than a busy server ever queues, and applied
-/// within milliseconds.
+/// Maximum number of committed but unapplied entries on a ready server. A busy server never queues this many, and applying them
+/// takes milliseconds.
 const PENDING_MAX: u64 = 1024;
 
 impl Health {
@@ -49,8 +49,9 @@ fn server_not_ready(server: &Server) -> Option<String> {
     if let Some(why) = server.consensus.disk_space().borrow().lacking() {
         return Some(format!("{}: {}", why.shortage, why.detail));
     }
+
     let status = server.consensus.status();
-    // First, because it is the cause of what follows.
+    // Check for a stalled sync first, because it causes the conditions below.
     if let Some(stall) = status.stall.filter(|stall| stall.stage == Stage::Sync) {
         return Some(stall.stage.to_string());
     }
@@ -71,6 +72,7 @@ fn server_not_ready(server: &Server) -> Option<String> {
         };
         return Some(format!("no contact with {lost}"));
     }
+
     if let Some(stall) = status.stall {
         return Some(stall.stage.to_string());
     }
@@ -84,7 +86,7 @@ fn server_not_ready(server: &Server) -> Option<String> {
     )
 }
 
-/// Why a server lags too far behind the committed index. Entries that it has not received yet count too.
+/// The not-ready reason if the applied index lags too far behind the commit index. Entries not yet received count too.
 fn behind(committed: u64, applied: u64) -> Option<String> {
     let pending = committed.saturating_sub(applied);
     (pending > PENDING_MAX).then(|| format!("{pending} committed entries are {NOT_APPLIED}"))

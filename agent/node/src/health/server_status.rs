@@ -1,4 +1,4 @@
-//! What each server knows without a leader: the end of its log, and the health of the catalog in its state.
+//! The status that each server can report without a leader: its last log entry, and the catalog health in its local state.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use agent_rpc::{Answer, Request, Response, ServerStatus};
 use agent_state::Query;
 use agent_types::diagnosis::CatalogHealth;
 
-/// Time after which an address counts as unreachable, as for requests.
+/// Connect timeout after which an address counts as unreachable. The same as for RPC requests.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server and the address of its server port, from gossip or from the Raft configuration.
@@ -32,13 +32,13 @@ pub struct KnownAddress {
     pub address: SocketAddr,
 }
 
-/// What the process at a server's address replies to a request for its status.
+/// The result of a status request to a server's address.
 enum Reply {
-    /// A server of this cluster, or one without data, has answered. It may be a successor of the expected server.
+    /// A server of this cluster, or one without data, responded. It may be a replacement of the expected server.
     Status(ServerStatus),
     /// The port accepts connections, but gives no status. The server may be starting or frozen, or have other TLS settings.
     Unidentified,
-    /// Nothing shows that a server of this cluster runs there.
+    /// There is no evidence that a server of this cluster runs at the address.
     None,
 }
 
@@ -102,10 +102,10 @@ impl Node {
         status_of(answer.ok()?)
     }
 
-    /// Asks every server of the member list and of the Raft configuration for its status, and adds what they answer.
+    /// Requests the status of every server in the member list or the Raft configuration, and adds the responses to `observed`.
     ///
-    /// Gossip may be wrong about a failure, and after a leave it knows no server at all. A server that answers must not be
-    /// given up in either case.
+    /// Gossip may be wrong about a failure, and after a leave it knows no server at all. In either case, a recovery must not
+    /// exclude a server that responds.
     pub(crate) async fn ask_all_servers(&self, observed: &mut ClusterObservations) {
         let listed = observed
             .members
@@ -144,7 +144,7 @@ impl Node {
         }
     }
 
-    /// Asks the process at one address. `listed` are the servers whose state gossip knows.
+    /// Requests the status from one address. `listed` are the servers in the gossip member list.
     async fn ask_server(&self, server: &KnownAddress, listed: &[KnownAddress]) -> Reply {
         if server.id == self.membership().id && self.is_server() {
             return status_of(self.answer_status(false).await).map_or(Reply::None, Reply::Status);
@@ -160,7 +160,7 @@ impl Node {
         let is_absent = match response {
             Ok(Response(Ok(Answer::Status(status)))) => return Reply::Status(*status),
             Ok(_) => false,
-            // The kernel of a hung machine still accepts connections, so gossip's verdict counts for a silent server.
+            // The kernel of a hung machine still accepts connections, so after a timeout, rely on gossip if it lists the server.
             Err(error) if error.is_timeout() => listed.iter().any(|member| member.id == server.id),
             Err(error) => error.is_other_cluster(),
         };

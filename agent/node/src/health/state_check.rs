@@ -1,12 +1,12 @@
 //! Compares the state of all servers at one log index, periodically and on request.
 //!
-//! The leader asks every server for a hash. While nothing is written, all of them are at the same index. Otherwise it
-//! proposes a `Noop`, at which every server keeps a checkpoint of its state for a few seconds. Hashes are computed on
-//! the blocking pool, while writes go on.
+//! The leader asks every server for a hash. Without concurrent writes, all servers are at the same index. Otherwise the leader
+//! proposes a `Noop`, at whose index every server keeps a checkpoint of its state for a few seconds. Hashes are computed on the
+//! blocking pool, while writes continue.
 //!
 //! Every server keeps a copy of the findings, so that an alarm outlasts a change of leader and a restart.
 //!
-//! Findings are kept only in memory. A wrong state that the majority shares, such as from a leader's snapshot, is not found.
+//! Findings are kept only in memory. Corruption that the majority shares, such as from a leader's snapshot, is not detected.
 
 mod follow;
 mod hash;
@@ -32,30 +32,30 @@ use agent_rpc::{
 use agent_state::{Command, Query, Store};
 use agent_types::alarm::Alarm;
 
-/// Time without a new entry after which a comparison is tried without writing one.
+/// If no entry is applied for this long, the comparison is first tried without proposing a `Noop`.
 const QUIET_TIME: Duration = Duration::from_millis(50);
 
-/// Longest time that a server waits until it has applied the index in a request.
+/// Maximum time that a server waits to apply the requested index.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Longest silence of a server that is still asked.
+/// Maximum time since the last contact for a server to count as reachable.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Timeout of a request for findings.
 const FINDINGS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Part of the time of a request that is left for passing on the findings and for the answer.
+/// Part of a request's timeout that is reserved for distributing the findings and sending the response.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(3);
 
-/// What a server knows about differences between the states of servers.
+/// A server's record of state mismatches between servers.
 #[derive(Default)]
 pub(crate) struct StateCheck {
     findings: Mutex<Findings>,
     /// Signals that the leader has new findings.
     news: Notify,
-    /// Number of comparisons that this process has begun. Locked during one.
+    /// Number of comparisons that this process has started. The lock is held during a comparison.
     comparisons: tokio::sync::Mutex<u64>,
-    /// Time that the last hash took. Locked while one is computed, so that hashes take one thread at most.
+    /// Duration of the last hash computation. The lock is held while hashing, so that at most one thread is used.
     hash_time: Arc<tokio::sync::Mutex<Duration>>,
 }
 
@@ -68,24 +68,26 @@ impl StateCheck {
             .collect()
     }
 
-    /// Whether a majority of the servers has another state than this node.
+    /// Whether the state of `node` differs from that of the majority.
     pub(crate) fn differs(&self, node: &str) -> bool {
         let findings = self.findings();
         let mut of_node = findings.values().filter(|finding| finding.node == node);
         of_node.any(|finding| matches!(finding.verdict, agent_rpc::Verdict::Differs(_)))
     }
 
-    /// Adds findings, drops those on servers that are gone, and logs the alarms that begin or end.
+    /// Merges new findings, drops those of removed servers, and logs the alarms that are raised or cleared.
     fn update(&self, news: Findings, status: &Status) {
         let mut findings = self.findings();
         let before = findings.clone();
         verdict::merge(&mut findings, news, |id| status.peers.contains_key(id));
+
         for (id, finding) in findings.iter() {
             let is_new = before.get(id).map(|old| &old.verdict) != Some(&finding.verdict);
             if let Some(alarm) = verdict::alarm(finding).filter(|_| is_new) {
                 tracing::error!(target: "consul", "state mismatch: {alarm}");
             }
         }
+
         for (id, old) in before
             .iter()
             .filter(|(_, old)| old.verdict != Verdict::Agrees)
@@ -100,7 +102,7 @@ impl StateCheck {
     }
 
     fn findings(&self) -> MutexGuard<'_, Findings> {
-        // Every finding is valid by itself.
+        // Poisoning is harmless, because the findings are independent of each other.
         self.findings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -126,7 +128,7 @@ impl Server {
         Ok(Answer::StateFindings(self.state_check.findings().clone()))
     }
 
-    /// Compares the state of all servers as the leader, and passes on the findings.
+    /// Compares the state of all servers, and distributes the findings. Runs on the leader.
     pub(crate) async fn compare_states(&self, deadline: Instant) -> Result<StateReport, Error> {
         let check = &self.state_check;
         let deadline = deadline - ANSWER_TIME;
@@ -134,6 +136,7 @@ impl Server {
         let mut comparisons = turn.map_err(|_| Error::Busy)?;
         *comparisons += 1;
         self.up_to_date(deadline).await?;
+
         let status = self.consensus.status();
         if !status.is_leader() {
             return Err(Error::NoLeader);
@@ -163,14 +166,15 @@ impl Server {
                 return Ok((index, hashes));
             }
         }
+
         self.propose_own(Command::Noop, deadline).await?;
-        // Missing only if this server has stood still since, for longer than a checkpoint is kept.
+        // The checkpoint is missing only if this server was paused for longer than checkpoints are kept.
         let index = self.shared.checkpoint_index().ok_or(Error::Busy)?;
         let (hashes, _) = self.hashes_at(index, status, deadline).await;
         Ok((index, hashes))
     }
 
-    /// Asks all servers at once. Also returns whether one of them was beyond that index.
+    /// Requests the hashes of all servers concurrently. Also returns whether any server was already past `index`.
     async fn hashes_at(&self, index: u64, status: &Status, deadline: Instant) -> (Hashes, bool) {
         let ask = |id: RaftId| async move {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -184,6 +188,7 @@ impl Server {
             };
             (id, answer)
         };
+
         let mut is_outdated = false;
         let mut hashes = Hashes::new();
         for (id, answer) in join_all(status.peers.keys().copied().map(ask)).await {
@@ -224,7 +229,7 @@ impl Server {
     }
 
     async fn hash(&self, store: Arc<Store>) -> Result<HashAnswer, Error> {
-        // The thread holds the lock, because it goes on when the request is given up.
+        // Move the lock into the thread, which keeps running if the request is cancelled.
         let mut hash_time = self.state_check.hash_time.clone().lock_owned().await;
         let hashed = run_blocking(self.env.disk.wants_threads(), move || {
             let started = Instant::now();
@@ -242,13 +247,13 @@ impl Server {
                 self.state_check.update(news, &self.consensus.status());
                 true
             }
-            // An older release.
+            // An older release rejects the request, which counts as an answer.
             Err(Error::Refused(_)) => true,
             Ok(_) | Err(_) => false,
         }
     }
 
-    /// Whether this leader has heard from a server lately.
+    /// Whether this leader has had recent contact with a server.
     pub(super) fn is_reachable(&self, id: RaftId) -> bool {
         reachable(&self.consensus.status()).any(|other| other == id)
     }
@@ -270,7 +275,7 @@ impl Server {
     }
 }
 
-/// The leader, and the servers that it has heard from lately.
+/// The leader, and the servers with which it has had recent contact.
 fn reachable(status: &Status) -> impl Iterator<Item = RaftId> {
     let is_recent = |id: &RaftId| {
         status

@@ -15,7 +15,7 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    /// Creates a full bucket. With a rate of 0 no token returns; with a burst of 0 all requests are refused.
+    /// Creates a full bucket. With a rate of 0 it never refills; with a burst of 0 all requests are refused.
     pub(crate) fn new(per_second: f64, burst: f64) -> Self {
         Self {
             per_second,
@@ -25,7 +25,7 @@ impl Bucket {
         }
     }
 
-    /// Creates a full bucket with Consul's burst for server requests: the requests of ten seconds.
+    /// Creates a full bucket with Consul's burst for server requests: ten seconds' worth of requests.
     ///
     /// Consul rounds the rate down first, so that a rate below 1 refuses everything. Here such a rate works, with a
     /// burst of at least 1. A rate of 0 refuses everything in both.
@@ -35,7 +35,7 @@ impl Bucket {
         Self::new(per_second, burst.max(least))
     }
 
-    /// Whether it would be full now, like a new one.
+    /// Whether the bucket has refilled completely by `now`, and so is equivalent to a new one.
     pub(crate) fn is_full(&self, now: Instant) -> bool {
         let since = self.at.map(|at| now.saturating_duration_since(at));
         since.is_none_or(|since| self.tokens + since.as_secs_f64() * self.per_second >= self.burst)

@@ -104,7 +104,7 @@ impl Limiter {
                 Ok(one) if server.leads() => {
                     Operation::of_write(&one.command, &server.shared.load())
                 }
-                // The state of a follower may be behind, and it only sends the agent on to the leader.
+                // A follower's state may be stale, and it only redirects the sender to the leader, so classify without the state.
                 Ok(one) => {
                     Operation::of_command(&one.command).or_bad_news(one.command.may_be_bad_news())
                 }
@@ -114,7 +114,7 @@ impl Limiter {
         }
     }
 
-    /// Counts a request to this agent's HTTP API against the limits of its token and address. False if it is over one.
+    /// Counts a request to this agent's HTTP API against the limits of its token and address. False if either is exceeded.
     pub fn admits_client(&self, secret: &str, address: Option<IpAddr>) -> bool {
         self.is_within_limits(|| self.tokens.or_default(secret), address)
     }
@@ -145,7 +145,7 @@ impl Limiter {
         self.rates.count_client(accessor, address)
     }
 
-    /// Notes a request to this agent's HTTP API. The sample has its token: `secret`, or else the default one.
+    /// Samples a request to this agent's HTTP API. The sample records `secret`, or the default token if it is empty.
     pub fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>> {
         let mut sample = self.traffic.sample(now)?;
         if self.policy.get().is_some() {
@@ -163,7 +163,7 @@ impl Limiter {
         Some(sample)
     }
 
-    /// Notes a request of another agent.
+    /// Samples an RPC request from another agent.
     pub(crate) fn sample_call(&self, request: &Request, from: IpAddr) -> Option<Box<Sample>> {
         let mut sample = self.traffic.sample(Instant::now())?;
         let (secret, request) = request.unwrapped();
@@ -174,6 +174,7 @@ impl Limiter {
                     .unwrap_or(ANONYMOUS_SECRET),
             );
         }
+
         let command = match request {
             Request::Propose(bytes) => Stamped::decode_shared(bytes).ok().map(|one| one.command),
             _ => None,
@@ -183,6 +184,7 @@ impl Limiter {
             (Request::Read(query, _), _) => (Operation::of_query(query), subject_of_query(query)),
             _ => (Operation::of_request(request), Subject::Nothing),
         };
+
         sample.is_write = command.is_some();
         sample.describe(Some(from), format!("RPC {}", operation.name), subject);
         if request.is_blocking() {

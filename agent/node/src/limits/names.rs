@@ -1,6 +1,6 @@
 //! Names of the operations that rate limits apply to. The `rate-limit` config entry can exclude them.
 
-/// All names.
+/// The names of all rate-limited operations, sorted.
 const NAMES: [&str; 83] = [
     "ACL.AuthMethodDelete",
     "ACL.AuthMethodList",
@@ -87,7 +87,7 @@ const NAMES: [&str; 83] = [
     "Txn.Read",
 ];
 
-/// Finds a name. Its case does not matter.
+/// Looks up an operation name case-insensitively.
 pub(crate) fn operation_name(name: &str) -> Option<&'static str> {
     let mut names = NAMES.into_iter();
     names.find(|known| known.eq_ignore_ascii_case(name))
@@ -97,7 +97,7 @@ pub(crate) fn operation_name(name: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    /// The names are where requests are classified, in `operations.rs`.
+    /// Compares `NAMES` with the string literals in `operations.rs`, where requests are classified.
     #[test]
     fn the_list_has_every_limited_operation() {
         let source = include_str!("operations.rs");

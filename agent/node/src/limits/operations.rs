@@ -1,5 +1,5 @@
-//! What the quota and the rate limits do to each request, and its name in Consul. All matches are exhaustive, so that
-//! a new command, query or request does not compile without a line here.
+//! Classifies each request for the quota and the rate limits, and gives its Consul RPC name. All matches are exhaustive, so that
+//! a new command, query or request does not compile until it is classified here.
 
 use agent_acl::login::OidcRequest;
 use agent_rpc::Request;
@@ -13,15 +13,15 @@ use agent_state::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Read,
-    /// A write that may add data of applications.
+    /// A write that may add application data.
     Addition,
     /// Any other write.
     Write,
-    /// The renewal of a session. It writes nothing, and a flood of others must not cost its locks.
+    /// A session renewal. It writes nothing, and a flood of other requests must not make the session lose its locks.
     Renewal,
     /// See [`Store::is_recovery`]. A flood of other writes must not keep an instance out of service.
     Recovery,
-    /// See [`Store::worsens_health`].
+    /// A failure report: see [`Store::worsens_health`].
     BadNews,
     /// Requests that the cluster needs to work, or that show its state.
     Exempt,
@@ -30,24 +30,24 @@ pub(crate) enum Kind {
 /// The protections that apply to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Rules {
-    /// Whether its new rows need room in the reserve when the quota is full.
+    /// Whether the request's new rows must fit into the reserve when the quota is full.
     pub(crate) needs_room: bool,
-    /// Whether the limits of its token and address apply.
+    /// Whether the per-token and per-address limits apply.
     pub(crate) has_client_limit: bool,
-    /// The rate that it shares with other applications. With one, `limits.rpc_rate` applies, too.
+    /// The server-wide rate limit that the request counts against. If set, `limits.rpc_rate` applies too.
     pub rate: Option<ServerRate>,
 }
 
-/// One of the rates of a server.
+/// A server-wide rate limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ServerRate {
     Read,
     Write,
-    /// As high as the rate of writes, and counted apart from it.
+    /// A separate bucket with the same rate as writes.
     Recovery,
 }
 
-/// An operation, as metrics and logs name it.
+/// A classified request, with the name used in metrics and logs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Operation {
     /// Consul's name of the RPC endpoint.
@@ -75,8 +75,8 @@ const fn exempt(name: &'static str) -> Operation {
     Operation { name, kind }
 }
 
-/// Commands that only the cluster itself proposes. The leader does not count its own proposals, so this limits anybody
-/// else who sends them.
+/// Commands that only the cluster itself proposes. The leader does not count its own proposals, so this limits only other
+/// senders.
 const INTERNAL: Operation = write("Internal.Apply");
 
 impl Operation {
@@ -88,14 +88,14 @@ impl Operation {
     pub(crate) const DATACENTERS: Self = read("Catalog.ListDatacenters");
     /// User events.
     pub(crate) const FIRE: Self = write("Internal.EventFire");
-    /// Gossip keys. A read also when it changes them, as in Consul, because the state does not contain them.
+    /// Gossip keyring operations. As in Consul, even changes count as reads, because the keys are not in the state store.
     pub(crate) const KEYRING: Self = read("Internal.KeyringOperation");
-    /// Permissions of a token, for clients. Bad news and the removal of a limit need them.
+    /// Token resolution for client agents. Exempt, because failure reports and the removal of a limit depend on it.
     pub(crate) const GRANT: Self = exempt("ACL.TokenRead");
     /// The Raft configuration.
     pub(crate) const RAFT_CONFIGURATION: Self = exempt("Operator.RaftGetConfiguration");
 
-    /// What the quota and the limits do to it.
+    /// The quota and rate limit rules for this operation.
     pub(crate) fn rules(self) -> Rules {
         let (needs_room, has_client_limit, rate) = match self.kind {
             Kind::Read => (false, true, Some(ServerRate::Read)),
@@ -121,7 +121,7 @@ impl Operation {
         operation.or_bad_news(store.worsens_health(command))
     }
 
-    /// The same operation, as [`Kind::BadNews`] if it is that.
+    /// Reclassifies the operation as [`Kind::BadNews`] if `is_bad_news` is set.
     pub(crate) fn or_bad_news(self, is_bad_news: bool) -> Self {
         let kind = if is_bad_news {
             Kind::BadNews
@@ -208,7 +208,7 @@ impl Operation {
                 ConfigEntryCommand::Delete { kind, .. } if kind == rate_limit::KIND => {
                     exempt("ConfigEntry.Delete")
                 }
-                // A denial must be possible at any time.
+                // Not an addition, so that a deny intention can be written even when the quota is full.
                 ConfigEntryCommand::Set { entry, .. } if entry.kind == intentions::KIND => {
                     write("ConfigEntry.Apply")
                 }
@@ -236,7 +236,7 @@ impl Operation {
 
     fn of_acl_step(step: &AclCommand) -> Self {
         write(match step {
-            // A read in Consul's list, although it writes.
+            // Consul classifies this as a read, although it writes.
             AclCommand::Bootstrap { .. } => "ACL.BootstrapTokens",
             AclCommand::SetToken { .. } | AclCommand::SetNamedToken { .. } => "ACL.TokenSet",
             AclCommand::DeleteTokens(_) => "ACL.TokenDelete",
@@ -256,7 +256,7 @@ impl Operation {
         read(match query {
             Query::Autopilot => return exempt("Operator.AutopilotGetConfiguration"),
             Query::History => return exempt("Internal.History"),
-            // They return only an index or an id.
+            // These queries return only an index or an ID.
             Query::Noop | Query::ClusterId => return exempt("Status.Ping"),
             Query::Txn(ops) if ops.is_empty() => return exempt("Txn.Read"),
             Query::Revisions(_) => "History.Get",

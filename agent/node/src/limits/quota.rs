@@ -1,5 +1,5 @@
-//! The quota of the state. The leader measures the state and refuses writes before they reach the log, so the state
-//! machine knows nothing of it, and all servers agree.
+//! The state quota. The leader measures the state and refuses writes before they reach the log. The state machine does not depend
+//! on the quota, so it stays deterministic.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -22,24 +22,25 @@ use agent_state::{Stamped, Store};
 /// Memory that a server needs without any state: the log's cache, connections and requests.
 const RESERVED_BYTES: u64 = 64 << 20;
 
-/// A restore holds the old state, the snapshot twice, and the new state. The allocator returns what the one before has
-/// freed only after a while: measured, a series of restores takes 5 to 6 times the quota.
+/// Ratio of memory to quota. A restore holds the old state, two copies of the snapshot, and the new state, and the allocator
+/// releases the memory of the previous restore only after a delay. In measurements, a series of restores takes 5 to 6 times the
+/// quota.
 const COPIES: u64 = 6;
 
-/// The quota of a server with hardly any memory.
+/// Lower bound of the automatic quota, for servers with very little memory.
 const QUOTA_BYTES_MIN: u64 = 8 << 20;
 
-/// The time over which growth is shown.
+/// The window over which growth is reported.
 const GROWTH_TIME: Duration = Duration::from_secs(600);
 
-/// How long the largest parts are reused. Finding them visits all keys.
+/// How long the list of the largest prefixes and services is cached. Computing it scans all keys.
 const LARGEST_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// How much more memory than its command a row of the catalog may take.
+/// Assumed maximum ratio of a catalog row's memory to the size of its command.
 const EXPANSION: u64 = 10;
 
-/// The ID of a new cluster, from a random one. Its UUID version, 8, says that the quota applies without a setting. Earlier
-/// releases formed clusters with version 4, and accept this one.
+/// Derives the ID of a new cluster from a random UUID. UUID version 8 marks a cluster that enforces the quota by default. Earlier
+/// releases formed clusters with version 4, and also accept version 8.
 pub(crate) fn new_cluster_id(random: Uuid) -> Uuid {
     uuid::Builder::from_custom_bytes(random.into_bytes()).into_uuid()
 }
@@ -62,31 +63,31 @@ fn choose(
     }
 }
 
-/// What a leader knows about the size of the state.
+/// The leader's view of the state size and the quota.
 #[derive(Default)]
 pub(crate) struct StateQuota {
-    /// The size of the counted tables at which the quota is enforced; 0 if it is not.
+    /// The size of the incrementally counted tables at which the quota is full; 0 if the quota is not enforced.
     counted_bytes_max: AtomicU64,
-    /// How many bytes of commands for the other tables may pass until those are measured again.
+    /// Bytes of commands for the other tables that may still be proposed before those tables are measured again.
     unmeasured_bytes_left: AtomicU64,
-    /// Notified when that is due, and when the settings change.
+    /// Notified when a new measurement is due, and when the settings change.
     pub(crate) due: Notify,
     measured: Mutex<Measured>,
     reserve: Mutex<Reserve>,
-    /// The last report with the largest parts.
+    /// The cached report that includes the largest prefixes and services.
     detailed: tokio::sync::Mutex<Option<(Instant, StateUsage)>>,
 }
 
 #[derive(Default)]
 struct Measured {
-    /// Without the counted tables and the largest parts.
+    /// Usage of the measured tables. Excludes the counted tables, and the largest prefixes and services.
     usage: StateUsage,
     /// Earlier indexes of the state, the oldest first.
     indexes: VecDeque<(Instant, u64)>,
 }
 
 impl StateQuota {
-    /// Measures the state, and sets the quota. Visits all rows but the keys.
+    /// Measures the state, and updates the quota. Scans all rows except the KV entries.
     pub(crate) fn measure(
         &self,
         store: &Store,
@@ -109,6 +110,7 @@ impl StateQuota {
         }
         let left = quota_bytes.map_or(u64::MAX, |quota| quota / 16 / EXPANSION);
         self.unmeasured_bytes_left.store(left, Relaxed);
+
         let mut measured = self.lock();
         let now = Instant::now();
         measured.indexes.retain(|(at, _)| now - *at <= GROWTH_TIME);
@@ -123,7 +125,7 @@ impl StateQuota {
         };
     }
 
-    /// The size and the quota, without the largest parts. Takes no time.
+    /// The size and the quota, without the largest prefixes and services. Cheap to call.
     pub(crate) fn usage(&self, store: &Store) -> StateUsage {
         let mut usage = self.lock().usage.clone();
         for (name, bytes) in store.counted_bytes() {
@@ -137,8 +139,8 @@ impl StateQuota {
         usage
     }
 
-    /// Notes a command that is about to be proposed, so that the state is measured again in time. Returns whether
-    /// the quota is full.
+    /// Accounts for a command that is about to be proposed, and triggers a new measurement when one is due. Returns whether the
+    /// quota is full.
     pub(crate) fn note(&self, store: &Store, command: &bytes::Bytes) -> bool {
         let len = command.len() as u64;
         let spend = |left: u64| left.checked_sub(len);
@@ -156,7 +158,7 @@ impl StateQuota {
     fn is_full(&self, store: &Store) -> bool {
         let counted: u64 = store.counted_bytes().iter().map(|(_, bytes)| bytes).sum();
         let max = self.counted_bytes_max.load(Relaxed);
-        // With 1, the measured tables alone have reached the quota.
+        // A maximum of 1 means that the measured tables alone have reached the quota.
         max == 1 || (max > 0 && counted >= max)
     }
 
@@ -165,13 +167,13 @@ impl StateQuota {
     }
 
     fn lock(&self) -> MutexGuard<'_, Measured> {
-        // A panic leaves no change half done.
+        // Poisoning is harmless, because a panic cannot leave a partial update.
         self.measured.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Server {
-    /// Applies a full quota to a command that is about to be proposed; `None` if it is refused.
+    /// Checks a command against the reserve while the quota is full; `None` if the command is refused.
     pub(crate) fn admit_at_quota(
         &self,
         store: &Store,
@@ -187,6 +189,7 @@ impl Server {
             }
             _ => return Some(PendingWrite::default()),
         };
+
         let token = self
             .permissions(store, caller)
             .ok()
@@ -196,7 +199,7 @@ impl Server {
         reserve.admit(&rows, token, quota, Instant::now(), || self.shared.load())
     }
 
-    /// The usage with the largest parts that the caller may read.
+    /// The usage, with the largest prefixes and services that the caller may read.
     pub(crate) async fn detailed_usage(&self, caller: &Caller) -> Result<StateUsage, Error> {
         let mut last = self.quota.detailed.lock().await;
         let store = self.shared.load();
@@ -205,6 +208,7 @@ impl Server {
         let is_current = |(at, old): &&(Instant, StateUsage)| {
             at.elapsed() < LARGEST_AGE_MAX && old.bytes.abs_diff(usage.bytes) <= usage.bytes / 100
         };
+
         let found = match last.as_ref().filter(is_current) {
             Some((_, found)) => found.clone(),
             None => {
@@ -224,6 +228,7 @@ impl Server {
                 last.insert((Instant::now(), found)).1.clone()
             }
         };
+
         usage.prefixes = permissions
             .filter(found.prefixes, |part| (Resource::Key, &part.name))
             .rows;
@@ -244,7 +249,7 @@ impl Server {
         })
     }
 
-    /// The gauges of a leader.
+    /// The quota gauges, which only the leader reports.
     pub(crate) fn quota_gauges(&self) -> Vec<Gauge> {
         let usage = self.quota.usage(&self.shared.load());
         let mut gauges = vec![("state.bytes", usage.bytes as f64)];

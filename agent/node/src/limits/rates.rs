@@ -20,8 +20,8 @@ use agent_metrics::{Counter, Metrics};
 use agent_state::entries::rate_limit::{LimitedClient, RateLimit};
 use agent_state::entries::source_limit::SourceLimit;
 
-/// Most log lines per second about requests over a limit. Further ones are only counted, so that a flood of requests
-/// does not fill the log. Consul keeps as many for a slow log writer.
+/// Maximum number of log lines per second about requests over a limit. Further requests are only counted, so that a flood does
+/// not fill the log. Consul buffers the same number for a slow log writer.
 const LOG_LINES_PER_SECOND: f64 = 100.0;
 
 /// The rate limits of an agent.
@@ -32,7 +32,7 @@ pub(crate) struct Rates {
     settings: Mutex<RequestSettings>,
     /// Limits of the requests of each client agent; empty without such config entries.
     by_source: ArcSwapOption<SourceRates>,
-    /// Limits of single tokens and addresses; empty without any.
+    /// Per-token and per-address limits; empty if there are none.
     by_client: ArcSwapOption<BTreeMap<LimitedClient, Mutex<Bucket>>>,
     /// Limit of requests that the agent sends to servers; empty if disabled.
     calls: ArcSwapOption<Calls>,
@@ -43,7 +43,7 @@ pub(crate) struct Rates {
     pub(crate) failed_calls: Counter,
 }
 
-/// All settings for the requests that a server answers.
+/// The sources of the limits on requests that a server answers.
 #[derive(Default)]
 struct RequestSettings {
     /// `limits.request_limits`; `None` if disabled.
@@ -198,7 +198,7 @@ impl Rates {
         }
     }
 
-    /// Applies the limits of single clients. Each may send the requests of one second at once.
+    /// Applies the per-token and per-address limits. The burst of each is one second's worth of requests.
     pub(crate) fn set_client_rates(&self, rates: BTreeMap<LimitedClient, f64>) {
         let bucket =
             |(client, rate): (_, f64)| (client, Mutex::new(Bucket::new(rate, rate.ceil())));
@@ -211,7 +211,7 @@ impl Rates {
         self.by_client.load().is_some()
     }
 
-    /// Counts a request against the limits of its token and address. False if it is over one.
+    /// Counts a request against the limits of its token and address. False if either is exceeded.
     pub(crate) fn count_client(
         &self,
         accessor: impl FnOnce() -> Option<Uuid>,
@@ -289,8 +289,8 @@ impl Rates {
         self.report(exceeded, leads, now)
     }
 
-    /// Counts a request of another agent, and refuses it over the limits for its address. Servers have none, because they
-    /// forward the requests of others.
+    /// Counts a request from another agent, and refuses it if it exceeds the limits for its address. Servers are exempt, because
+    /// they forward the requests of others.
     pub(super) fn count_source(
         &self,
         operation: impl FnOnce() -> Operation,
@@ -346,7 +346,7 @@ impl Rates {
         self.log(exceeded, now);
         match (mode, operation.rules().rate) {
             (RequestMode::Disabled | RequestMode::Permissive, _) => Ok(()),
-            // No other server can apply a write.
+            // Use a distinct error, because retrying a write on another server cannot help.
             (RequestMode::Enforcing, Some(rate)) if rate != ServerRate::Read && leads() => {
                 Err(Error::LeaderRateExceeded)
             }

@@ -1,4 +1,4 @@
-//! Bounds the memory of large replies to other nodes. Each is one frame, which is kept until the connection has taken it.
+//! Bounds the memory of large replies to other nodes. Each reply is one frame, which stays in memory until it is sent.
 
 use std::sync::{Arc, OnceLock};
 
@@ -7,20 +7,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use agent_raft::transport::MAX_FRAME;
 
-/// Memory for all of them together. Further large reads wait for it, until their deadline.
+/// Total memory for large replies. Further large reads wait for memory until their deadline.
 const BYTES_MAX: usize = 256 << 20;
 
 /// Estimated size of an encoded row.
 const ROW_BYTES: usize = 256;
 
-/// The memory of a server's replies.
+/// A server's memory budget for large replies.
 pub(crate) struct ReplyMemory(Arc<Semaphore>);
 
-/// The share of one reply; empty for a small one.
+/// The memory reservation of one reply; empty for a small reply.
 #[derive(Default)]
 pub(crate) struct ReplyShare(OnceLock<OwnedSemaphorePermit>);
 
-/// A reply that frees its share when it is dropped.
+/// An encoded reply that releases its reservation when it is dropped.
 struct Held(
     Bytes,
     #[expect(dead_code, reason = "it is only dropped")] OwnedSemaphorePermit,
@@ -33,7 +33,7 @@ impl Default for ReplyMemory {
 }
 
 impl ReplyMemory {
-    /// Waits until there is memory for a reply with so many rows.
+    /// Waits until there is memory for a reply with this number of rows.
     pub(crate) async fn reserve(&self, rows: usize, share: &ReplyShare) {
         let bytes = rows.saturating_mul(ROW_BYTES).min(MAX_FRAME) as u32;
         if let Ok(permit) = self.0.clone().acquire_many_owned(bytes).await {
@@ -43,7 +43,7 @@ impl ReplyMemory {
 }
 
 impl ReplyShare {
-    /// Keeps this share for as long as the encoded reply.
+    /// Ties this reservation to the lifetime of the encoded reply.
     pub(crate) fn attach(self, reply: Bytes) -> Bytes {
         match self.0.into_inner() {
             Some(permit) => Bytes::from_owner(Held(reply, permit)),

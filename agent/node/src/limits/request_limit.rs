@@ -3,14 +3,15 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Most concurrent proposals of this node's clients and of other nodes: what a leader writes in well under a second on
-/// any disk.
+/// Maximum number of concurrent proposals from this node's clients and from other nodes. A leader writes this many in well under
+/// a second on any disk.
 const PROPOSALS: usize = 8192;
 
-/// Most bytes of their commands: as much as the log buffers for a slow disk.
+/// Maximum total size of concurrent proposals. Equal to the size of the log's buffer for a slow disk.
 const PROPOSAL_BYTES: usize = 64 << 20;
 
-/// Most other concurrent requests of other nodes. These include blocking queries, which take a few KiB each while they wait.
+/// Maximum number of other concurrent requests from other nodes. These include blocking queries, which take a few KiB each while
+/// they wait.
 const REQUESTS: usize = 65_536;
 
 /// A counter with an upper bound.

@@ -1,9 +1,9 @@
 //! The reserve that admits small writes at a full quota. Pure: callers pass the time and the state.
 //!
-//! Nobody knows which application leaks, so none is singled out. Each admitted row is charged to several accounts: that
-//! of all rows, that of its token, and one for each of its [`RowGroup`]s. A row is admitted while the *sum* of its
-//! accounts fits into the reserve. A leak that always hits the same five accounts therefore stops at a fifth of the
-//! reserve, and a row that avoids even one of these accounts finds room.
+//! The application that leaks data is unknown, so all are treated alike. Each admitted row is charged to several accounts: a
+//! global one, one for its token, and one for each of its [`RowGroup`]s. A row is admitted while the *sum* of its accounts fits
+//! into the reserve. A leak that always hits the same five accounts therefore stops at a fifth of the reserve, and a row that
+//! avoids even one of these accounts still fits.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -15,21 +15,21 @@ use uuid::Uuid;
 
 use agent_state::{GrownRow, Growth, RowGroup, Store};
 
-/// The reserve is one part in so many of the quota, within these bounds.
+/// The reserve is the quota divided by this number, clamped to the bounds below.
 const QUOTA_FRACTION: u64 = 8;
 const BYTES_MIN: u64 = 2 << 20;
 const BYTES_MAX: u64 = 64 << 20;
 
-/// Most that one row may take. Locks, announcements of leaders and instances are far smaller.
+/// Maximum size of one admitted row. Locks, leader announcements and service instances are far smaller.
 const ROW_BYTES_MAX: u64 = 64 << 10;
 
-/// Least that a row is charged, for the memory of its [`Charge`].
+/// Minimum charge for a row, which covers the memory of its [`Charge`].
 const ROW_BYTES_MIN: u64 = 256;
 
-/// Time after which a refusal first looks for deleted rows again. That visits all charges.
+/// Time after which deleted rows are refunded again before a write is refused. A refund scans all charges.
 const REFUND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a server has admitted above the quota while it led.
+/// The rows that this server admitted above the quota while it was the leader.
 #[derive(Default)]
 pub(super) struct Reserve {
     charges: BTreeMap<GrownRow, Charge>,
@@ -39,7 +39,7 @@ pub(super) struct Reserve {
     charges_since_refund: usize,
 }
 
-/// Held until a write has its outcome, so that its rows are not taken for deleted meanwhile.
+/// Held until a write completes, so that its rows are not refunded as deleted in the meantime.
 #[derive(Default)]
 pub(crate) struct PendingWrite(Vec<Arc<()>>);
 
@@ -70,6 +70,7 @@ impl Reserve {
         if rows.iter().any(|row| row.bytes > ROW_BYTES_MAX) {
             return None;
         }
+
         let size = (quota_bytes / QUOTA_FRACTION).clamp(BYTES_MIN, BYTES_MAX);
         let wanted: Vec<_> = rows.iter().map(|row| Charge::new(row, token)).collect();
         let is_refund_due = self.charges_since_refund > self.charges.len() / 4
@@ -80,9 +81,10 @@ impl Reserve {
         if !self.fits(&wanted, size) {
             return None;
         }
+
         let mut pending = PendingWrite::default();
         for (growth, mut charge) in rows.iter().zip(wanted) {
-            // A lock that is deleted and created again is one row.
+            // A lock that is deleted and created again is charged only once.
             if let Some(old) = self.remove(&growth.row) {
                 (charge.bytes, charge.writes) = (charge.bytes.max(old.bytes), old.writes);
             }
@@ -106,7 +108,7 @@ impl Reserve {
         let charges = self.charges.iter();
         let ended = charges.filter(|(_, charge)| Arc::strong_count(&charge.writes) == 1);
         let ended: Vec<_> = ended.map(|(row, _)| row).collect();
-        // Loaded only now, so that the state has all writes that have ended.
+        // Load the state only now, so that it includes all completed writes.
         let store = load();
         let gone = ended.into_iter().filter(|row| !store.has_grown(row));
         for row in gone.cloned().collect::<Vec<_>>() {

@@ -9,19 +9,19 @@ use tokio::time::Instant;
 use crate::limits::{Bucket, Operation, ServerRate};
 use agent_state::entries::source_limit::SourceLimit;
 
-/// Number of buckets from which on full ones are removed.
+/// Minimum number of buckets at which full (idle) buckets are removed.
 const BUCKETS_MIN: usize = 1024;
 
-/// The limits, and what each address has used of them.
+/// The limits, and a token bucket for each source address.
 pub(crate) struct SourceRates {
     pub limits: Vec<SourceLimit>,
     buckets: Mutex<Buckets>,
 }
 
 struct Buckets {
-    /// By address and place of the limit. A missing one is full.
+    /// Keyed by address, index of the limit, and whether the request is a read. A missing bucket counts as full.
     used: HashMap<(IpAddr, usize, bool), Bucket>,
-    /// Size at which full ones are removed next.
+    /// Size of `used` that triggers the next cleanup.
     cleaned_at: usize,
 }
 
@@ -37,7 +37,7 @@ impl SourceRates {
         }
     }
 
-    /// Counts a request. Over a limit, returns whether it is to be refused.
+    /// Counts a request. Returns `None` if it is within all limits, otherwise whether an exceeded limit is enforced.
     pub(crate) fn exceeded(
         &self,
         source: IpAddr,
@@ -74,7 +74,7 @@ impl SourceRates {
 }
 
 impl Buckets {
-    /// Removes the buckets of addresses that have sent nothing for a while. It costs no more than filling them did.
+    /// Removes the buckets of idle addresses. The cost is amortized over the insertions.
     fn clean(&mut self, now: Instant) {
         if self.used.len() >= self.cleaned_at {
             self.used.retain(|_, bucket| !bucket.is_full(now));
@@ -112,7 +112,7 @@ mod tests {
         for source in [address(1), address(2)] {
             assert_eq!(rates.exceeded(source, READ, now), None);
             assert_eq!(rates.exceeded(source, READ, now), Some(true));
-            // Without a limit: another category, and writes.
+            // Other categories and writes are not limited.
             let other = Operation {
                 name: "KVS.Get",
                 ..READ

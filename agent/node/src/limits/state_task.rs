@@ -1,4 +1,4 @@
-//! The leader's task that keeps the quota current, and the history of keys and config entries as it is configured.
+//! The leader's task that updates the state quota, and applies the settings for the history of keys and config entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use agent_raft::RaftId;
 use agent_rpc::{Answer, Request, ServerLimits};
 use agent_state::{Command, Feature, RevisionCommand, RevisionSettings};
 
-/// Time between two rounds, and between those while a change of the history waits for other servers.
+/// Interval between rounds, and the shorter interval while a change of the history settings waits for other servers.
 const INTERVAL: Duration = Duration::from_secs(10);
 const WAITING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A round is followed by a pause of at least so many times the time of its measurement.
+/// Minimum pause after a round, as a multiple of the duration of its measurement.
 const PAUSE_FACTOR: u32 = 20;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,10 +25,10 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which the log repeats a warning.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The history takes at most one part in so many of the quota. Otherwise a delete might make no room.
+/// The history is limited to the quota divided by this number. Otherwise a delete might not free any space.
 const HISTORY_FRACTION: u64 = 4;
 
-/// The last answer of each other server, which holds while that is down.
+/// The last limits reported by each other server. They are kept while that server is down.
 type Others = BTreeMap<RaftId, ServerLimits>;
 
 impl Server {
@@ -43,7 +43,7 @@ impl Server {
     }
 }
 
-/// Runs on each server, and works while that leads.
+/// Runs on each server, but is idle unless the server is the leader.
 pub(crate) async fn watch_state_size(server: Arc<Server>, router: Arc<Router>) {
     let server = &server;
     let scope = Scope::of(Caller::Agent);
@@ -53,7 +53,7 @@ pub(crate) async fn watch_state_size(server: Arc<Server>, router: Arc<Router>) {
     loop {
         let mut interval = None;
         if server.leads() {
-            // The first round of a leader waits for nobody.
+            // Measure before asking the other servers, so that a new leader enforces the quota without waiting.
             let mut pause = measure(server, &others).await;
             if ask_others(router.route(&scope), server, &mut others).await {
                 pause = measure(server, &others).await;
@@ -72,7 +72,7 @@ pub(crate) async fn watch_state_size(server: Arc<Server>, router: Arc<Router>) {
     }
 }
 
-/// Returns the pause that must follow.
+/// Measures the state, and returns the minimum pause before the next round.
 async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
     let status = server.consensus.status();
     let memory = status.peers.iter().filter_map(|(id, peer)| {
@@ -96,7 +96,7 @@ async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
     measured.await
 }
 
-/// Returns whether an answer is new. Servers of 0.3.0 give none.
+/// Fetches the limits of the other servers, and returns whether any changed. Servers of 0.3.0 do not report limits.
 async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> bool {
     let status = server.consensus.status();
     let before = others.clone();
@@ -119,7 +119,7 @@ async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> b
     *others != before
 }
 
-/// Makes the next change of the history. False if it has to be tried again.
+/// Proposes the next history change: new settings, or the expiry of old revisions. False if it must be retried.
 async fn follow_history(server: &Server, others: &Others) -> bool {
     let store = server.shared.load();
     let status = server.consensus.status();
@@ -129,14 +129,16 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
         max_bytes: settings.max_bytes.min(quota / HISTORY_FRACTION),
         ..settings
     });
+
     let current = store.revision_settings();
     let mut peers = status.peers.iter().filter(|(id, _)| **id != status.id);
     let may_change = match (&wanted, current) {
         (Some(_), None) => server.features.supports(Feature::Revisions),
-        // One server that lacks the setting must not delete the history when it leads.
+        // Disable the history only if all servers agree, so that one misconfigured server cannot delete it as the leader.
         (None, Some(_)) => peers.all(|(id, _)| others.get(id).is_some_and(|one| !one.has_history)),
         _ => true,
     };
+
     let is_due = wanted.as_ref() != current;
     let expired = current.and_then(|settings| {
         let age_ms = u64::try_from(settings.max_age.as_millis()).ok()?;
@@ -148,6 +150,7 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
         None => return !is_due,
     };
     drop(store);
+
     let command = Command::Revisions(Box::new(step));
     let proposed = server.propose_own(command, Instant::now() + PROPOSE_TIMEOUT);
     proposed.await.is_ok()

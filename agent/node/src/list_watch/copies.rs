@@ -74,7 +74,7 @@ impl Copies {
             agent_env::move_to_pool().await;
         }
 
-        // The old copy gives its memory up first. Its rows are moved, unless another request has it, too.
+        // Release the old copy's memory first. Its rows are then moved rather than cloned, unless another request shares it.
         self.0.remove(key);
         let old = copy.map(|copy| copy.answer.clone());
         let answer = match reply.update {
@@ -107,8 +107,8 @@ impl Copies {
     }
 }
 
-/// Identifies the copy that the server most likely has patches for. The server checks the version, so nothing else depends
-/// on this key.
+/// The cache key of the copy that the server most likely has patches for. The server checks the version, so correctness does not
+/// depend on this key.
 fn key_of(request: &Request, server: SocketAddr) -> Uuid {
     let (secret, read) = request.unwrapped();
     let query = match read {

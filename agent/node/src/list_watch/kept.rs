@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
 
-/// A value is dropped after it has been unused for this time, or up to twice that. Programs pause between two requests, for
+/// A value is dropped after it has been unused for one to two times this duration. Applications pause between requests, for
 /// example while they reload a proxy.
 const UNUSED_TIME: Duration = Duration::from_secs(30);
 
 /// Memory for all values together.
 const BYTES_MAX: usize = 256 << 20;
 
-/// The values by their key. A value is in use while anybody else has a reference to it.
+/// A cache of values by key. A value is in use while a reference to it exists outside the cache.
 pub(super) struct Kept<V> {
     slots: Arc<Mutex<Slots<V>>>,
     memory: Arc<Semaphore>,
@@ -22,13 +22,13 @@ pub(super) struct Kept<V> {
 
 struct Slots<V> {
     by_key: BTreeMap<Uuid, Slot<V>>,
-    /// Whether the task runs that drops unused values. An agent without watchers has none.
+    /// Whether the sweeper task, which drops unused values, is running. It does not run on an agent without watchers.
     is_swept: bool,
 }
 
 struct Slot<V> {
     value: Arc<V>,
-    /// Whether it was used at or after the last sweep.
+    /// Whether the value was used at or after the last sweep.
     was_used: bool,
 }
 
@@ -53,7 +53,7 @@ impl<V: Send + Sync + 'static> Kept<V> {
         Some(slot.value.clone())
     }
 
-    /// Adds the value unless the key has one. Returns the value that the key has then.
+    /// Inserts the value unless the key already has one. Returns the stored value.
     pub(super) fn insert(&self, key: Uuid, value: V) -> Arc<V> {
         let mut slots = lock(&self.slots);
         if !std::mem::replace(&mut slots.is_swept, true) {
@@ -73,7 +73,7 @@ impl<V: Send + Sync + 'static> Kept<V> {
         Some(slot.value)
     }
 
-    /// Memory for a value, which must hold the permit. None if there is not enough.
+    /// Reserves memory for a value, which must hold the permit. `None` if there is not enough.
     pub(super) fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(bytes).ok()?;
         self.memory.clone().try_acquire_many_owned(bytes).ok()
@@ -101,7 +101,7 @@ async fn sweep<V>(slots: Weak<Mutex<Slots<V>>>) {
 }
 
 fn lock<V>(slots: &Mutex<Slots<V>>) -> MutexGuard<'_, Slots<V>> {
-    // A panic leaves no change half done.
+    // Poisoning is harmless, because a panic cannot leave a partial update.
     slots.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -15,7 +15,7 @@ use agent_raft::IndexCache;
 use agent_rpc::{ListUpdate, ListVersion, WatchReply};
 use agent_state::{Query, SMALL_ROWS_MAX};
 
-/// A shorter list gains nothing from patches.
+/// Minimum length of a watched list. A shorter list gains nothing from patches.
 const ROWS_MIN: usize = 2;
 
 /// Estimated memory of a list apart from its rows.
@@ -27,10 +27,10 @@ pub(crate) struct WatchedLists {
     patch_replies: Counter,
 }
 
-/// The request of an agent that can keep a copy.
+/// A blocking query from an agent that can keep a copy of the list.
 pub(crate) struct Watcher {
     copy: Option<ListVersion>,
-    /// Keeps the list while the request waits.
+    /// Keeps the list cached while the request waits.
     _list: Option<Arc<List>>,
 }
 
@@ -43,13 +43,13 @@ struct List {
 
 struct Content {
     versions: Versions,
-    /// What the newest version was built from.
+    /// The source from which the newest version was built.
     origin: Origin,
     filtered: bool,
     _memory: OwnedSemaphorePermit,
 }
 
-/// Reads of a list with the same origin have the same answer.
+/// The source of a list's answer. Reads with the same origin have the same answer.
 enum Origin {
     /// This server's state, with the index of the answer's last change.
     State(u64),
@@ -85,7 +85,7 @@ impl WatchedLists {
 }
 
 impl Server {
-    /// The reply that brings the watcher's copy to what was found. None if this server does not keep the list, because it is
+    /// The reply that updates the watcher's copy to `found`. `None` if this server does not cache the list, because it is too
     /// short or there is no memory for it.
     pub(crate) async fn reply_to_watcher(
         &self,
@@ -152,7 +152,7 @@ impl Server {
             return None;
         }
 
-        // A large list must not be built only to find that it does not fit.
+        // Check the memory first, to avoid building a large list that does not fit.
         let lists = &self.watched_lists.lists;
         if rows > SMALL_ROWS_MAX {
             drop(lists.reserve(LIST_BYTES + rows * found.row_bytes(query))?);
@@ -164,7 +164,7 @@ impl Server {
         Some(lists.insert(key, list))
     }
 
-    /// Adds the version that was found. None if there is no memory for it.
+    /// Adds `found` as the newest version. `None` if there is no memory for it.
     fn next_content(
         &self,
         before: Option<Content>,
@@ -192,7 +192,8 @@ impl Server {
     }
 }
 
-/// Watchers with the same key may see the same rows. Another server has filtered a reply, so only its token tells.
+/// The cache key of a list. Watchers with the same key may read the same rows. A reply that another server has filtered is keyed
+/// by the caller's token, because the permissions that it applied are unknown.
 fn key_of(scope: &Scope, query: &Query, found: &Found) -> Uuid {
     match found.source() {
         Source::State(_, permissions) => hash(&(query, "state", permissions.digest_for(query))),

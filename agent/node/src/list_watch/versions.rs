@@ -35,7 +35,7 @@ impl Versions {
         self.number
     }
 
-    /// About how much memory the patches take. Their rows may no longer be in the state.
+    /// Estimated memory of the patches. Their rows may no longer be shared with the state.
     pub(super) fn patch_bytes(&self) -> usize {
         self.patch_bytes
     }
@@ -65,7 +65,7 @@ impl Versions {
         }
     }
 
-    /// What turns the version with this number into the newest one.
+    /// The update from version `copy` to the newest version: patches if available, otherwise the whole list.
     pub(super) fn update_from(&self, copy: Option<u64>) -> ListUpdate {
         let behind = copy.and_then(|copy| usize::try_from(self.number.wrapping_sub(copy)).ok());
         match behind.and_then(|behind| self.patches.len().checked_sub(behind)) {

@@ -1,5 +1,5 @@
-//! Tells gossip and the server protocol which cluster this agent belongs to, so that they keep other clusters away
-//! (safety rule 10).
+//! Provides this agent's cluster ID to gossip and the server protocol, so that they reject agents of other clusters (safety rule
+//! 10).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use agent_leader::peers::server_addr;
 use agent_state::HistoryEvent;
 use agent_types::repair::{REPAIR_TAG, Repair};
 
-/// Lets gossip describe this server's cluster when it refuses to merge with another.
+/// Registers a summary of this server's cluster, which gossip reports when it refuses to merge with another cluster.
 pub(crate) fn offer_summary(server: &Server) {
     let pools = server.membership.wan.iter().map(|wan| &wan.gossip);
     for pool in pools.chain([&server.membership.lan]) {
@@ -42,8 +42,8 @@ pub(crate) fn offer_summary(server: &Server) {
     }
 }
 
-/// Publishes this server's cluster in its gossip tags, as soon as it belongs to one, the restores of that cluster, and
-/// this server's last repair.
+/// Keeps this server's gossip tags up to date with its cluster ID, the cluster's snapshot restores, and the server's last repair.
+/// Publishes nothing until the server belongs to a cluster.
 pub(crate) async fn publish_cluster(server: Arc<Server>) {
     let consensus = &server.consensus;
     let shared = &server.shared;
@@ -67,6 +67,7 @@ pub(crate) async fn publish_cluster(server: Arc<Server>) {
             if let Some(repair) = repair {
                 tags.insert(REPAIR_TAG, repair);
             }
+
             let source = consensus.restored_from();
             let announce_restore = |tags: &mut agent_gossip::Tags| {
                 if let Some(source) = source {
@@ -74,7 +75,7 @@ pub(crate) async fn publish_cluster(server: Arc<Server>) {
                 }
             };
             announce_restore(&mut tags);
-            // The WAN pool first: servers that see this one in the LAN pool join it there.
+            // Update the WAN tags first, because servers that see the new LAN tags then join this server in the WAN pool.
             if let Some(wan) = &server.membership.wan {
                 let mut tags = wan.gossip.local().tags.clone();
                 tags.insert(MEMBER_OF, own.to_string());
@@ -83,6 +84,7 @@ pub(crate) async fn publish_cluster(server: Arc<Server>) {
             }
             lan.set_tags(tags).await;
         }
+
         tokio::select! {
             biased;
             Ok(()) = cluster.changed() => {}
@@ -94,8 +96,8 @@ pub(crate) async fn publish_cluster(server: Arc<Server>) {
     }
 }
 
-/// The cluster of the server at `address`: this agent's own, unless the WAN pool knows a server of another datacenter
-/// there.
+/// The cluster ID expected of the server at `address`: this agent's own, unless the WAN pool lists a server of another datacenter
+/// at that address.
 pub(super) fn expected_cluster(
     lan: &Gossip,
     wan: Option<&Gossip>,
@@ -115,7 +117,7 @@ pub(crate) fn remote_server_at(
     let is_remote = |member: &Arc<Member>| member.tags.get("dc") != own.tags.get("dc");
     let remote = wan.members().into_iter().filter(is_remote);
 
-    // A member that has failed may have had this address before.
+    // Prefer a live member, because a failed one may have had the same address before.
     remote
         .chain(lan.servers().to_vec())
         .filter(|member| server_addr(member) == Some(address))

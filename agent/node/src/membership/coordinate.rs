@@ -10,11 +10,11 @@ use agent_env::with_jitter;
 use agent_rpc::Request;
 use agent_types::coordinate::Coordinate;
 
-/// Shortest time between two updates. Consul's value.
+/// Minimum interval between updates. Same as in Consul.
 const INTERVAL_MIN: Duration = Duration::from_secs(15);
-/// Updates per second of all nodes together; the interval grows with the cluster to stay below it. Consul's value.
+/// Target rate of updates from all nodes together; the interval grows with the cluster to stay below it. Same as in Consul.
 const UPDATES_PER_SECOND: u32 = 64;
-/// Smallest change that is sent, in seconds of round-trip time. Smaller ones are noise, and would write to the log of an idle
+/// Smallest change that is sent, in seconds of round-trip time. Smaller changes are noise, and would cause log writes in an idle
 /// cluster.
 const DISTANCE_MIN: f64 = 100e-6;
 /// Time after which an unchanged coordinate is sent again, in case the node was removed from the catalog and registered

@@ -1,4 +1,4 @@
-//! Forms a new cluster if `bootstrap::decide` says so. This happens at most once in the life of a `raft/` folder.
+//! Forms a new cluster if `bootstrap::decide` says so. This happens at most once in the life of a `raft/` directory.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,16 +21,16 @@ use agent_raft::transport::Pool;
 use agent_raft::{Consensus, PeerNode, RaftId};
 use agent_rpc::{Promise, Request, Response};
 
-/// Timeout of a request for a promise.
+/// Timeout of a promise request.
 const PROMISE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a request for a promise waits for the end of this server's join. Shorter than [`PROMISE_TIMEOUT`].
+/// How long a promise request waits for this server's initial join to finish. Shorter than [`PROMISE_TIMEOUT`].
 const JOIN_WAIT: Duration = Duration::from_secs(1);
 
-/// Interval of decisions when gossip has not changed, because a promise may be refused only temporarily.
+/// Interval at which the decision is repeated without a gossip change, because a promise may be refused only temporarily.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Interval at which the log repeats what a server waits for.
+/// Interval at which the reason for waiting is logged again.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) struct Formation {
@@ -62,7 +62,7 @@ impl Formation {
                     || tracing::error!(target: "consul", "failed to form a cluster, will retry: {error}"),
                 ),
             }
-            // `Err` means that the sender is gone: that branch is disabled.
+            // `Err` means that the sender was dropped, which disables that branch.
             tokio::select! {
                 Ok(()) = formed.changed() => {}
                 Ok(()) = changes.changed() => {}
@@ -81,6 +81,7 @@ impl Formation {
             .await
             .map_err(|e| e.to_string())?;
         let has_state = initialized || identity.cluster().is_some();
+
         if initialized && let Some((cluster, _)) = identity.promise() {
             // The server stopped after the cluster was formed and before its id was stored.
             identity
@@ -88,7 +89,8 @@ impl Formation {
                 .await
                 .map_err(|e| e.to_string())?;
         }
-        // Only after that: a server with a stored vote must not release its promise.
+
+        // This must come after adopting the cluster: a server with a stored vote must not release its promise.
         self.confirm_promise().await?;
         let members = self.gossip.servers();
         let decision = decide(&Situation {
@@ -99,6 +101,7 @@ impl Formation {
             members: &members,
             everybody_was_asked: *self.join_attempted.borrow(),
         });
+
         match decision {
             Decision::HasState => {
                 if initialized && self.config.bootstrap != Bootstrap::Never {
@@ -125,7 +128,7 @@ impl Formation {
     }
 
     fn report_existing(&self, cluster: Uuid, seen_on: &str) {
-        // With `-bootstrap-expect` that is the usual course: another server has formed the cluster.
+        // With `-bootstrap-expect` this is normal: another server has formed the cluster.
         if self.config.bootstrap != Bootstrap::Alone {
             tracing::info!(target: "consul", "waiting to be added to cluster {cluster}, seen on {seen_on}");
         } else {
@@ -212,6 +215,7 @@ impl Formation {
                 "this server has promised to join the cluster that {name} ({initiator}) is forming; waiting for it"
             ));
         }
+
         let cluster = self
             .own_promise()
             .unwrap_or_else(|| new_cluster_id(self.env.random.uuid()));
@@ -225,6 +229,7 @@ impl Formation {
             initiator: self.node_id,
             expect: expect.get(),
         };
+
         let mut peers = BTreeMap::from([self.own_peer()]);
         let mut targets = Vec::new();
         for id in others {
@@ -237,12 +242,14 @@ impl Formation {
             targets.push((raft_id, node.clone()));
             peers.insert(raft_id, node);
         }
+
         let requests = targets
             .iter()
             .map(|(id, node)| self.request_promise(*id, node.addr, &promise));
         for ((_, node), answer) in targets.iter().zip(join_all(requests).await) {
             answer.map_err(|why| format!("{} did not promise to take part: {why}", node.name))?;
         }
+
         let names: Vec<_> = peers.values().map(|peer| peer.addr.to_string()).collect();
         tracing::info!(
             target: "consul",
@@ -271,15 +278,15 @@ impl Formation {
         let Response(answer) = sent.map_err(|failed| failed.to_string())?;
         answer.map_err(|refused| refused.to_string())?;
 
-        // Only the promise fixes a server's Raft id. Gossip may still have the one from before a restart.
+        // A server's Raft ID is fixed only once it has promised. Gossip may still show its ID from before a restart.
         if !self.consensus.responds_as(id, addr).await {
             return Err(format!("it does not respond with the Raft ID {id}"));
         }
         Ok(())
     }
 
-    /// Releases a promise that its initiator no longer holds: the initiator never formed that cluster, or lost its
-    /// `raft/` folder. This server has never voted there, so releasing is safe.
+    /// Releases this server's promise if the initiator no longer holds it, because the initiator never formed that cluster or
+    /// lost its `raft/` directory. This server has never voted in that cluster, so releasing is safe.
     async fn confirm_promise(&self) -> Result<(), String> {
         let identity = self.consensus.identity();
         let Some((cluster, initiator)) = identity.promise().filter(|(_, of)| *of != self.node_id)
@@ -294,6 +301,7 @@ impl Formation {
         else {
             return Ok(());
         };
+
         let request = Request::Confirm(Promise {
             cluster,
             initiator,
@@ -308,18 +316,19 @@ impl Formation {
         Ok(())
     }
 
-    /// Withdraws this server's own attempt to form a cluster: it will never form that one.
+    /// Permanently abandons this server's own attempt to form a cluster, and releases the other servers from their promises.
     async fn withdraw(&self, members: &[Arc<Member>]) -> Result<(), String> {
         let Some(cluster) = self.own_promise() else {
             return Ok(());
         };
-        // First on this server's disk: no other server may be released while this one could still form the cluster.
+        // Persist the withdrawal first: no other server may be released while this one could still form the cluster.
         let own = self.node_id;
         self.consensus
             .identity()
             .in_background(move |identity| identity.release(cluster, own))
             .await
             .map_err(|e| e.to_string())?;
+
         let expect = match self.config.bootstrap {
             Bootstrap::Expect(n) => n.get(),
             _ => 0,
@@ -344,12 +353,12 @@ impl Server {
     pub(crate) async fn check_promise(&self, expected: u32) -> Result<(), Error> {
         let mut join_attempted = self.membership.join_attempted.subscribe();
         if self.config.bootstrap == Bootstrap::Never {
-            // The initiator asks as soon as this server has joined it, often just before the join has ended here.
+            // The initiator often asks just before this server's initial join has finished, so wait briefly for it.
             let attempted = join_attempted.wait_for(|attempted| *attempted);
             let _ = tokio::time::timeout(JOIN_WAIT, attempted).await;
         }
 
-        // Read before the members, which then include all that the join has found.
+        // Read the flag before the members, so that the members include everything that the join found.
         let everybody_was_asked = *join_attempted.borrow();
         let has_state = self.consensus.is_initialized().await?;
         let situation = Situation {

@@ -33,18 +33,18 @@ impl fmt::Display for Pool {
 pub(crate) struct Retry<'a> {
     pub(crate) addresses: &'a [String],
     pub(crate) interval: Duration,
-    /// Largest number of attempts; 0 for no limit.
+    /// Maximum number of attempts; 0 for no limit.
     pub(crate) max_attempts: u32,
 }
 
-/// Who answered at the addresses of `retry_join`.
+/// The result of one round of joining the `retry_join` addresses.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Answers {
-    /// Number of other nodes.
+    /// Number of other nodes that responded.
     pub(crate) others: usize,
-    /// Whether this node did.
+    /// Whether one of the addresses is this node itself.
     pub(crate) own: bool,
-    /// Whether a provider could not be searched, so that some addresses are unknown.
+    /// Whether a discovery provider lookup failed, so that some addresses are unknown.
     pub(crate) has_failed_search: bool,
 }
 
@@ -70,19 +70,21 @@ impl Membership {
             let results = gossip.join_each(&address, port).await;
             (address, results)
         };
-        // Each by itself, so that a slow provider does not delay the other entries.
+        // Resolve and join each entry independently, so that a slow provider does not delay the others.
         let attempts = addresses.iter().map(|entry| async move {
             let found = discovery::addresses(&self.env, entry).await?;
             Some(join_all(found.into_iter().map(join)).await)
         });
         let results = join_all(attempts).await;
+
         let has_failed_search = results.iter().any(Option::is_none);
         let mut nodes = Vec::new();
         for (address, results) in results.into_iter().flatten().flatten() {
             let before = nodes.len();
             let mut failure = None;
             for mut joined in results {
-                // Only now, and only if all addresses are known: any of them may lead to this client's own cluster.
+                // Follow a restored cluster only after all addresses were tried, because any of them may lead to this client's
+                // own cluster.
                 if !has_failed_search {
                     joined = gossip.follow_restore(joined).await;
                 }
@@ -95,6 +97,7 @@ impl Membership {
                 tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}");
             }
         }
+
         let own = gossip.local().id;
         Answers {
             others: nodes.iter().filter(|id| **id != own).count(),
@@ -113,9 +116,9 @@ impl Membership {
         self.join_all(pool, addresses).await
     }
 
-    /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one
-    /// answers. Sets `join_attempted` when every address has been tried. A server that could form a cluster alone also
-    /// needs the results of all providers for that. An error is the reason why the agent must exit.
+    /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one responds. Sets
+    /// `join_attempted` when every address has been tried; on a server that could form a cluster alone, all provider lookups must
+    /// also have succeeded. On an error, the agent must exit.
     pub(crate) async fn join_at_start(&self, has_cluster: impl Fn() -> bool) -> Result<(), String> {
         let config = &self.config;
         let (remembered, joined) = tokio::join!(
@@ -130,7 +133,8 @@ impl Membership {
         {
             return Err(refusal.to_string());
         }
-        // Of the addresses of `-join`, one must have answered before this server may form a cluster.
+
+        // With `-join`, at least one address must respond before this server may form a cluster.
         let must_wait = config.join_before_bootstrap && !config.retry_join.is_empty();
         let may_form_alone = config.bootstrap == Bootstrap::Alone && !has_cluster();
         let report = |answers: Answers| {
@@ -140,13 +144,14 @@ impl Membership {
             }
         };
         report(joined);
+
         let retry = Retry {
             addresses: &config.retry_join,
             interval: config.retry_interval,
             max_attempts: config.retry_max,
         };
         self.retry_join(Pool::Lan, retry, joined, &report).await?;
-        // Whoever answered may not know the cluster that the failed search would have found.
+        // Retry failed provider lookups, which may find an existing cluster that the responding nodes do not know.
         while !*self.join_attempted.borrow() {
             tokio::time::sleep(config.retry_interval).await;
             report(self.join_all(Pool::Lan, &config.retry_join).await);
@@ -162,7 +167,7 @@ impl Membership {
         };
         log_rejoined(wan.gossip.rejoin().await);
         let config = &self.config.wan;
-        // The primary may have been rebuilt. These rounds check that before they join, but count no attempts.
+        // The primary may have been rebuilt. These rounds check for that before joining, but do not support a limit on attempts.
         if config.retry_max == 0 && self.remembers_primary().await {
             self.join_outsiders(Pool::Wan, &config.retry_join).await;
             self.join_wan_again().await;
@@ -202,7 +207,7 @@ impl Membership {
             }
             let is_last = max_attempts > 0 && attempts >= max_attempts;
             match (answers.own, is_last) {
-                // In Consul, joining oneself succeeds, so this agent goes on.
+                // In Consul, joining oneself succeeds, so this agent keeps running.
                 (true, true) => {
                     tracing::warn!(target: "agent", "({pool}) max join retry exhausted: only this agent answered at {shown:?}, so others have to join it");
                     return Ok(());
@@ -221,7 +226,7 @@ impl Membership {
                     tracing::warn!(target: "agent", "({pool}) join failed, will retry: retry_interval={interval:?}");
                 }
             }
-            // `retry_max` attempts take a time on which the configuration counts.
+            // No jitter with `retry_max`, because the configuration relies on the total duration of the attempts.
             let pause = match max_attempts {
                 0 => self.join_pause(interval),
                 _ => interval,
@@ -238,7 +243,7 @@ impl Membership {
         Ok(())
     }
 
-    /// The pause before the next join. That of a client has jitter, because thousands may have failed together.
+    /// The pause before the next join. Clients add jitter, because thousands may have failed at the same time.
     pub(super) fn join_pause(&self, interval: Duration) -> Duration {
         if self.config.server {
             return interval;

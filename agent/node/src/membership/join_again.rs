@@ -1,5 +1,6 @@
-//! Goes on joining after the start. Gossip contacts a missing member only at its old address, and refuses another node
-//! there. So only the join addresses lead to servers that were rebuilt, or were down when the first join succeeded.
+//! Keeps retrying the join addresses after startup. Gossip contacts a missing member only at its old address, and refuses a
+//! different node there. So servers that were rebuilt, or were down when the first join succeeded, can be found only through the
+//! join addresses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +15,18 @@ use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
 use agent_leader::peers::server_addr;
 
-/// Shortest time between the rounds of a server, which never end.
+/// Minimum interval between a server's join rounds, which repeat for as long as it runs.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// What a round does with the join addresses.
+/// How a join round uses the join addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Round {
-    /// Nothing.
+    /// Joins nothing.
     Skip,
-    /// Joins the nodes that are not members, at addresses and host names.
+    /// Joins the nodes at the configured addresses and host names that are not members yet.
     Addresses,
-    /// The same, and searches the providers too. Their APIs have quotas, so that needs a sign that a server is missing.
+    /// As `Addresses`, but also queries the discovery providers. Their APIs have quotas, so this is used only when a server seems
+    /// to be missing.
     Providers,
     /// Joins as at the start, and logs every failure.
     Alone,
@@ -52,7 +54,7 @@ impl Membership {
                 }
                 continue;
             }
-            // A server that only restarts returns by itself.
+            // Wait first, because a server that is only restarting rejoins by itself.
             tokio::time::sleep(self.join_pause(interval)).await;
             self.run_round(Pool::Lan, &config.retry_join, plan()).await;
         }
@@ -87,7 +89,7 @@ impl Membership {
         self.join_outsiders(pool, &entries).await;
     }
 
-    /// Joins the nodes at `entries` that are not living members.
+    /// Joins the nodes at `entries` that are not live members.
     pub(super) async fn join_outsiders(&self, pool: Pool, entries: &[String]) {
         let Some((gossip, port)) = self.pool(pool) else {
             return;
@@ -112,14 +114,14 @@ impl Membership {
     }
 }
 
-/// The next round in the LAN pool. Servers look for each other; a client needs only one of them.
+/// Chooses the next round in the LAN pool. Servers look for all other servers; a client needs only one.
 fn lan_round(members: &[Arc<Member>], own: Uuid, is_server: bool) -> Round {
     let servers = || {
         let others = members.iter().filter(|m| m.id != own);
         others.filter(|m| server_addr(m).is_some())
     };
     let have = |status: Status| servers().any(|m| m.status == status);
-    // A server that never had others has lost none.
+    // A server that has no failed peers is not isolated: it may be the only server.
     if !have(Status::Alive) && (!is_server || have(Status::Failed)) {
         return Round::Alone;
     }
@@ -130,7 +132,7 @@ fn lan_round(members: &[Arc<Member>], own: Uuid, is_server: bool) -> Round {
             Round::Addresses
         };
     }
-    // A server without data is of no use, and may be as cut off as this client.
+    // Ignore servers without data, which may be as isolated as this client.
     if servers().any(|m| m.status == Status::Alive && m.tags.contains_key(CLUSTER)) {
         Round::Skip
     } else {

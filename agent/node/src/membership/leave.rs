@@ -21,20 +21,20 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of checks whether the leader has removed this server. Raft does not notify a removed server.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Timeout of one such check.
+/// Timeout of one request that checks for the removal.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the process stays after a leave with [`Node::linger_after_leave`]. Enough for a slow kubelet to stop it.
+/// How long the process keeps running after a leave with [`Node::linger_after_leave`]. Long enough for a slow kubelet to stop it.
 const LINGER_TIME: Duration = Duration::from_secs(30);
 
 impl Node {
-    /// Keeps the process for a while after its leave. A supervisor would start one that exits again, and it would rejoin
+    /// Keeps the process running for a while after it leaves. If it exited, a supervisor would restart it, and it would rejoin
     /// before the supervisor is told to remove it.
     pub fn linger_after_leave(&self) {
         self.inner.lingers.store(true, Ordering::Relaxed);
     }
 
-    /// How long the process stays after its leave, unless a signal ends it.
+    /// How long the process keeps running after it leaves, unless a signal stops it.
     pub fn linger_time(&self) -> Duration {
         if self.inner.lingers.load(Ordering::Relaxed) {
             LINGER_TIME
@@ -64,6 +64,7 @@ impl Node {
                     _ => Err(Error::ShuttingDown),
                 };
             }
+
             // Stop anti-entropy first, or it would register this node again.
             self.local().stop().await;
             match &self.inner.server {
@@ -77,6 +78,7 @@ impl Node {
                 }
                 None => tracing::info!(target: "consul", "client starting leave"),
             }
+
             self.membership().lan.leave().await;
             self.shutdown().await;
             tracing::info!(target: "agent", "Graceful leave complete");
@@ -118,8 +120,8 @@ impl Node {
 }
 
 impl Server {
-    /// Waits until the writes that this server accepted as the leader have their results. That is so when it has applied
-    /// an entry of the next leader, which the other servers then know, too.
+    /// Waits until the writes that this server accepted as the leader have completed. That is the case once it has applied an
+    /// entry of the next leader, which the other servers then also know.
     async fn finish_writes(&self) {
         let mut awaited = None;
         let is_applied = |status: &agent_raft::Status| {
@@ -128,14 +130,14 @@ impl Server {
             }
             awaited.filter(|index| status.applied_index >= *index)
         };
-        // Without a next leader in time, their outcome stays unknown.
+        // If no leader is elected in time, the outcome of those writes stays unknown.
         let _ = timeout(TRANSFER_TIMEOUT, self.consensus.wait_until(is_applied)).await;
-        // The responses are written by other tasks.
+        // Give other tasks time to send the responses.
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 
-    /// Transfers leadership to another voter, the most up-to-date one first. Not to one that is leaving, which would hand it
-    /// back, so that neither is removed.
+    /// Transfers leadership to another voter, preferring the most up-to-date one. Skips leaving voters: they would transfer it
+    /// back, and neither server would be removed.
     async fn transfer_leadership(&self) {
         let deadline = Instant::now() + LEAVE_TIMEOUT;
         while Instant::now() < deadline {

@@ -18,16 +18,16 @@ fn versions_of(member: &Member) -> VersionRange {
     announced.unwrap_or(transport::UNANNOUNCED)
 }
 
-/// What the server at `address` announces; `None` if no pool knows it.
+/// The protocol versions that the server at `address` announces; `None` if it is in no pool.
 pub(crate) fn announced(pools: &[Gossip], address: SocketAddr) -> Option<VersionRange> {
     let members = pools.iter().flat_map(|pool| pool.servers().to_vec());
     let servers = members.filter(|member| server_addr(member) == Some(address));
-    // A member that has failed may have had this address before.
+    // Prefer a live member, because a failed one may have had the same address before.
     let server = servers.max_by_key(|member| member.status == Status::Alive)?;
     Some(versions_of(&server))
 }
 
-/// An agent with which this one shares no version, so that neither answers the other.
+/// An agent that has no protocol version in common with this one, so that they cannot exchange requests.
 struct Incompatible<'a> {
     member: &'a Member,
     versions: VersionRange,

@@ -1,4 +1,4 @@
-//! The members of the gossip pools, as far as a caller may read their nodes.
+//! The members of the gossip pools, filtered by the caller's `node:read` permissions.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use agent_types::version::RELEASE_TAG;
 /// Replaces the name of a member that the caller may not read.
 pub(crate) const HIDDEN_NAME: &str = "<hidden>";
 
-/// The members of both pools. No name leaves this type without a permission.
+/// The members of both pools. Every method that returns names checks the caller's permissions.
 pub struct Members {
     lan: Vec<Arc<Member>>,
     wan: Vec<Arc<Member>>,
@@ -29,7 +29,7 @@ pub struct AgentVersions<'a> {
     pub address: IpAddr,
     /// The version of Consul that it is compatible with.
     pub compatible: Option<&'a str>,
-    /// Its own version.
+    /// The agent's release version.
     pub release: Option<&'a str>,
 }
 
@@ -56,7 +56,7 @@ impl Members {
         permissions.filter(self.wan, |member| (Resource::Node, node_in_wan(member)))
     }
 
-    /// The warning about failed members that a change of the keyring has missed.
+    /// The warning about failed members that a keyring change did not reach.
     pub fn keyring_warning(&self, permissions: &Permissions) -> Option<String> {
         let lan = self
             .lan
@@ -69,7 +69,7 @@ impl Members {
         skipped_by_keyring(&lan.chain(wan).collect::<Vec<_>>())
     }
 
-    /// The versions of all members, to be looked up for nodes that a caller has read. Those of the LAN pool come last.
+    /// The versions of all members, for annotating nodes that a caller has read. Members of the LAN pool come last.
     pub fn versions(&self) -> impl Iterator<Item = AgentVersions<'_>> {
         self.wan
             .iter()

@@ -1,7 +1,7 @@
 //! The WAN pool of the servers of all datacenters: its members, and how servers join it.
 //!
-//! It has its own port, and nothing of it reaches Raft: its members' tags contain no Raft id, and the
-//! leader's duties use the LAN pool only.
+//! The WAN pool has its own port, and never affects Raft: its members' tags contain no Raft ID, and the leader's duties use only
+//! the LAN pool.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -37,12 +37,12 @@ pub(crate) const PRIMARY_DATACENTER: &str = "primary_dc";
 const NOT_A_SERVER: &str = "Must be a server to join WAN cluster";
 const WAN_DISABLED: &str = "WAN Federation is disabled";
 
-/// A server's part in the WAN pool.
+/// A server's membership in the WAN pool.
 pub(crate) struct Wan {
     pub(crate) gossip: Gossip,
     /// The server to ask first, by datacenter.
     last: Mutex<BTreeMap<String, SocketAddr>>,
-    /// Where the last round of `retry_join_wan` has found a new primary that it did not join.
+    /// The address of a rebuilt primary that the last `retry_join_wan` round found but did not join.
     new_primary: Mutex<Option<SocketAddr>>,
 }
 
@@ -214,7 +214,7 @@ impl Membership {
                 &self.config.datacenter,
             );
             let fresh = missing.iter().filter(|one| !tried.contains(one));
-            // Together, so that one that does not answer does not delay the others.
+            // Join concurrently, so that an unresponsive server does not delay the others.
             let attempts = fresh.map(|(name, address)| async move {
                 if let Err(error) = wan.gossip.join(&address.to_string(), address.port()).await {
                     // Debug level: the port may be blocked on purpose.

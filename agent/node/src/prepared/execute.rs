@@ -6,14 +6,14 @@ use agent_acl::HIDDEN_SECRET;
 use agent_rpc::{self as rpc, Reply};
 use agent_state::{Answer, PreparedQuery, PreparedSearch, Query, SearchOrigin, ServiceHealth};
 
-/// Whose permissions a read has.
+/// The permissions with which a read is performed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authority<'a> {
-    /// Those of whoever executes the query.
+    /// The permissions of the caller that executes the query.
     Caller,
-    /// The agent's own.
+    /// The agent's own permissions.
     Agent(AgentGrant),
-    /// Those of the token with this secret ID.
+    /// The permissions of the token with this secret ID.
     Token(&'a str),
 }
 
@@ -24,7 +24,8 @@ pub enum Authority<'a> {
 pub struct AgentGrant(());
 
 impl<'a> Authority<'a> {
-    /// The permissions with which a query searches. A client agent is not told the token of a query.
+    /// The permissions with which a query searches. Falls back to the caller's if the token is hidden, as it is on a client
+    /// agent.
     fn of(query: &'a PreparedQuery) -> Self {
         match query.token.as_str() {
             "" | HIDDEN_SECRET => Self::Caller,
@@ -33,9 +34,9 @@ impl<'a> Authority<'a> {
     }
 }
 
-/// Reads the state, with the consistency and the cache of one interface.
+/// Reads the state, with the consistency mode and the cache of the calling interface.
 pub trait Reader: Send {
-    /// Why a lookup fails.
+    /// The error of a failed read.
     type Error: From<rpc::Error> + Send;
 
     /// The datacenter in which the query is executed.
@@ -47,7 +48,7 @@ pub trait Reader: Send {
     /// All datacenters, the nearest first.
     fn datacenters(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>> + Send;
 
-    /// Reads without blocking. `failover` is another datacenter to read in.
+    /// Reads without blocking, in the datacenter `failover` if it is given.
     fn read(
         &mut self,
         authority: Authority<'_>,
@@ -56,7 +57,7 @@ pub trait Reader: Send {
     ) -> impl Future<Output = Result<Reply, Self::Error>> + Send;
 }
 
-/// How an execution ended.
+/// The outcome of executing a prepared query.
 pub enum Outcome<E> {
     /// No query has that name or ID.
     NoSuchQuery,
@@ -70,18 +71,18 @@ pub struct Executed<E> {
     pub query: PreparedQuery,
     /// The matching instances, in the order of the catalog.
     pub instances: Vec<ServiceHealth>,
-    /// The last datacenter of the failover that responded.
+    /// The last failover datacenter that responded.
     pub failed_over_to: Option<String>,
     /// Number of other datacenters that were tried.
     pub failovers: u32,
-    /// Those among them that did not respond.
+    /// The failover datacenters that did not respond, with their errors.
     pub failures: Vec<(String, E)>,
-    /// The request for a server that searches with the query's token.
+    /// The request that asks a server to search with the query's token.
     request: PreparedSearch,
 }
 
 impl<E: From<rpc::Error> + Send> Executed<E> {
-    /// Sorts the instances by their distance from a node, unless they are in a datacenter of the failover.
+    /// Sorts the instances by their distance from a node, unless they come from a failover datacenter.
     ///
     /// # Errors
     /// If a read fails.
@@ -106,6 +107,7 @@ impl<E: From<rpc::Error> + Send> Executed<E> {
                 return Ok(());
             }
         }
+
         let authority = Authority::of(&self.query);
         let from = match origin {
             SearchOrigin::Node(node) => Some(node),
@@ -128,7 +130,7 @@ impl<E: From<rpc::Error> + Send> Executed<E> {
 /// Executes the query with this name or ID. `connect` asks for the service's mesh endpoints.
 ///
 /// # Errors
-/// If a read in the own datacenter fails.
+/// If a read in the local datacenter fails.
 pub async fn execute<R: Reader>(
     reader: &mut R,
     name: &str,
@@ -136,12 +138,13 @@ pub async fn execute<R: Reader>(
 ) -> Result<Outcome<R::Error>, R::Error> {
     let mut query = definition(reader, Authority::Caller, name).await?;
     if query.as_ref().is_some_and(has_hidden_token) {
-        // Whoever executes a query need not know its token.
+        // The caller may execute the query without being allowed to see its token, so read it as the agent.
         query = definition(reader, Authority::Agent(AgentGrant(())), name).await?;
     }
     let Some(query) = query else {
         return Ok(Outcome::NoSuchQuery);
     };
+
     let request = PreparedSearch {
         name: name.to_owned(),
         modify_index: query.modify_index,
@@ -155,6 +158,7 @@ pub async fn execute<R: Reader>(
         refusal: None,
     };
     let mut instances = search.run(reader, None).await?;
+
     let mut failed_over_to = None;
     let mut failovers = 0;
     let mut failures = Vec::new();
@@ -212,12 +216,12 @@ fn has_hidden_token(query: &PreparedQuery) -> bool {
 struct Search<'a, E> {
     request: &'a PreparedSearch,
     query: &'a PreparedQuery,
-    /// Why no server has searched with the query's token, if ACLs then hid instances from the caller.
+    /// The error of the server-side search with the query's token, kept if ACLs then hid instances from the caller.
     refusal: Option<E>,
 }
 
 impl<E: From<rpc::Error> + Send> Search<'_, E> {
-    /// The matching instances in one datacenter. A server searches if this agent may not know the query's token.
+    /// The matching instances in one datacenter. If the query's token is hidden from this agent, a server runs the search.
     async fn run<R: Reader<Error = E>>(
         &mut self,
         reader: &mut R,
@@ -237,10 +241,11 @@ impl<E: From<rpc::Error> + Send> Search<'_, E> {
                     }
                     return self.matching(reply.answer);
                 }
-                // Servers before 0.5.0 do not search for others, so the caller's token has to do.
+                // Servers before 0.5.0 do not support this request, so fall back to the caller's token.
                 Err(error) => refusal = Some(error),
             }
         }
+
         let health = health_query(self.query, self.request.connect);
         let reply = reader
             .read(Authority::of(self.query), failover, health)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent_state::{Answer, SearchOrigin, ServiceHealth};
 use agent_types::coordinate::RttOrder;
 
-/// What a value of `Near` means on this agent, for a client with this address.
+/// Resolves the `Near` value of a query, given this agent's node name and the client's address.
 pub fn origin(near: &str, agent: &str, client: Option<&str>) -> Option<SearchOrigin> {
     Some(match near {
         "" => return None,
@@ -24,7 +24,7 @@ pub fn owner(answer: &Answer) -> Option<String> {
     Some(nodes.first()?.node.clone())
 }
 
-/// The nodes of the instances with a known distance from a node, nearest first. That node itself needs no coordinate.
+/// The instances' nodes whose distance from `from` is known, nearest first. `from` itself comes first, even without a coordinate.
 pub(crate) fn ranking(
     from: &str,
     coordinates: &Answer,
@@ -46,7 +46,7 @@ pub(crate) fn ranking(
     ranking
 }
 
-/// Puts the instances on these nodes first. The sort is stable.
+/// Sorts the instances by the position of their node in `ranking`, with unranked nodes last. The sort is stable.
 pub(super) fn sort(instances: &mut [ServiceHealth], ranking: &[Arc<str>]) {
     let ranks: BTreeMap<&str, usize> = ranking.iter().map(|node| &**node).zip(0..).collect();
     instances.sort_by_key(|entry| {

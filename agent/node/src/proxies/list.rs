@@ -1,4 +1,4 @@
-//! The list of proxies, from the catalog and from what agents report. Pure.
+//! Pure functions that build the list of proxies from the catalog and the agents' reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ const NO_STREAM: &str = "its checks pass, but it has had no stream since its age
 const HIDDEN: &str =
     "hidden: needs service:write on this service, or read access to all services and nodes";
 
-/// The status of a proxy of which no stream is known. One that runs has got its configuration from an earlier process.
+/// The status of a proxy without a known stream. A running proxy got its configuration from an earlier agent process.
 pub(super) fn without_stream(is_running: bool) -> ProxyStatus {
     let (state, reason) = if is_running {
         (ProxyState::Disconnected, NO_STREAM)
@@ -51,6 +51,7 @@ pub(super) fn join<'a>(
             *best = report;
         }
     }
+
     let sees_catalog = permissions.sees_catalog();
     let mut list = ProxyList::default();
     for proxy in registered {
@@ -83,7 +84,8 @@ pub(super) fn join<'a>(
     list
 }
 
-/// Adds what the other servers know. `None` stands for one that has not responded. `agents` are the gossip members.
+/// Merges the rows of the other servers into `own`. `None` stands for a server that did not respond. `agents` are the gossip
+/// members.
 pub(super) fn merge(
     mut own: ProxyList,
     others: Vec<Option<Vec<ProxyStatus>>>,

@@ -8,16 +8,16 @@ use tokio::time::Instant;
 use super::list::is_more_current;
 use agent_rpc::{ProxyState, ProxyStatus};
 
-/// How long a proxy that was in sync may work on a change before it counts as behind.
+/// How long an in-sync proxy may take to acknowledge a change before it counts as behind.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The reason of a proxy that is behind, although its agent has no trouble.
+/// The reason shown for a proxy that is behind although its agent is healthy.
 const UNACKNOWLEDGED: &str = "Envoy has not yet acknowledged its current configuration: it is starting, overloaded, or gets changes faster than it applies them";
 
 /// Time after which a refused proxy counts as disconnected. Envoy tries again within 30 s.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(120);
 
-/// Limits of what is kept of ended streams. Anybody can open one, under any name.
+/// Limits on the number and name size of remembered ended streams, because any caller can open a stream under any name.
 const ENDED_MAX: usize = 8192;
 const NAME_BYTES_MAX: usize = 512;
 
@@ -25,7 +25,7 @@ const NAME_BYTES_MAX: usize = 512;
 #[derive(Default)]
 pub struct Streams {
     open: BTreeMap<u64, OpenStream>,
-    /// By node and ID, with the time of the end.
+    /// Ended streams by node and proxy ID, with the time at which they ended.
     ended: BTreeMap<(String, String), (Instant, ProxyStatus)>,
 }
 
@@ -34,7 +34,7 @@ pub struct Streams {
 pub struct OpenStream {
     /// The status that the stream reports.
     pub status: ProxyStatus,
-    /// Since when a proxy that was in sync lacks a change.
+    /// When an in-sync proxy started waiting for a change that it has not yet acknowledged.
     pub changing_since: Option<Instant>,
 }
 

@@ -30,6 +30,7 @@ pub(super) async fn copy_acl(
             return Ok(Position::default());
         }
     }
+
     let copied = replicate_acl(server, own_route, primary, last_index).await;
     let now_ms = server.env.clock.unix_ms();
     server.update_replication_status(|status| match &copied {
@@ -72,12 +73,14 @@ async fn replicate_acl(
     };
     let index = primary.read(Query::Acl(AclQuery::Grants), options).await?;
     let index = index.index;
+
     // Tables that were never written have the index 1.
     if index > 1 && server.shared.load().acl().reset_index() == 0 {
-        // Without any stored row, anybody could bootstrap this datacenter after its promotion.
+        // Store the anonymous token: with empty ACL tables, any caller could bootstrap ACLs after this datacenter is promoted.
         let step = AclCommand::set_token(Box::new(AclToken::anonymous()), 0);
         own_route.propose(Command::Acl(step)).await?;
     }
+
     let ask = async |query| {
         primary
             .read(Query::Acl(query), ReadOptions::default())
@@ -99,11 +102,13 @@ async fn replicate_acl(
     if let Some(why) = wanted.unusable().filter(|_| copies_tokens) {
         return Err(Error::Refused(why.to_owned()).into());
     }
+
     verified.confirm(primary, server).await?;
     if !(copies_tokens || server.resolves_in_primary()) {
         // A snapshot with tokens was restored meanwhile.
         return Ok((Position::default(), (0, 0, 0)));
     }
+
     let local = server.local_rows()?;
     let steps = steps(&wanted, &local, server.env.clock.unix_ms());
     let steps = steps.into_iter().map(|step| {

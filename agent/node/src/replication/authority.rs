@@ -1,5 +1,5 @@
-//! Certificate authority of a secondary datacenter. The leader uses the primary datacenter's roots, and its own signing
-//! key has an intermediate certificate from the leader there. If the primary's servers fail, it retries later.
+//! The CA of a secondary datacenter. The leader uses the primary datacenter's roots, and has the primary's leader sign an
+//! intermediate certificate for its own signing key. If the primary's servers fail, it retries later.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use agent_raft::run_blocking;
 use agent_rpc::{Answer, ReplicationProblem, Request};
 use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query};
 
-/// Attempts per change, because each one fails if another change of the authority is applied first.
+/// Maximum number of attempts per change. An attempt fails if another CA change is applied first.
 const ATTEMPTS_MAX: usize = 5;
 
 /// Timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Waits for a change of the primary's roots, or until a renewal is due, and updates the local authority.
+/// Waits for a change of the primary's roots, or until a renewal is due, and updates the local CA.
 pub(super) async fn follow_primary_ca(
     server: &Server,
     primary: Route<'_>,
@@ -38,6 +38,7 @@ pub(super) async fn follow_primary_ca(
         return Err(Error::Unknown.into());
     };
     verified.confirm(primary, server).await?;
+
     for _ in 0..ATTEMPTS_MAX {
         let deadline = Instant::now() + STEP_TIMEOUT;
         server.up_to_date(deadline).await?;

@@ -19,27 +19,29 @@ use agent_state::{
     GLOBAL_READ_ONLY, PrimaryLineage, Query, Store, TokenFilter, entries,
 };
 
-/// Most clusters in a lineage. Each rebuild of the primary adds one.
+/// Maximum number of clusters in a lineage. Each rebuild of the primary adds one.
 const CLUSTERS_MAX: usize = 16;
 
-/// The ID of a cluster that may be replicated from.
+/// The cluster ID of a primary that is verified as safe to replicate from.
 pub(super) struct VerifiedPrimary(Uuid);
 
 impl VerifiedPrimary {
-    /// Checks the primary's current cluster, and records it. Must precede the reads: a restore may come after them.
+    /// Verifies the primary's current cluster, and records it. Call this before reading the data, because the primary may be
+    /// restored after the reads.
     pub(super) async fn new(route: Route<'_>, server: &Server) -> Result<Self, ReplicationProblem> {
         let (mut found, member) = route.identify_primary().await?;
         let deadline = Instant::now() + WAIT_MAX;
         server.up_to_date(deadline).await?;
         let store = Store::clone(&server.shared.load());
         let verified = Self(found.clusters[0]);
-        // A former primary's record of itself says nothing about data from the snapshot of another cluster.
+
+        // Ignore a former primary's record of itself if its data has since been restored from another cluster's snapshot.
         let record = store.primary().filter(|known| {
             known.datacenter != server.config.datacenter
                 || server.consensus.restored_from().is_none()
         });
         let is_new = match record {
-            // The configuration names another primary: after a promotion, or because this datacenter was its own.
+            // The configuration names a different primary: after a promotion, or because this datacenter was the primary.
             Some(known) if known.datacenter != found.datacenter => false,
             Some(known) if found.continues(known) => {
                 add_clusters(&mut found, known.clusters.iter().copied());
@@ -49,10 +51,11 @@ impl VerifiedPrimary {
             // Data of 0.4.0 and restored snapshots have no record.
             None => match has_other_data(route, server, &store).await? {
                 Some(is_other) => is_other,
-                // Not recorded, so that the data is compared as soon as the token can read it.
+                // Record nothing, so that the data is compared as soon as the token can read it.
                 None => return Ok(verified),
             },
         };
+
         if is_new && has_replicated_data(route, &store) {
             return Err(ReplicationProblem::NewPrimary(member.addr));
         }
@@ -78,7 +81,7 @@ impl VerifiedPrimary {
 }
 
 impl Server {
-    /// Whether gossip shows a primary that does not continue the recorded one.
+    /// Whether gossip shows a primary that is neither the recorded cluster nor restored from it.
     pub(crate) fn sees_new_primary(&self, store: &Store) -> bool {
         let name = &self.config.primary_datacenter;
         let servers = self.primary_servers();
@@ -97,10 +100,10 @@ impl Server {
 }
 
 impl Route<'_> {
-    /// Lets this datacenter replicate from the primary's current cluster, whatever data that has.
+    /// Allows this datacenter to replicate from the primary's current cluster, regardless of that cluster's data.
     ///
     /// # Errors
-    /// If this is no server of a secondary datacenter, a leader is missing, or the caller lacks `operator:write`.
+    /// If this is not a server of a secondary datacenter, a leader is missing, or the caller lacks `operator:write`.
     pub async fn accept_primary(self) -> Result<(), Error> {
         if !self.router.config.is_secondary() {
             let why = "this is the primary datacenter: accept it on a server of each secondary";
@@ -111,9 +114,9 @@ impl Route<'_> {
         self.propose(command).await.map(drop)
     }
 
-    /// The lineage of the cluster that answers for the primary, and one of its servers.
+    /// The lineage of the primary datacenter's current cluster, and one of its servers.
     async fn identify_primary(&self) -> Result<(PrimaryLineage, Arc<Member>), Error> {
-        // Gossip first: after the consistent read, the leader has applied each restore that was announced.
+        // Read gossip first: after the consistent read below, the leader has applied every restore that gossip announced.
         let servers = self.server().map_or_else(Vec::new, Server::primary_servers);
         let cluster = self.primary_cluster().await?;
         let found = lineage(&self.router.config.primary_datacenter, cluster, &servers);
@@ -127,7 +130,7 @@ impl Route<'_> {
         }
     }
 
-    /// Reads without a token, because a rebuilt primary knows none.
+    /// Reads in the primary datacenter without a token, because a rebuilt primary knows no tokens.
     async fn read_in_primary(&self, query: Query) -> Result<Answer, Error> {
         let config = &self.router.config;
         let agent = self.scope.with_caller(Caller::Agent);
@@ -140,7 +143,7 @@ impl Route<'_> {
     }
 }
 
-/// A cluster, with the restores that its servers announce.
+/// The lineage of a cluster: its ID, and the IDs that its servers announce it was restored from.
 fn lineage(datacenter: &str, cluster: Uuid, servers: &[Arc<Member>]) -> PrimaryLineage {
     let mut found = PrimaryLineage {
         datacenter: datacenter.to_owned(),
@@ -190,7 +193,7 @@ fn has_intermediate(store: &Store) -> bool {
     roots.any(|root| root.active && intermediate_validity(root).is_some())
 }
 
-/// Whether the own intermediate certificate is from another CA than the primary's; `None` without one.
+/// Whether the local intermediate certificate was issued by a CA other than the primary's; `None` if there is none.
 async fn has_other_ca(route: Route<'_>, store: &Store) -> Result<Option<bool>, Error> {
     if !route.router.config.connect.enabled || !has_intermediate(store) {
         return Ok(None);
@@ -212,7 +215,7 @@ async fn has_other_acls(
     server: &Server,
     store: &Store,
 ) -> Result<Option<bool>, Error> {
-    // ACLs that were bootstrapped here are no copy.
+    // ACLs that were bootstrapped locally are not replicated data.
     if store.acl().bootstrapped() != 0
         || !(server.config.copies_tokens() || server.resolves_in_primary())
     {
@@ -240,7 +243,7 @@ async fn has_other_entries(route: Route<'_>, store: &Store) -> Result<bool, Erro
         kind: String::new(),
     };
     let mut own = entry_keys(store.query(&query));
-    // The entries of a former primary, which has its own CA or ACLs, are no copy.
+    // The entries of a former primary, recognized by its own CA or ACLs, are not replicated data.
     let has_own_ca = !store.ca_roots().is_empty() && !has_intermediate(store);
     if own.is_empty() || has_own_ca || store.acl().bootstrapped() != 0 {
         return Ok(false);

@@ -66,7 +66,7 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Waits for the silent servers, when no other is left.
+    /// Waits for a late response from the silent servers, once no other server is left to try.
     pub(super) async fn late_response(&mut self) -> Option<Response> {
         loop {
             if let (_, Some(response)) = self.open.next().await? {
@@ -77,7 +77,7 @@ impl<'a> Attempts<'a> {
 }
 
 impl Router {
-    /// Waits until a server has been silent for a random time, so that a busy one does not lose all its clients at once.
+    /// Waits until a server has been silent for a random time, so that a busy server does not lose all its clients at once.
     async fn until_silent(&self, monitor: &Subscription, is_blocking: bool) {
         loop {
             monitor.wait_for(|now| now != Liveness::Responding).await;
@@ -85,7 +85,7 @@ impl Router {
             let spread = if is_blocking && !self.config.server {
                 BLOCKING_SPREAD_TIME
             } else {
-                // The next server needs time to respond, too.
+                // Leave enough of the timeout for the next server to respond.
                 self.spread_time().min(CALL_TIMEOUT / 2)
             };
             let delay = self.env.random.time_below(spread);

@@ -23,7 +23,7 @@ use agent_state::Query;
 use entries::Entries;
 use known::Known;
 
-/// Longest query that is cached, with its token. A server, too, keeps copies of it for as long as the entry exists.
+/// Maximum size of a cached query, including its token. The server also keeps copies of the query while the entry exists.
 const KEY_BYTES_MAX: usize = 2048;
 
 /// Time without a read after which an entry is dropped. Consul's value.
@@ -32,18 +32,18 @@ const UNUSED_TIME_MAX: Duration = Duration::from_secs(72 * 3600);
 /// Time limit of the blocking queries that refresh an entry. Consul's value.
 const REFRESH_WAIT: Duration = Duration::from_secs(600);
 
-/// Interval at which an entry is read again while no server has a leader. One of them may still know more than the entry.
+/// Refresh interval while no server has a leader. A server may still have newer data than the entry.
 const OUTAGE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Pauses after a refresh that has failed, or has returned without a change.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
-/// Which cached results a read accepts. Times are in seconds.
+/// Limits on the age of cached results that a read accepts, in seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CacheControl {
-    /// The age from which the servers are asked instead.
+    /// The age at which the cache is bypassed and the servers are queried.
     pub max_age: Option<u32>,
-    /// The age up to which the cached result is used if that fails.
+    /// The age up to which the cached result is still used if the servers cannot be queried.
     pub stale_if_error: Option<u32>,
 }
 
@@ -60,12 +60,12 @@ struct Entry {
 enum State {
     Loading,
     Known(Known),
-    /// There is no result, or the token may no longer read it. The entry is gone from the cache.
+    /// The first read failed, or the token may no longer read the result. The entry has been removed from the cache.
     Failed(Error),
 }
 
 impl Entry {
-    /// Whether `state` is that of this entry, and not of an earlier one with the same key.
+    /// Whether `state` belongs to this entry, and not to an earlier entry with the same key.
     fn has(&self, state: &watch::Sender<State>) -> bool {
         self.state.same_channel(&state.subscribe())
     }
@@ -78,7 +78,7 @@ impl Cache {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries<Key, Arc<Entry>>> {
-        // A panic leaves no change half done.
+        // Poisoning is harmless, because a panic cannot leave a partial update.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -131,7 +131,8 @@ impl Route<'_> {
             State::Failed(_) => true,
         };
         let is_hit = has_result(&changes.borrow());
-        // These fail only when the node shuts down.
+
+        // These waits fail only when the node shuts down.
         let _ = timeout(options.wait, changes.wait_for(has_result))
             .await
             .map(drop);
@@ -144,6 +145,7 @@ impl Route<'_> {
             Ok(State::Failed(error)) => return Err(error),
             Ok(State::Loading) | Err(_) => return Err(Error::ShuttingDown),
         };
+
         let age = known.age(Instant::now());
         if options.max_stale.is_some_and(|max| age > max) {
             let options = ReadOptions {
@@ -155,8 +157,10 @@ impl Route<'_> {
                 .await
                 .map(Found::from);
         }
+
         let is_below = |seconds: u32| age < Duration::from_secs(seconds.into());
-        // The refresh has failed already. Another attempt would hold each request for `rpc_hold_timeout`.
+        // Serve the stale result if the refresh has already failed: another attempt would block each request for
+        // `rpc_hold_timeout`.
         let may_serve_stale = !known.is_current() && control.stale_if_error.is_some_and(is_below);
         if is_hit && !may_serve_stale && !control.max_age.is_none_or(is_below) {
             match Box::pin(self.read_from_servers(query, options)).await {
@@ -166,6 +170,7 @@ impl Route<'_> {
                 Err(_) => {}
             }
         }
+
         let mut found = Found::from(known.reply.clone());
         if !known.is_current() {
             (found.known_leader, found.last_contact) = (false, age);
@@ -185,6 +190,7 @@ impl Route<'_> {
         if key.bytes() > KEY_BYTES_MAX {
             return Ok(None);
         }
+
         let (sender, state) = watch::channel(State::Loading);
         let router = self.router.clone();
         let scope = self.scope.clone();
@@ -204,7 +210,7 @@ impl Route<'_> {
         let cache = &self.router.forwarded.cache;
         let mut pauses = PAUSES;
         let mut known: Option<Known> = None;
-        // A refused refresh would keep a failed instance or a withdrawn intention in the cache.
+        // Refreshes bypass rate limits. A refused refresh would keep a failed instance or a deleted intention in the cache.
         let mut unlimited = self.scope.clone();
         unlimited.limited_by = LimitedBy::Nobody;
         loop {
@@ -220,6 +226,7 @@ impl Route<'_> {
                 }
                 (Err(_), Some(known)) => known.after_failure(now),
             };
+
             let was_current = known.as_ref().is_some_and(Known::is_current);
             let is_current = next.is_current();
             let has_changed = known.is_none_or(|known| {
@@ -231,6 +238,7 @@ impl Route<'_> {
             state.send_replace(State::Known(next.clone()));
             known = Some(next);
             cache.forget_entry(key, &state, |used| used.elapsed() > UNUSED_TIME_MAX);
+
             if is_current && has_changed {
                 pauses.reset();
             } else if is_current || was_current || self.scope.remote_datacenter.is_some() {
@@ -249,7 +257,7 @@ impl Route<'_> {
     ) -> Result<Arc<Reply>, Error> {
         let min_index = known.filter(|known| known.is_current());
         let min_index = min_index.map_or(0, |known| known.reply.index);
-        // Any server will do, as in Consul: the result is used for a while anyway.
+        // Use a stale read, as Consul does, because the result is cached for a while anyway.
         let options = ReadOptions::stale_after(min_index, REFRESH_WAIT);
         let reply = match (min_index, &self.scope.remote_datacenter) {
             (0, None) => self.read_from_servers(query, &options).await?,
@@ -264,7 +272,7 @@ impl Route<'_> {
                 Arc::new(read.await?)
             }
         };
-        // Only the leader can tell a cluster that was rolled back from a server that lacks the state.
+        // If the index went backwards, ask the leader: only it can distinguish a rolled-back cluster from a lagging server.
         match known {
             Some(known) if is_current(&reply) && reply.index < known.reply.index => {
                 self.read_from_servers(query, &ReadOptions::default()).await

@@ -1,7 +1,7 @@
 //! Ends blocking queries on a server that has lost its leader or its quorum.
 //!
-//! Its state no longer changes, while the other servers may go on. An agent that waits there would see nothing until its
-//! wait ends.
+//! The state of such a server no longer changes, while the other servers may continue. An agent with a blocking query there would
+//! see no change until the query times out.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::{Consistency, Error, ReadOptions, Server};
 
-/// Time without a leader from which a server counts as cut off. An election takes less.
+/// Time without a leader after which a server counts as cut off. Longer than an election.
 pub(super) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Interval of the check for a leader. One task checks for all blocking queries, so that they need no timers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// When this server last kept up with a leader; `None` while it does. Until then, every check wakes the receivers.
+/// When this server last kept up with a leader; `None` while it does. While it is set, every check wakes the receivers.
 #[derive(Default)]
 pub(crate) struct LeaderlessSince(watch::Sender<Option<Instant>>);
 
@@ -41,7 +41,7 @@ impl Server {
     /// Runs a read until this server has been without a leader for longer than `limit`.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] then, after which an agent asks another server.
+    /// [`Error::NoLeader`] when the limit is exceeded. The requesting agent then tries another server.
     pub(crate) fn unless_cut_off<T>(
         &self,
         limit: Option<Duration>,

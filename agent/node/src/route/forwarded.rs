@@ -1,6 +1,6 @@
 //! Reads that another agent answers: all reads of a client, and those of a server in another datacenter.
 //!
-//! Identical blocking queries share one request, so that any number of watchers costs the servers what one does.
+//! Identical blocking queries share one request, so that any number of watchers costs the servers as much as one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,11 +19,11 @@ use crate::{Caller, Consistency, Error, Found, ReadOptions, Reply, Route, Router
 use agent_rpc::Request;
 use agent_state::Query;
 
-/// A blocking query may end earlier or later by one part in this many of its time, as with Consul's jitter.
+/// A blocking query may end early or late by its wait time divided by this number, like Consul's jitter.
 const TOLERANCE_FRACTION: u32 = 16;
 
-/// Most reads of the whole catalog that a client sends at once, and how long further ones wait. Each reply is one frame,
-/// which takes memory on both sides, and which session renewals on the same connection wait for.
+/// Maximum number of concurrent whole-catalog reads on a client, and how long further ones wait. Each reply is one frame, which
+/// takes memory on both sides, and delays session renewals on the same connection.
 const WHOLE_CATALOG_READS_MAX: usize = 2;
 const WHOLE_CATALOG_WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -51,7 +51,7 @@ impl Default for ForwardedReads {
 
 impl ForwardedReads {
     fn in_flight(&self) -> MutexGuard<'_, BTreeMap<Key, (Instant, WeakShared<PendingRead>)>> {
-        // A panic leaves no change half done.
+        // Poisoning is harmless, because a panic cannot leave a partial update.
         let all = self.in_flight.lock();
         all.unwrap_or_else(PoisonError::into_inner)
     }
@@ -73,7 +73,7 @@ impl Key {
     }
 }
 
-/// Removes the entry of a request when that has ended, or when nobody waits for it any more.
+/// Removes a request's `in_flight` entry when the request completes, or its last waiter is dropped.
 struct InFlight {
     router: Arc<Router>,
     key: Key,
@@ -169,7 +169,7 @@ impl Route<'_> {
     async fn read_shared(&self, query: &Query, options: &ReadOptions) -> Result<Arc<Reply>, Error> {
         let until = Instant::now() + options.wait;
         let tolerance = options.wait / TOLERANCE_FRACTION;
-        // The reply of a request that ended without a change. It is still right while the next one waits.
+        // The reply of a request that timed out without a change. It stays valid while the next request waits.
         let mut unchanged = None;
         loop {
             let latest_end = unchanged.is_none().then_some(until + tolerance);
@@ -225,7 +225,7 @@ impl Route<'_> {
     }
 }
 
-/// Whether the answer has a row for about every instance.
+/// Whether the answer has roughly one row per instance in the catalog.
 fn is_of_whole_catalog(query: &Query) -> bool {
     match query {
         Query::Instances { .. } | Query::NodeInfos { node: None } => true,

@@ -1,7 +1,7 @@
-//! What a read has found, before its answer is built.
+//! The result of a read, before its answer is built.
 //!
-//! Waiting, consistency and permissions are settled by then. So requests that have found the same can share one answer,
-//! and a large one can be built on the pool.
+//! Blocking, consistency and permissions have already been handled at this point. So requests with the same result can share one
+//! answer, and a large answer can be built on the thread pool.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,11 +14,11 @@ use agent_acl::{Denied, Permissions};
 use agent_rpc::Reply;
 use agent_state::{Answer, Node, Query, SMALL_ROWS_MAX, Service, ServiceHealth, Store};
 
-/// Estimated memory of a row in an answer: pointers into the state or the name of a key, and a decoded copy.
+/// Estimated memory of a row in an answer: for a row that points into the state or holds a key name, and for a decoded copy.
 const STATE_ROW_BYTES: usize = 48;
 const REPLY_ROW_BYTES: usize = 640;
 
-/// About how much memory so many decoded rows take, with their texts, which may have any length.
+/// Estimated memory of `rows` decoded rows, including their strings, which may have any length.
 pub(crate) fn decoded_bytes(rows: usize, content: &impl Serialize) -> usize {
     rows * REPLY_ROW_BYTES + encoded_bytes(content)
 }
@@ -28,27 +28,28 @@ fn encoded_bytes(content: &impl Serialize) -> usize {
     postcard::serialize_with_flavor(content, size).unwrap_or(0)
 }
 
-/// The source of the answer to a query. Each method takes the query that it was found for.
+/// The source of the answer to a query. Methods must be passed the same query that produced it.
 pub struct Found {
     source: Source,
     /// `X-Consul-KnownLeader`.
     pub known_leader: bool,
     /// `X-Consul-LastContact`.
     pub last_contact: Duration,
-    /// For a hit in the agent cache: for how long the servers have not confirmed the result.
+    /// For a hit in the agent cache: the time since the servers last confirmed the result.
     pub cache_age: Option<Duration>,
-    /// For a client's read of the whole catalog: lets the next one begin, once this one has its memory and its answer.
+    /// For a client's whole-catalog read: the concurrency permit, held until this read has reserved its memory and built its
+    /// answer.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 pub(crate) enum Source {
-    /// A version of this server's state, and the token that limits the answer.
+    /// A version of this server's state, and the permissions that filter the answer.
     State(Arc<Store>, Permissions),
-    /// The reply of another agent, which other reads may have too.
+    /// The reply of another agent, which may be shared with other reads.
     Reply(Arc<Reply>),
 }
 
-/// Identifies an answer: reads of the same query with equal versions have the same.
+/// Identifies an answer: reads of the same query with equal versions have the same answer.
 #[derive(Clone)]
 pub enum Version {
     /// The index of the answer's last change, and the permissions unless they make no difference.
@@ -74,7 +75,7 @@ impl PartialEq for Version {
 }
 
 impl Version {
-    /// Whether requests may still find this version after one has found `other`.
+    /// Whether a read may still return this version after another read has returned `other`.
     pub fn is_as_recent_as(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::State(index, _), Self::State(other, _)) => index >= other,
@@ -97,7 +98,7 @@ impl From<Arc<Reply>> for Found {
 }
 
 impl Found {
-    /// A version of the state, for a query.
+    /// Creates the result of a query on one version of the state.
     ///
     /// # Errors
     /// If the caller may not run the query.
@@ -126,7 +127,7 @@ impl Found {
         }
     }
 
-    /// About how much memory the answer takes at most.
+    /// Estimated upper bound of the answer's memory.
     pub fn bytes(&self, query: &Query) -> usize {
         match &self.source {
             Source::State(..) => self.rows(query) * STATE_ROW_BYTES,
@@ -134,7 +135,7 @@ impl Found {
         }
     }
 
-    /// The memory of a row of the answer, without its texts.
+    /// The memory of one row of the answer, excluding its strings.
     pub(crate) fn row_bytes(&self, query: &Query) -> usize {
         match (&self.source, query) {
             (Source::Reply(_), _) | (_, Query::Merged(_)) => REPLY_ROW_BYTES,
@@ -142,7 +143,7 @@ impl Found {
         }
     }
 
-    /// About how much memory the answer takes that was built from this.
+    /// Estimated memory of `answer`, which was built from this result.
     pub(crate) fn bytes_of(&self, query: &Query, answer: &Answer) -> usize {
         let owns_texts = matches!(self.source, Source::Reply(_))
             || matches!(query, Query::KvKeys { .. } | Query::Merged(_));
@@ -154,7 +155,7 @@ impl Found {
         &self.source
     }
 
-    /// Builds the answer on the calling thread. Also returns whether ACLs hide a part.
+    /// Builds the answer on the calling thread. Also returns whether ACLs filtered it.
     pub(crate) fn answer(&self, query: &Query) -> (Answer, bool) {
         match &self.source {
             Source::State(store, permissions) => permissions.answer(store, query),
@@ -162,7 +163,7 @@ impl Found {
         }
     }
 
-    /// About how many rows the answer has at most.
+    /// Estimated upper bound of the number of rows in the answer.
     pub fn rows(&self, query: &Query) -> usize {
         match &self.source {
             Source::State(store, _) => store.rows(query),
@@ -203,7 +204,7 @@ impl Found {
         }
     }
 
-    /// Builds the answer, on the pool if it is large. The caller then goes on there until it waits.
+    /// Builds the answer, on the thread pool if it is large. The calling task then stays on the pool until it next waits.
     pub async fn reply(self, query: &Query) -> Reply {
         if self.is_large(query) {
             agent_env::move_to_pool().await;
@@ -211,7 +212,7 @@ impl Found {
         self.reply_here(query)
     }
 
-    /// Builds the answer on the calling thread, without what the token may not read.
+    /// Builds the answer on the calling thread, filtered by the token's permissions.
     pub fn reply_here(self, query: &Query) -> Reply {
         let (store, permissions) = match self.source {
             Source::State(store, permissions) => (store, permissions),

@@ -1,4 +1,4 @@
-//! Where a client sends requests for the leader.
+//! Tracks the leader's address on a client, and sends requests to it.
 //!
 //! A leader that is cut off from the other servers still accepts requests for a while. So a client whose request is slow
 //! asks another server whether there is a new leader. If the others keep naming a leader to which the client cannot connect,
@@ -22,13 +22,14 @@ use agent_rpc::{Answer, Request, Response};
 /// Minimum interval at which a client with a slow request asks another server for the leader.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long connections to a leader must fail before requests are relayed. Longer than the others need to notice its death.
+/// How long connections to a leader must fail before requests are relayed. Longer than the other servers need to detect a dead
+/// leader.
 const UNREACHABLE_TIME: Duration = Duration::from_secs(2);
 
 /// How long requests are relayed before the next direct attempt, which may delay them by a second.
 const RELAY_TIME: Duration = Duration::from_secs(30);
 
-/// What a client knows about the leader.
+/// A client's last known leader address, and its failures to reach that leader.
 #[derive(Default)]
 pub(crate) struct LeaderHint {
     state: Mutex<HintState>,
@@ -44,7 +45,7 @@ struct HintState {
     failures: Option<Failures>,
 }
 
-/// Attempts to reach one leader that have failed in a row.
+/// Consecutive failed attempts to reach one leader.
 #[derive(Clone, Copy)]
 struct Failures {
     leader: SocketAddr,
@@ -191,7 +192,7 @@ impl Route<'_> {
         Response(Err(Error::NoLeader))
     }
 
-    /// Has `follower` forward a request to its leader.
+    /// Asks `follower` to forward a request to its leader.
     async fn relay(&self, follower: SocketAddr, request: &Request, deadline: Instant) -> Response {
         let request = Request::InDatacenter {
             datacenter: self.router.config.datacenter.clone(),
@@ -201,7 +202,7 @@ impl Route<'_> {
         self.ask(follower, &request, deadline).await
     }
 
-    /// Returns when another leader than `old` is known.
+    /// Returns when a leader other than `old` is known.
     async fn until_replaced(&self, old: SocketAddr) {
         let hint = &self.router.leader_hint;
         let interval = SEARCH_INTERVAL.max(self.router.spread_time());
@@ -231,7 +232,7 @@ impl Route<'_> {
         Some(leader)
     }
 
-    /// A random one of the other servers that are alive and not silent.
+    /// A random live and responsive server other than `excluded`.
     fn server_other_than(&self, excluded: SocketAddr) -> Option<SocketAddr> {
         let mut others = self.router.membership.alive_servers();
         others.retain(|server| {

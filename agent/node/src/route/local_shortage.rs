@@ -1,4 +1,4 @@
-//! Reports a connection that fails for a shortage on this machine, which would otherwise look like a missing server.
+//! Logs connection failures caused by local resource exhaustion, which would otherwise look like a missing server.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use agent_env::Shortage;
 use agent_env::connection_limit::LimitWarning;
 use agent_raft::transport;
 
-/// Logs the error of a call if it is such a shortage, at most once a minute.
+/// Logs the error of a call if local resource exhaustion caused it, at most once a minute.
 pub(super) fn report(error: &transport::Error) {
     static WARNING: LimitWarning = LimitWarning::new();
     let transport::Error::Connect { source, .. } = error else {

@@ -1,4 +1,4 @@
-//! Searches with the token of a prepared query, for agents that may not know it.
+//! Runs a prepared query's search with the query's token, on behalf of agents that may not see the token.
 
 use futures::future::BoxFuture;
 
@@ -33,12 +33,13 @@ impl<'a> Route<'a> {
                 return Err(Error::Refused("Query not found".to_owned()));
             };
             let query = render(&query, &search.name).map_err(Error::Refused)?;
+
             let mut scope = match query.token.as_str() {
                 "" => self.scope.clone(),
                 secret => self.scope.with_secret(secret),
             };
             if let Some(datacenter) = &search.failover {
-                // Servers may disagree on which datacenters are the nearest.
+                // With `nearest_n`, allow any datacenter, because servers may disagree on which are the nearest.
                 let failover = &query.service.failover;
                 if failover.nearest_n == 0 && !failover.datacenters.contains(datacenter) {
                     return Err(Error::Refused(format!(
@@ -47,6 +48,7 @@ impl<'a> Route<'a> {
                 }
                 scope = scope.for_datacenter(datacenter, &server.config);
             }
+
             let scope = scope.without_rate_limits();
             let route = self.with(&scope);
             let mut reply = route

@@ -60,7 +60,7 @@ impl<'a> Route<'a> {
         server.is_some_and(|server| server.is_unchanged(&self.scope.caller, query, options, index))
     }
 
-    /// The result of a read that is refused, or that needs neither a wait nor another agent.
+    /// The result of a read that is refused, or that can be answered locally without waiting. `None` for other reads.
     fn find_at_once(&self, query: &Query, options: &ReadOptions) -> Option<Result<Found, Error>> {
         if let Err(refused) = self.check_rate_limit(|| Operation::of_query(query)) {
             return Some(Err(refused));
@@ -106,6 +106,7 @@ impl<'a> Route<'a> {
                 ))
                 .await;
             }
+
             if options.consistency == Consistency::Stale
                 && let Some(found) = server
                     .read_stale(&self.scope.caller, query, options, until)
@@ -113,6 +114,7 @@ impl<'a> Route<'a> {
             {
                 return found;
             }
+
             self.router
                 .retry_while_leaderless(until + CALL_TIMEOUT, || async move {
                     if server.leads() {

@@ -17,11 +17,11 @@ use agent_raft::{BatchQueue, Batcher};
 use agent_rpc::{Answer, Request};
 use agent_state::Query;
 
-/// Time for which a read waits until this server has applied the leader's index. Usually 2 ms, until the next message
-/// with the commit index. If the server lags more, the leader answers.
+/// How long a read waits for this server to apply the read index. That usually takes 2 ms, until the next message with the commit
+/// index. If the server lags more, the read is forwarded to the leader.
 const CATCH_UP: Duration = Duration::from_millis(50);
 
-/// Most concurrent calls to the leader. A read may only share a call that is sent after the read arrived.
+/// Maximum number of concurrent calls to the leader. A read may only share a call that is sent after the read arrived.
 const CONCURRENT_CALLS_MAX: usize = 1;
 
 type Caller = oneshot::Sender<Result<u64, Error>>;
@@ -98,7 +98,7 @@ impl Route<'_> {
         until: Instant,
     ) -> Result<Found, Error> {
         let quorum = options.consistency == Consistency::Consistent;
-        // Boxed, so that steps before the wait take no memory during it: thousands of reads may wait.
+        // Boxed, so that this step takes no memory during the long wait below: thousands of reads may be waiting.
         let index = match Box::pin(self.leader_read_index(server, quorum, until)).await {
             Ok(index) => index,
             // A leader of an older version does not support ReadIndex.

@@ -106,7 +106,7 @@ impl Route<'_> {
         })
     }
 
-    /// The servers to which requests for a datacenter are sent next, and whether these belong to it.
+    /// The next-hop servers for requests to a datacenter, and whether they are in that datacenter.
     pub(super) fn next_servers(&self, datacenter: &str) -> Result<(Vec<SocketAddr>, bool), Error> {
         match (&self.router.membership.wan, self.server()) {
             (Some(wan), _) => {
@@ -170,7 +170,7 @@ impl Route<'_> {
     /// The rules of the caller's token in this route's datacenter.
     pub(crate) async fn token_rules(self) -> Result<Answer, Error> {
         if let Some(datacenter) = &self.scope.remote_datacenter {
-            // Without the secret, because that of a local token must stay here.
+            // Omit the secret, because a local token's secret must not leave this datacenter.
             let request = || Request::TokenRules(Secret::default());
             let deadline = Instant::now() + CALL_TIMEOUT;
             return self.ask_datacenter(datacenter, request, deadline).await;
@@ -184,7 +184,7 @@ impl Route<'_> {
     /// Sends a request to any server of this datacenter, for clients.
     pub(crate) async fn ask_servers(self, request: &Request) -> Result<Answer, Error> {
         let timeout = match request {
-            // The server waits for silent members, so that it can name them.
+            // Allow more time, because the server waits for unresponsive members in order to name them.
             Request::Keyring { .. } => PROPOSE_TIMEOUT,
             _ => CALL_TIMEOUT,
         };
@@ -194,7 +194,7 @@ impl Route<'_> {
             .await
     }
 
-    /// As [`Self::ask_servers`], without waiting for a server that can answer.
+    /// As [`Self::ask_servers`], but does not retry while no server can answer.
     pub(crate) async fn ask_servers_once(
         self,
         request: &Request,
@@ -203,7 +203,8 @@ impl Route<'_> {
         self.ask_any(request, Instant::now() + limit).await.0
     }
 
-    /// The scope for another datacenter, which does not know local tokens: the anonymous token takes their place.
+    /// The scope for a request to another datacenter. Local tokens are unknown there, so they are replaced by the anonymous
+    /// token.
     fn without_local_token(&self) -> Scope {
         let (Some(server), Caller::Token(secret)) = (self.server(), &self.scope.caller) else {
             return self.scope.clone();

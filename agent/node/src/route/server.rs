@@ -22,7 +22,7 @@ use agent_raft as raft;
 use agent_rpc::{Answer, Request, Response};
 use agent_state::{Command, ConfigEntryCommand, Outcome, Query, Stamped, Undo, UndoProposal};
 
-/// Longest time for which a write to a new leader waits for the initial management token.
+/// Maximum time that a write to a new leader waits for the initial management token to be created.
 const INITIAL_TOKEN_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Server {
@@ -60,7 +60,8 @@ impl Server {
             address: peer.addr,
             leader: leader == Some(*id),
             voter: status.steady_voters.contains(id),
-            // A follower knows only its own log. The leader's is no shorter, and Consul's command line subtracts from it.
+            // A follower knows only its own last index. Report that for the leader too, whose log is at least as long, because
+            // Consul's CLI computes each server's lag from the leader's index.
             last_index: if *id == status.id || leader == Some(*id) {
                 status.last_index
             } else {
@@ -96,15 +97,16 @@ impl Server {
         deadline: Instant,
     ) -> Result<Outcome, Error> {
         if !self.acl_duty.is_settled() && *caller != Caller::Agent && self.leads() {
-            // Whoever sees the first node in the catalog may expect that this token works.
+            // Wait for the initial management token: a caller that sees the first node in the catalog may expect it to work.
             let limit = deadline.min(Instant::now() + INITIAL_TOKEN_TIME_MAX);
             let _ = tokio::time::timeout_at(limit, self.acl_duty.settled()).await;
         }
         if *caller != Caller::Agent && Stamped::is_acl(&command) && self.leads() {
-            // A new leader may not have applied the rows yet that forbid a bootstrap.
+            // A new leader may not yet have applied the entries that forbid another ACL bootstrap.
             Box::pin(self.up_to_date(deadline)).await?;
         }
-        // A key names its owner itself, so the most frequent write needs no lock.
+
+        // KV permissions depend only on the key, so the most frequent write needs no row lock.
         let precondition = match &self.row_locks {
             Some(locks) if !Stamped::is_kv(&command) => {
                 Box::pin(self.lock_rows(locks, &command, deadline)).await?
@@ -116,7 +118,8 @@ impl Server {
             Admitted::Bootstrap(command) => (command, true),
             Admitted::Refused(outcome) => return Ok(self.filter_outcome(caller, outcome)),
         };
-        // Its outcome would be unknown until the quorum is back.
+
+        // Fail early without a quorum, because the outcome of a proposal would be unknown until the quorum is back.
         if !self.consensus.has_active_leader() {
             return Err(Error::NoLeader);
         }
@@ -133,6 +136,7 @@ impl Server {
         {
             return Ok(outcome);
         }
+
         let proposed = if self.quota.note(&self.shared.load(), &command) {
             // Boxed, to keep the future of a write below the quota small.
             Box::pin(async move {
@@ -144,10 +148,11 @@ impl Server {
             })
             .await?
         } else {
-            // Two statements, or the future would keep room for the proposal twice.
+            // Keep these as two statements. Otherwise the future would reserve space for the proposal twice.
             let proposal = self.submit(caller, command, precondition, deadline)?;
             proposal.await
         };
+
         let outcome = self.filter_outcome(caller, proposed.map_err(|_| Error::Unknown)??);
         if is_bootstrap && outcome == Outcome::Done {
             self.after_acl_bootstrap();
@@ -173,7 +178,7 @@ impl Server {
             .map_err(|_| Error::NoLeader)??)
     }
 
-    /// Carries out an undo that has ephemeral keys, without them. `None` if it has none.
+    /// Performs an undo that affects ephemeral keys, skipping those keys. `None` if it affects none.
     async fn undo_around_ephemeral_keys(
         &self,
         caller: &Caller,
@@ -203,7 +208,7 @@ impl Server {
         Ok(Some(Outcome::Bool(matches!(outcome, Outcome::Txn(_)))))
     }
 
-    /// Gives a command the leader's time, and its writer if the history is on. The future proposes it.
+    /// Stamps a command with the leader's time and, if the history is enabled, its writer. The returned future proposes it.
     fn submit(
         &self,
         caller: &Caller,
@@ -223,7 +228,7 @@ impl Server {
         Ok(tokio::time::timeout_at(deadline, proposed.ok_into()))
     }
 
-    /// The refusal of a change that would break the discovery chain of another service, if so.
+    /// Returns a refusal if the config entry change would break the discovery chain of another service.
     async fn refuse_entry(
         &self,
         change: ConfigEntryCommand,
@@ -242,7 +247,7 @@ impl Server {
         Ok(check.await.map(UnfilteredOutcome::from))
     }
 
-    /// The reply to a read that needs neither a wait nor another server; `None` for all others.
+    /// The result of a read that can be answered locally without waiting; `None` for other reads.
     pub(super) fn read_at_once(
         &self,
         caller: &Caller,
@@ -313,7 +318,7 @@ impl Server {
         Ok(Answer::ReadIndex(store.index_of(&Query::Noop)))
     }
 
-    /// Confirms the leadership. If that takes too long, this server is not treated as the leader.
+    /// Confirms that this server is still the leader. A timeout is reported as [`Error::NoLeader`].
     async fn linearize(&self, quorum: bool, deadline: Instant) -> Result<(), Error> {
         match tokio::time::timeout_at(deadline, self.consensus.linearize(quorum)).await {
             Ok(result) => Ok(result?),
@@ -371,8 +376,8 @@ impl Server {
         Some(self.found(caller, query, age))
     }
 
-    /// Waits until the query's index is above `min_index`. An unchanged answer at the end of the wait is valid too,
-    /// also when the wait ends early because this server leaves.
+    /// Waits until the query's index is above `min_index`. Also succeeds without a change at `until`, or earlier if this server
+    /// starts leaving.
     ///
     /// # Errors
     /// Immediately, if the caller lacks the permission.
@@ -417,7 +422,7 @@ impl Server {
         }
         Response(match request {
             Request::RemovePeer(peer) => {
-                // The remaining voters may be no quorum. The leader completes the removal when they are.
+                // Time out, because the remaining voters may lack a quorum. The leader completes the removal once they have one.
                 let removed = tokio::time::timeout_at(deadline, self.remove_peer(peer, &status));
                 removed.await.unwrap_or(Err(Error::Unknown))
             }
@@ -494,7 +499,7 @@ impl Server {
                 .check(|token| token.check_session(session))?;
         }
         let renewed = known.filter(|session| self.timers.renew(session, Instant::now()));
-        // The caller must try again, and not take its session for lost.
+        // If the session timers were not running, make the caller retry rather than treat its session as lost.
         if renewed.is_none() && !(were_running && self.timers.are_running()) {
             return Err(Error::NoLeader);
         }

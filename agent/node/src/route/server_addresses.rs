@@ -1,4 +1,4 @@
-//! Follows in gossip where the servers are, and which of them have failed or are back.
+//! Tracks the servers' addresses in gossip, and which servers have failed or returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -11,17 +11,17 @@ use agent_leader::peers::server_addr;
 use agent_raft::{AddressBook, PeerNode, RaftId};
 use agent_types::ReportedErrors;
 
-/// The servers that were alive at the last update: their addresses, and which start of the server it was.
+/// The servers that were alive at the last update: their addresses, and their gossip generations.
 #[derive(Default)]
 struct AliveServers(BTreeMap<SocketAddr, u64>);
 
-/// What has changed since the last update.
+/// The changes in the live servers since the last update.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Changes {
     /// Servers that have come back, or were started again.
     back: Vec<SocketAddr>,
-    /// Addresses of processes that were alive, and have failed, moved or restarted. After a power loss nothing closes
-    /// their connections, and a copy may answer there later.
+    /// Addresses of processes that were alive, and have failed, moved or restarted. After a power loss their connections stay
+    /// open, and a different process may later answer at the address.
     gone: Vec<SocketAddr>,
 }
 
@@ -33,7 +33,7 @@ impl AliveServers {
         let is_back =
             |(address, generation): &(&SocketAddr, &u64)| before.get(*address) != Some(*generation);
         let back = self.0.iter().filter(is_back);
-        // Another member may have the address of one that has failed. One that leaves still answers.
+        // Another member may have taken over the address of a failed one. A leaving member still responds.
         let in_use = members.iter().filter(|m| m.status != Status::Failed);
         let in_use: BTreeSet<_> = in_use.filter_map(|m| server_addr(m)).collect();
         let gone = before.iter().filter(|(address, generation)| {
@@ -46,8 +46,8 @@ impl AliveServers {
     }
 }
 
-/// Updates Raft's address book, ends the calls to servers that are gone, and the pauses between attempts to connect
-/// to servers that are back. Logs servers that this agent cannot talk to.
+/// Updates Raft's address book, aborts calls to servers that are gone, and resets the connection backoff for servers that are
+/// back. Logs servers with an incompatible protocol version.
 pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) {
     let mut news = router.membership.lan.watch_servers();
     let mut alive = AliveServers::default();
@@ -59,7 +59,7 @@ pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) 
         if let Some(server) = &router.server {
             let status = server.consensus.status();
             addresses.store(Arc::new(address_book(&members, &status.peers)));
-            // A new leader needs this before its duties have run once.
+            // A new leader needs the servers' features before its leader duties have first run.
             server.features.follow(&members, &status);
         }
         let changes = alive.update(&members);
@@ -80,7 +80,7 @@ pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) 
     }
 }
 
-/// The same for servers of other datacenters, which have no part in this one's Raft.
+/// As [`follow_servers`], for the servers of other datacenters, which are not part of the local Raft cluster.
 pub(crate) async fn follow_remote_servers(router: Arc<Router>, wan: Gossip) {
     let mut news = wan.watch();
     let mut alive = AliveServers::default();
@@ -103,15 +103,15 @@ pub(crate) async fn follow_remote_servers(router: Arc<Router>, wan: Gossip) {
     }
 }
 
-/// The address of each Raft id. A copy of a server's `raft/` folder has that server's id: its messages go to the one that
-/// is alive, and of two to the one in the Raft configuration.
+/// The address of each Raft ID. A server with a copy of another's `raft/` directory has the same ID. Then the live server is
+/// preferred and, if both are alive, the one in the Raft configuration.
 fn address_book(
     members: &[Arc<Member>],
     peers: &BTreeMap<RaftId, PeerNode>,
 ) -> BTreeMap<RaftId, SocketAddr> {
     let found = members.iter().filter_map(|m| Some((m.status, peer_of(m)?)));
     let mut found: Vec<_> = found.collect();
-    // The last one of an id stays.
+    // Sort the preferred server last, because the last entry for an ID wins in the map.
     found.sort_by_key(|(status, (id, node))| {
         let is_alive = matches!(status, Status::Alive | Status::Leaving);
         let is_configured = peers.get(id).is_some_and(|p| p.node_id == node.node_id);

@@ -1,12 +1,12 @@
 //! Detects a server that has stopped responding.
 //!
-//! A machine that loses power closes no connection, and gossip needs 7 to 40 s to declare it failed. So a server at which
-//! requests wait is pinged when nothing has arrived from it for a while. It is *silent* while it does not respond. A silent
-//! server may only be busy, so it counts as *down* only if the leader gets no response to Raft's heartbeats either, which
-//! have a thread and a connection of their own.
+//! A machine that loses power closes no connection, and gossip needs 7 to 40 s to declare it failed. So a server with pending
+//! requests is pinged when nothing has arrived from it for a while. It is *silent* while it does not respond. A silent server may
+//! only be busy, so it counts as *down* only if it also misses the leader's Raft heartbeats, which have their own thread and
+//! connection.
 //!
-//! Reads and unsent writes leave a server that is down. A write that was sent cannot be repeated, and the server may only
-//! be paused, so the write waits for its response until gossip declares the server failed.
+//! Reads and unsent writes fail over from a server that is down. A write that was already sent cannot be repeated, and the server
+//! may only be paused, so the write waits for its response until gossip declares the server failed.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -24,17 +24,17 @@ use agent_leader::peers::server_addr;
 use agent_raft::transport::{self, Pool};
 use agent_rpc::{Answer, Request};
 
-/// Time without a response after which a server with only blocking queries is pinged. With [`SILENCE_TIME`], it is the
-/// longest interval that moves these queries within 3 s.
+/// Time without a response after which a server with only blocking queries is pinged. This is the longest interval that, together
+/// with [`SILENCE_TIME`], lets these queries fail over within 3 s.
 const PING_INTERVAL: Duration = Duration::from_millis(1500);
 
-/// Age of any other request at which its server is pinged.
+/// How long a non-blocking request waits before its server is pinged.
 const PING_DELAY: Duration = Duration::from_millis(250);
 
 /// Time without a response to a ping after which a server is silent. Several round trips between continents.
 const SILENCE_TIME: Duration = Duration::from_secs(1);
 
-/// Age up to which the last response outweighs any sign that the server has died.
+/// A server that responded within this time is considered alive, regardless of other signs of failure.
 const RESPONSE_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// Minimum interval at which the leader is asked about a silent server.
@@ -111,8 +111,9 @@ impl Router {
         }
     }
 
-    /// Holds a write back while there is a sign that its server has died, because its outcome would be unknown. Without
-    /// such a sign, the write costs no additional round trip. `None` if the server turns out to be down.
+    /// Delays a write until the server answers a ping, if there is a sign that the server has died, because the write's outcome
+    /// would then be unknown. Without such a sign, the write costs no additional round trip. `None` if the server turns out to be
+    /// down.
     pub(super) async fn hold_write(
         &self,
         subscription: &Subscription,
@@ -140,7 +141,7 @@ impl Router {
 
     /// Whether a leader with a quorum gets no response from `server`. A client also learns of a new leader this way.
     ///
-    /// Boxed, because its requests start monitors in turn.
+    /// Boxed to break the recursion: its requests start monitors themselves.
     fn is_silent_to_leader(self: Arc<Self>, server: SocketAddr) -> BoxFuture<'static, bool> {
         Box::pin(async move {
             // The leader knows nothing about servers of other datacenters.
@@ -180,7 +181,7 @@ impl Route<'_> {
 impl Server {
     /// Answers [`Request::SilentServers`].
     pub(crate) async fn silent_servers(&self, deadline: Instant) -> Result<Answer, Error> {
-        // A leader that is cut off would name the healthy servers.
+        // Confirm leadership first, because a partitioned leader would report the healthy servers as silent.
         self.up_to_date(deadline).await?;
 
         let status = self.consensus.status();
@@ -196,7 +197,7 @@ impl Monitors {
         monitor.map_or(Liveness::Responding, |monitor| *monitor.liveness.borrow())
     }
 
-    /// Ends the silence of a server, because gossip says that it is back.
+    /// Marks a server as responding again, because gossip reports that it is back.
     pub(super) fn expect_back(&self, server: SocketAddr) {
         if let Some(monitor) = lock(&self.0).get(&server) {
             monitor.responded.notify_waiters();
@@ -211,7 +212,7 @@ impl Subscription {
         let _ = self.liveness.clone().wait_for(|now| condition(*now)).await;
     }
 
-    /// Pings the server at once, and waits for any response of it. `None` if it turns out to be down.
+    /// Pings the server immediately, and waits for any response from it. `None` if it turns out to be down.
     async fn ping(
         &self,
         pool: &Pool,
@@ -324,7 +325,8 @@ impl Pinger {
         self.ping_until_unused().await;
     }
 
-    /// Continues after the last request has left, so that the next ones need not detect the silence again.
+    /// Pings the server until the monitor is unused. Continues for a while after the last request, so that later requests need
+    /// not detect the silence again.
     async fn ping_until_unused(&self) {
         loop {
             // The timeout makes the pool replace the connection.
@@ -343,7 +345,8 @@ impl Pinger {
         sleep(SILENCE_TIME).await;
         self.monitor.set(Liveness::Silent);
 
-        // In a large pool, only the second attempt follows soon: the election may not have ended at the first.
+        // In a large pool the interval grows. The second attempt still follows soon, because an election may not have ended at
+        // the first.
         let mut interval_max = SILENCE_TIME;
         while let Some(router) = self.router.upgrade() {
             let interval = router.spread_time().clamp(CONFIRM_INTERVAL, interval_max);
@@ -358,7 +361,7 @@ impl Pinger {
         }
     }
 
-    /// Removes the monitor if no request waits, and none has begun for `time`.
+    /// Removes the monitor if no request is pending, and none has started within `time`.
     fn remove_if_unused_for(&self, time: Duration) -> bool {
         let mut monitors = lock(&self.monitors.0);
         let is_unused = self.monitor.liveness.receiver_count() == 0
@@ -371,6 +374,6 @@ impl Pinger {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic leaves no change half done.
+    // Poisoning is harmless, because a panic cannot leave a partial update.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

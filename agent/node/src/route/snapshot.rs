@@ -21,21 +21,21 @@ const ENCODE_TIME_MAX: Duration = Duration::from_secs(300);
 /// Timeout for one piece.
 const PIECE_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Most snapshots that a server holds for other nodes: each takes as much memory as the whole state.
+/// Maximum number of snapshots that a server holds for other nodes. Each takes as much memory as the whole state.
 const HELD_MAX: usize = 2;
 
 /// Time without a request after which a snapshot is dropped.
 const HOLD_TIME: Duration = Duration::from_secs(60);
 
-/// Longest wait for one of the [`HELD_MAX`] slots. It outlasts an abandoned snapshot.
+/// Maximum wait for one of the [`HELD_MAX`] slots. Longer than an abandoned snapshot is held.
 const SLOT_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// A snapshot: the encoded state as of one index.
 #[derive(Debug, Clone)]
 pub struct Snapshot {
-    /// Its metadata.
+    /// The snapshot's metadata.
     pub about: About,
-    /// Its bytes, in order.
+    /// The encoded state, in order.
     pub pieces: Vec<Bytes>,
 }
 
@@ -93,7 +93,7 @@ impl HeldSnapshots {
         self.lock().get(&id).map(|held| held.expiry)
     }
 
-    /// One piece. The snapshot is dropped with the last one.
+    /// Returns one piece. The snapshot is dropped when its last piece is fetched.
     fn piece(&self, id: Uuid, number: u32) -> Option<Bytes> {
         let mut all = self.lock();
         let held = all.get_mut(&id)?;
@@ -121,6 +121,7 @@ impl Route<'_> {
         if let Some(datacenter) = &self.scope.remote_datacenter {
             return self.save_in_datacenter(datacenter, stale).await;
         }
+
         self.fetch_primary_token().await;
         if let Some(server) = self.server()
             && (server.leads() || stale && server.has_state())
@@ -128,6 +129,7 @@ impl Route<'_> {
             server.check_request(&self.scope.caller, &Request::Save { stale })?;
             return server.take_snapshot(!stale).await;
         }
+
         let servers: Vec<SocketAddr> = if stale {
             self.router.membership.alive_servers()
         } else {
@@ -193,8 +195,8 @@ impl Route<'_> {
 }
 
 impl Server {
-    /// Whether the state is one that the cluster has had since this server joined. That of a new server is empty or
-    /// partial, and must not become a backup (safety rule 15). A voter has caught up before, also if it was restarted since.
+    /// Whether this server has caught up with the cluster at least once. A new server's state is empty or partial, and must not
+    /// become a backup (safety rule 15). A voter has caught up before, even if it was restarted since.
     fn has_state(&self) -> bool {
         let status = self.consensus.status();
         self.shared.load().cluster_id().is_some()

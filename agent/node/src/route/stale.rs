@@ -1,6 +1,7 @@
 //! Stale reads of a client. Any server may answer them, but a *current* one is preferred: one that has a leader.
 //!
-//! The client asks for that with `max_stale`. A server that is cut off refuses such a read, also while it waits.
+//! The client requests a current server by setting `max_stale`. A server that is cut off refuses such a read, even one that is
+//! already blocking.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -21,8 +22,8 @@ const SECOND_ATTEMPT_TIME: Duration = Duration::from_millis(250);
 /// Interval and timeout of the search for a current server.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// When the search last found a current server. The read that holds the lock searches for all, so that an outage costs the
-/// servers one small request a second from each client.
+/// When the search last found a current server. The read that holds the lock searches on behalf of all reads, so that during an
+/// outage each client sends only one small request a second.
 #[derive(Default)]
 pub(super) struct LastFound(Mutex<Option<Instant>>);
 
@@ -31,7 +32,7 @@ pub(super) fn is_current(reply: &Reply) -> bool {
     reply.known_leader && reply.last_contact <= LEADERLESS_TIME_MAX
 }
 
-/// The same read, which only a current server answers.
+/// The same read options, restricted to current servers.
 pub(super) fn only_current(options: &ReadOptions) -> ReadOptions {
     ReadOptions {
         consistency: Consistency::Stale,
@@ -41,7 +42,7 @@ pub(super) fn only_current(options: &ReadOptions) -> ReadOptions {
 }
 
 impl Route<'_> {
-    /// Reads from a current server, or from another one for as long as there is none.
+    /// Reads from a current server, or from any server while none is current.
     pub(super) async fn read_preferring_current(
         &self,
         query: &Query,
@@ -59,6 +60,7 @@ impl Route<'_> {
             let second = self.read_from_any(query, &current, until, deadline).await;
             return Ok(second.ok().filter(is_current).unwrap_or(reply));
         }
+
         loop {
             match self.read_from_any(query, &current, until, deadline).await {
                 Err(Error::NoLeader) => {}
@@ -72,7 +74,7 @@ impl Route<'_> {
         }
     }
 
-    /// Asks one server after the other, each for what remains of the wait.
+    /// Tries the servers in turn, each with the remaining wait time.
     pub(super) async fn read_from_any(
         &self,
         query: &Query,
@@ -109,7 +111,7 @@ impl Route<'_> {
             match asked.await {
                 Ok(reply) if !is_current(&reply) => {}
                 Err(Error::NoLeader | Error::NoServers | Error::Unknown) => {}
-                // A server refuses for other reasons only if it would have answered.
+                // Any other error shows that the server is current, because it got past the staleness check.
                 Ok(_) | Err(_) => *found = Some(Instant::now()),
             }
         }

@@ -30,10 +30,10 @@ use agent_state::{
 };
 use primary::PrimaryTokens;
 
-/// Longest secret that is remembered as unknown. Anybody can send one, and real ones have 36 bytes.
+/// Maximum length of a secret that is cached as unknown. Any caller can send one, and real secrets have 36 bytes.
 const UNKNOWN_SECRET_BYTES_MAX: usize = 256;
 
-/// Longest time for which a secret is remembered as unknown. Its token may be created or replicated at any moment.
+/// Maximum time for which a secret is cached as unknown. Its token may be created or replicated at any moment.
 const UNKNOWN_TTL_MAX: Duration = Duration::from_secs(1);
 
 /// Checks permissions on a server.
@@ -88,6 +88,7 @@ impl Authorizer {
         if let Some(why) = agent_acl::invalid_step(step, self.env.clock.unix_ms()) {
             return Some(why);
         }
+
         if let AclCommand::SetToken { token, cas: 0 }
         | AclCommand::SetNamedToken { token, cas: 0, .. } = step
         {
@@ -103,12 +104,13 @@ impl Authorizer {
                 .err()
                 .map(|why| format!("Invalid Auth Method: {why}"));
         }
+
         let AclCommand::SetBindingRule { rule, .. } = step else {
             return None;
         };
         // The state machine refuses a rule for a method that does not exist.
         let method = acl.method(&rule.auth_method)?;
-        // A stored rule is accepted back, also if its method no longer maps the claims that it uses.
+        // Accept an unchanged rule, even if its method no longer maps the claims that the rule uses.
         let is_unchanged = |old: &Arc<AclBindingRule>| {
             (
                 old.id,
@@ -149,12 +151,13 @@ impl Authorizer {
                 "this datacenter uses the ACLs of the primary datacenter {primary:?}: change them there. Local tokens and auth methods need acl.enable_token_replication"
             ))
         } else {
-            // With a local token stored, the tokens of the primary datacenter would no longer be fetched.
+            // Refuse writes until tokens are replicated: once a local token is stored, the primary's tokens are no longer
+            // fetched.
             self.awaits_tokens(acl)
         }
     }
 
-    /// The refusal of requests that need the replicated tokens, until the first ones have arrived.
+    /// The error for requests that need replicated tokens, until the first tokens have been replicated.
     fn awaits_tokens(&self, acl: &Acl) -> Option<String> {
         (self.replication == AclReplication::Tokens && !acl.is_in_use()).then(|| {
             format!(
@@ -173,13 +176,14 @@ impl Authorizer {
         self.replication == AclReplication::Policies && !acl.is_in_use()
     }
 
-    /// Whether tokens are fetched from the primary datacenter: with token replication, until the first ones have arrived.
+    /// Whether tokens are fetched from the primary datacenter. With token replication, that lasts until the first tokens are
+    /// replicated.
     fn asks_primary(&self, acl: &Acl) -> bool {
         self.replication != AclReplication::None && !acl.is_in_use()
     }
 
     fn forget_reset_index(&self) {
-        // If this fails, nothing is lost: the reset index has changed, so the file no longer matches.
+        // A failure is harmless: the reset index has changed, so the file no longer matches.
         let _ = self.env.disk.remove_file(&self.reset_file);
     }
 
@@ -210,7 +214,8 @@ fn exposed_secret(acl: &Acl, token: &AclToken) -> Option<&'static str> {
     acl.token(&token.secret.parse().ok()?).map(|_| "SecretID")
 }
 
-/// The rules for `down_policy = "allow"`. They deny access to ACLs, or anybody could get secrets that outlast the outage.
+/// The rules for `down_policy = "allow"`. They deny access to ACLs; otherwise any caller could obtain secrets that stay valid
+/// after the outage.
 fn allow_all_rules() -> TokenRules {
     let [management, _] = AclPolicy::builtin();
     TokenRules {
@@ -273,7 +278,8 @@ impl Server {
         ))
     }
 
-    /// A token is reported as unknown only by a server that has caught up with a leader (safety rule 15).
+    /// Converts a denial to [`Error::NoLeader`] unless this server has caught up with a leader: only then may it report a token
+    /// as unknown (safety rule 15).
     fn unless_behind(&self, denied: Denied) -> Error {
         match self.consensus.state_age() {
             Some(_) => denied.into(),
@@ -286,7 +292,7 @@ impl Server {
         let Some(authorizer) = &self.authorizer else {
             return Err(Error::AclDisabled);
         };
-        // The caller keeps the rules, and those of a new server may be incomplete. A voter has been up to date before.
+        // The caller caches the rules, and a new server's rules may be incomplete. A voter has caught up before.
         if self.consensus.state_age().is_none() {
             let status = self.consensus.status();
             if !status.voters.contains(&status.id) {
@@ -308,7 +314,8 @@ impl Server {
 
     /// Checks the caller's permissions for a command, and whether the command is valid.
     pub(crate) fn admit(&self, caller: &Caller, bytes: Bytes) -> Result<Admitted, Error> {
-        // From an agent that has ACLs enabled. A token that anybody creates now would be valid later.
+        // The request comes from an agent with ACLs enabled. Refuse it, or any caller could create a token that becomes valid
+        // later.
         if self.authorizer.is_none()
             && matches!(caller, Caller::Token(_))
             && Stamped::is_acl(&bytes)
@@ -318,6 +325,7 @@ impl Server {
                     .to_owned(),
             ));
         }
+
         let (Some(authorizer), Caller::Token(_)) = (&self.authorizer, caller) else {
             return Ok(Admitted::Command(bytes));
         };
@@ -351,7 +359,8 @@ impl Server {
         Ok(Admitted::Command(bytes))
     }
 
-    /// The outcome of a write as its caller may see it. If the token has ended meanwhile, that is no row.
+    /// Filters the outcome of a write by the caller's permissions. If the token has since expired or been deleted, all rows are
+    /// hidden.
     pub(crate) fn filter_outcome(&self, caller: &Caller, outcome: UnfilteredOutcome) -> Outcome {
         outcome.filter(|| {
             self.permissions(&self.shared.load(), caller)
@@ -366,7 +375,7 @@ impl Server {
         }
     }
 
-    /// The current state, for a caller who may run the query.
+    /// The result of a query on the current state, if the caller may run the query.
     pub(crate) fn found(
         &self,
         caller: &Caller,
@@ -377,7 +386,7 @@ impl Server {
         self.found_with(caller, query, last_contact, known_leader)
     }
 
-    /// As [`Server::found`], for a caller who knows whether the leader has a quorum.
+    /// As [`Server::found`], with `known_leader` already determined.
     pub(crate) fn found_with(
         &self,
         caller: &Caller,
@@ -417,7 +426,7 @@ impl Server {
     /// Checks the caller's permissions for a request other than a read or a proposal.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn check_request(&self, caller: &Caller, request: &Request) -> Result<(), Error> {
-        // Clients find the leader with it, also those whose token cannot be resolved at the moment.
+        // These requests need no token. Clients use them to find the leader, even while their token cannot be resolved.
         if matches!(
             request,
             Request::Peers
@@ -427,6 +436,7 @@ impl Server {
         ) {
             return Ok(());
         }
+
         let store = self.shared.load();
         let permissions = self.permissions(&store, caller)?;
         if matches!(permissions, Permissions::Unrestricted { .. }) {

@@ -1,4 +1,4 @@
-//! Certificates that a node asks for or hands out. The CA is in `agent_ca`, and TLS itself in `agent_tls`.
+//! Certificates that a node requests or issues. The CA is in `agent_ca`, and TLS itself in `agent_tls`.
 
 pub(crate) mod certify;
 pub(crate) mod leaf;

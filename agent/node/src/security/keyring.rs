@@ -11,10 +11,10 @@ use crate::{Error, Node};
 use agent_gossip::{Gossip, KeyringOp, Member, Status};
 use agent_rpc::{Answer, PoolKeys, Request};
 
-/// Most members that are asked at the same time.
+/// Maximum number of members that are queried concurrently.
 const CONCURRENT_REQUESTS_MAX: usize = 32;
 
-/// Most members that a warning names. It is sent in a header.
+/// Maximum number of members named in a warning, which must fit into an HTTP header.
 const SKIPPED_NAMES_MAX: usize = 8;
 
 /// Timeout of the request to another datacenter.
@@ -23,8 +23,8 @@ const DATACENTER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3
 impl Node {
     /// Lists or changes the keys of all members of all pools; with `own_only`, in this datacenter only.
     ///
-    /// Before a key is used or removed, all members are asked for their keys, and nothing is changed if one could not follow.
-    /// Members that did not answer are listed in the result.
+    /// Before a key is made primary or removed, all members are asked for their keys, and nothing is changed if any of them could
+    /// not apply the change. Members that did not answer are listed in the result.
     ///
     /// # Errors
     /// If no server is reachable, or the token lacks the permission.
@@ -50,6 +50,7 @@ impl Node {
                     .await?,
             );
         }
+
         let has_wan = |member: &Arc<Member>| {
             member.status == Status::Alive && member.tags.contains_key(WAN_JOIN_PORT)
         };
@@ -63,6 +64,7 @@ impl Node {
         if matches!(op, KeyringOp::List | KeyringOp::Install(_)) {
             return Ok(self.ask_all(&op, own_only).await);
         }
+
         let mut found = self.ask_all(&KeyringOp::List, own_only).await;
         let mut refused = false;
         for pool in &mut found {

@@ -24,10 +24,10 @@ use key_sets::{KeySet, KeySets, Wanted};
 use pending::PendingLogins;
 use remote::HttpsClient;
 
-/// Most concurrent logins. Anybody may try to log in, and each attempt may cause requests to other systems.
+/// Maximum number of concurrent logins. Login needs no token, and each attempt may cause requests to external systems.
 const LOGINS_MAX: usize = 64;
 
-/// Longest error message of a refused login, in characters.
+/// Maximum length of the error message of a refused login, in characters.
 const REASON_CHARS_MAX: usize = 500;
 
 /// The leader's state for logins.
@@ -64,7 +64,7 @@ impl Server {
         self.create_token(login, &method, &identity, deadline).await
     }
 
-    /// Why this server creates no tokens for logins, if so.
+    /// Fails if this server cannot create tokens for logins.
     fn check_logins(&self) -> Result<(), Error> {
         if self.authorizer.is_none() {
             return Err(Error::Refused("ACL support disabled".to_owned()));
@@ -116,14 +116,16 @@ impl Server {
                 .into(),
             ));
         }
+
         let bound = apply_binding_rules(store.acl(), &method.name, identity, &config.datacenter);
         let bound = bound.map_err(|why| refused(method, &why.to_string()))?;
         if bound.is_empty() {
-            // The caller gets Consul's text, which has no reason.
+            // Log the reason, because the caller gets Consul's error message, which gives none.
             log_refusal(method, "no binding rule grants anything to this identity");
             return Err(Error::Denied("Permission denied".into()));
         }
         drop(store);
+
         let ids = (env.random.uuid(), env.random.uuid());
         let mut token = login.token(method, bound, ids, env.clock.unix_ms());
         token.name = token_name(method, identity);
@@ -136,6 +138,7 @@ impl Server {
             return Err(refused(method, &why));
         }
         self.propose_acl(step, deadline).await?;
+
         let store = self.shared.load();
         let acl = store.acl();
         let token = acl
@@ -161,6 +164,7 @@ impl Server {
         if accessor == ANONYMOUS_ACCESSOR {
             return Err(none());
         }
+
         let token = self.shared.load().acl().token(&accessor);
         let is_of_primary = match &token {
             Some(token) => !token.local && self.config.copies_tokens(),
@@ -172,6 +176,7 @@ impl Server {
                 .for_datacenter(&self.config.primary_datacenter, &self.config);
             return route.with(&primary).call_leader(Request::Logout).await;
         }
+
         if token.ok_or_else(none)?.auth_method.is_empty() {
             return Err(Error::Denied(
                 "Permission denied: token wasn't created via login".into(),
@@ -197,7 +202,7 @@ impl Server {
 }
 
 impl Logins {
-    /// The right to send requests to other systems.
+    /// A concurrency permit for a login that sends requests to external systems.
     fn permit(&self) -> Result<SemaphorePermit<'_>, Error> {
         self.permits.try_acquire().map_err(|_| Error::Busy)
     }
@@ -254,7 +259,7 @@ fn settings(method: &AclMethod) -> Result<AuthMethodConfig, Error> {
     })
 }
 
-/// Waits until somebody is identified, but not longer than the login may take.
+/// Runs an identity verification with the login's deadline.
 async fn within<T>(
     deadline: Instant,
     found: impl Future<Output = Result<T, String>>,

@@ -85,7 +85,7 @@ fn read_persisted(disk: &dyn Disk, file: &std::path::Path) -> Tokens {
         let text = text_file::decode(bytes).map_err(|error| error.to_string())?;
         serde_json::from_str::<Tokens>(&text).map_err(|error| {
             if error.is_data() {
-                // The error would repeat a secret.
+                // Replace the parser's error, which would quote a secret.
                 "a token is not a string".to_owned()
             } else {
                 error.to_string()
@@ -149,7 +149,8 @@ impl AgentTokens {
             CatalogToken::Agent => self.agent(),
             CatalogToken::Files => {
                 let tokens = self.active.load();
-                // Whoever writes the files of an agent also chooses its token, so no caller gains a permission.
+                // Falling back to the agent token is no escalation: anyone who can write the agent's files also controls its
+                // token.
                 if !self.config.acl.enabled && tokens.config_file_service_registration.0.is_empty()
                 {
                     return self.agent();
@@ -161,7 +162,8 @@ impl AgentTokens {
         }
     }
 
-    /// The token to try if that of [`Self::for_catalog`] is denied: the token for files, where the agent token came first.
+    /// The token to retry with if the one from [`Self::for_catalog`] is denied: the token for configuration files, if the agent
+    /// token was tried first.
     pub(crate) fn fallback_for_catalog(&self, token: &CatalogToken) -> Option<Caller> {
         let tokens = self.active.load();
         let secret = tokens.for_config_files();
@@ -191,10 +193,11 @@ impl AgentTokens {
         *token_use.secret_mut(&mut tokens) = Secret(secret.to_owned());
         self.active.store(Arc::new(tokens));
         self.local.retry_denied();
+
         let Some(file) = self.tokens_file() else {
             return Ok(());
         };
-        // Configured tokens stay out of the file, or a reload could no longer change them.
+        // Do not persist configured tokens, or a reload could no longer change them.
         let mut persisted = read_persisted(&*self.env.disk, &file);
         *token_use.secret_mut(&mut persisted) = Secret(secret.to_owned());
         let text = serde_json::to_vec(&persisted).map_err(|e| Error::Refused(e.to_string()))?;
@@ -207,7 +210,8 @@ impl AgentTokens {
         })
     }
 
-    /// Applies the tokens of a configuration. A token from the API stays if it is persisted, or if its key has not changed.
+    /// Applies the tokens of a configuration. A token set through the API is kept if it is persisted, or if its configuration key
+    /// has not changed.
     pub(crate) fn reload(&self, configured: &Tokens) {
         let mut last = self
             .configured
@@ -218,6 +222,7 @@ impl AgentTokens {
         let read = |file: PathBuf| read_persisted(&*self.env.disk, &file);
         let mut persisted = self.tokens_file().map(read).unwrap_or_default();
         let mut tokens = configured.clone();
+
         for each in ALL {
             let [before, active, persisted, token] =
                 [&mut before, &mut active, &mut persisted, &mut tokens]

@@ -1,7 +1,7 @@
-//! A server that finds damage at its start heals itself (safety rule 26).
+//! Self-healing of a server that finds damaged Raft data at startup (safety rule 26).
 //!
-//! It joins the gossip pool without a server port, so it takes no part in Raft. Once a leader of its cluster has proved that
-//! it commits without this server, the server sets its data aside, and starts as an empty one with a new Raft ID.
+//! The server joins the gossip pool without a server port, so it takes no part in Raft. Once a leader of its cluster has proved
+//! that it can commit without this server, the server sets its data aside, and starts empty with a new Raft ID.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,47 +27,47 @@ use agent_raft::transport::{Pool, Purpose, VersionRange, Versions};
 use agent_rpc::{Answer, RaftServer, Request};
 use agent_types::repair::{DAMAGED_TAG, Repair, RepairKind};
 
-/// Longest wait for a leader. It covers an election after a power failure, and ends before systemd gives up on a start.
-/// The agent then exits, so that its supervisor shows the damage, and tries again.
+/// Maximum wait for a leader. Covers an election after a power failure, and is shorter than systemd's start timeout. The agent
+/// then exits, so that its supervisor shows the damage and restarts it.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Timeout of a request to another server.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pause between two attempts to get a proof.
+/// Pause between attempts to get a leader's proof.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Number of times that a leader is asked whether its followers have caught up.
 const CATCH_UP_ATTEMPTS: usize = 10;
 
-/// Maximum number of damaged copies in a data directory. Nothing deletes them (safety rule 6), so this bounds their size,
-/// and ends the healing on a disk that keeps failing.
+/// Maximum number of damaged copies in a data directory. They are never deleted automatically (safety rule 6), so this bounds
+/// their size, and stops self-healing on a disk that keeps failing.
 const COPIES_MAX: usize = 2;
 
-/// What a person can do about damage that is not healed.
+/// The manual remedy for damage that is not healed.
 const BY_HAND: &str = "If the other servers have a quorum, run `agent operator raft set-aside -data-dir=DIR` with this server's data directory, and start it again without -bootstrap. For a cluster's only server, see docs/operate/recovery.md.";
 
 /// Why a server does not heal itself.
 #[derive(Debug, thiserror::Error)]
 pub enum NotHealed {
-    /// The configuration forbids it.
+    /// `raft_self_heal` is false.
     #[error("Nothing was changed, because raft_self_heal is false. {BY_HAND}")]
     Disabled,
-    /// It has healed too often.
+    /// The data directory already holds the maximum number of damaged copies.
     #[error(
         "Nothing was changed, because this disk has damaged data before: {}. Check or replace the disk. When you delete these copies, the server heals itself again.",
         .0.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
     )]
     FailingDisk(Vec<PathBuf>),
-    /// No file names its cluster.
+    /// The server's cluster ID is not stored in any readable file.
     #[error(
         "Nothing was changed, because no file says which cluster this server belongs to. {BY_HAND}"
     )]
     UnknownCluster,
-    /// It remembers no member, and has no address to join.
+    /// The server remembers no other member, and has no address to join.
     #[error("Nothing was changed, because this server knows no other server. {BY_HAND}")]
     Alone,
-    /// No leader has given the proof in time.
+    /// No leader proved in time that it can commit without this server.
     #[error(
         "Nothing was changed, because no leader commits without this server, so its data may be the last copy. Bring the other servers back, and start this one again: it then heals itself. If too few of them are intact, or this is the only server, see docs/operate/recovery.md."
     )]
@@ -82,7 +82,7 @@ pub enum NotHealed {
     Disk(#[from] io::Error),
 }
 
-/// What a damaged server needs to find its leader.
+/// The inputs that a damaged server needs to find its leader.
 pub(super) struct Healing<'a> {
     pub(super) env: &'a Env,
     /// For connections to servers, which may need TLS.
@@ -150,7 +150,7 @@ impl Healing<'_> {
             return Err(NotHealed::Alone);
         }
 
-        // A damaged identity is the last choice. If its cluster ID is wrong, no leader has that ID.
+        // Use the ID in a damaged identity file only as a last resort. If that ID is wrong, no leader will match it.
         let raft = config.data_dir.join(RAFT);
         identity::verified_cluster(env, &raft)
             .or(pool.cluster)
@@ -219,8 +219,8 @@ impl Healing<'_> {
         }
     }
 
-    /// Returns the name of the server at `address`, if a quorum confirms it as the leader, and has its whole log. That log
-    /// has every committed entry. Servers of earlier releases answer these requests, too.
+    /// Returns the name of the server at `address`, if a quorum confirms it as the leader, and a quorum has its whole log, which
+    /// contains every committed entry. Servers of earlier releases also answer these requests.
     async fn ask_for_proof(&self, pool: &Pool, address: SocketAddr) -> Option<String> {
         let ask = async |request: Request| {
             let response = request.send(pool, address, ASK_TIMEOUT).await;

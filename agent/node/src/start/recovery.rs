@@ -12,10 +12,10 @@ use agent_raft::recovery::{self, given_up_servers, withdraw_peers};
 use agent_raft::transport::{Pool, Purpose, VersionRange, Versions};
 use agent_rpc::{Answer, Request, Response};
 
-/// Longest delay of a recovery by servers that do not respond.
+/// Timeout of the status requests, which bounds how long unresponsive servers delay a recovery.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Renames the `peers.json` of `agent operator raft recover` if a server that it gives up responds with Raft data.
+/// Renames the `peers.json` of `agent operator raft recover` if a server that the recovery excludes responds with Raft data.
 pub(super) async fn withdraw_if_servers_are_back(
     env: &Env,
     directory: &Path,
@@ -26,7 +26,7 @@ pub(super) async fn withdraw_if_servers_are_back(
         return Ok(());
     }
 
-    // Gossip does not run yet, so this pool takes the expected cluster from the disk.
+    // Gossip is not running yet, so this connection pool reads the expected cluster ID from the disk.
     let versions = Arc::new(Versions::new(own_versions));
     let cluster = stored_cluster(env, directory);
     versions.set_cluster_lookup(move |_| cluster);
@@ -40,7 +40,7 @@ pub(super) async fn withdraw_if_servers_are_back(
         let Ok(Response(Ok(Answer::Status(status)))) = response else {
             continue;
         };
-        // Another survivor may have taken the address, but it cannot have a leader yet.
+        // Check the ID, because another survivor may have taken over the address. A survivor cannot have a leader yet.
         if status.has_leader || (status.id == lost.id && status.last_index > 0) {
             withdraw_peers(env, directory)?;
             tracing::warn!(

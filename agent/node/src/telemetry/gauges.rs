@@ -33,6 +33,7 @@ impl Node {
                 f64::from(u8::from(self.own_health().not_live().is_some())),
             ),
         ];
+
         gauges.extend(self.sync_gauges());
         gauges.extend(self.proxies().gauges());
         let alarms = self.own_health().alarms();
@@ -60,7 +61,7 @@ fn alarm_gauge(kind: AlarmKind) -> &'static str {
     }
 }
 
-/// Seconds until the root of the mesh expires, and until the certificate that signs in this datacenter does.
+/// Seconds until the mesh root certificate expires, and until this datacenter's signing certificate expires.
 fn ca_gauges(root: &CaRoot, now_ms: u64) -> [Gauge; 2] {
     let now = (now_ms / 1000) as f64;
     let root_ends = (root.not_after_ms / 1000) as f64;
@@ -96,6 +97,7 @@ impl Server {
         if let Some(age) = contact.filter(|_| !has_quorum) {
             gauges.push(("raft.last_contact_ms", age.as_secs_f64() * 1000.0));
         }
+
         if leads {
             let health = self.health(&status);
             let healthy = f64::from(u8::from(health.healthy));

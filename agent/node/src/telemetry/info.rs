@@ -54,11 +54,13 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
         ("runtime".to_owned(), runtime()),
         ("serf_lan".to_owned(), node.membership().lan.stats()),
     ]);
+
     let digest = node.inner.tls.digest();
     if !digest.is_empty() {
         // Not in Consul. The operator reads it to see which certificates are in use.
         blocks.insert("tls".to_owned(), block([("files_sha256", digest)]));
     }
+
     let acl = if config.acl.enabled {
         "enabled"
     } else {
@@ -70,16 +72,16 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
             raft.append(&mut crate::health::disk_full::info(server));
             blocks.insert("raft".to_owned(), raft);
             if let Some(last) = &*server.consensus.watch_repairs().borrow() {
-                // Not in Consul. The operator makes an Event of it.
+                // Not in Consul. The operator reports it as an Event.
                 blocks.insert(repair::INFO_BLOCK.to_owned(), last.info());
             }
             let formats = formats::in_use(&server.shared.load()).into_iter();
             let formats = formats.map(|(name, versions)| (name, versions.to_string()));
-            // Not in Consul. The operator reads it before it gives the servers another image.
+            // Not in Consul. The operator reads it before it changes the servers' image.
             blocks.insert("formats".to_owned(), formats.collect());
             let usage = server.quota.usage(&server.shared.load());
             if let Some(quota) = usage.quota_bytes.filter(|_| server.leads()) {
-                // Not in Consul. The operator makes a condition of it.
+                // Not in Consul. The operator reports it as a condition.
                 let state = block([
                     ("bytes", usage.bytes.to_string()),
                     ("near_quota", usage.is_near_quota().to_string()),
@@ -88,6 +90,7 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
                 ]);
                 blocks.insert("state".to_owned(), state);
             }
+
             let status = server.consensus.status();
             let cluster = server.consensus.identity().cluster();
             let mut consul = block([
@@ -130,6 +133,7 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
             ("server", "false".to_owned()),
         ]),
     };
+
     let alarms = node.own_health().alarms();
     if !alarms.is_empty() {
         // Not in Consul. The operator shows them in the status.
@@ -171,6 +175,7 @@ fn raft(server: &Server) -> Block {
             )
         })
         .collect();
+
     let mut fields = block([
         ("applied_index", status.applied_index.to_string()),
         ("commit_index", status.commit_index.to_string()),
@@ -201,6 +206,7 @@ fn raft(server: &Server) -> Block {
         ("state", status.role.to_string()),
         ("term", status.term.to_string()),
     ]);
+
     // Not in Consul. The operator reads them to see whether a change of the voters can complete.
     let joint = status.joint_voters.iter().flatten();
     for (name, voters) in ["voters_outgoing", "voters_incoming"]

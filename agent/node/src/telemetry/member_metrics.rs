@@ -28,7 +28,7 @@ impl MemberHistory {
         let mut counted = Vec::new();
         let mut rest = &before[..];
         for member in &self.members {
-            // Both lists are sorted and few members change, so mostly the next one is the same.
+            // Fast path: both lists are sorted and few members change, so the next old member is usually identical.
             if let [same, others @ ..] = rest
                 && Arc::ptr_eq(same, member)
             {

@@ -1,4 +1,4 @@
-//! Connections that do not outlive the settings or the server that they were made for.
+//! Tests that connections do not outlive the settings or the server that they were made for.
 
 use std::io;
 use std::path::Path;
@@ -184,7 +184,7 @@ async fn read_that_waited_for_long_is_repeated_when_its_connection_is_lost() {
         if attempts.fetch_add(1, Ordering::Relaxed) > 0 {
             return Response(Ok(RpcAnswer::Done));
         }
-        // It waits for a change for longer than for a leader.
+        // Simulate a blocking query that waits longer than `rpc_hold_timeout`.
         tokio::time::sleep(Duration::from_millis(100)).await;
         Response(Err(Error::NoLeader))
     };
@@ -240,7 +240,7 @@ async fn a_client_without_servers_joins_again_but_not_another_cluster() {
 async fn no_leader_is_reported_without_a_quorum() {
     let quick = r#", "performance": {"rpc_hold_timeout": "50ms"}"#;
     let bootstrap = format!(r#"{quick}, "bootstrap": true"#);
-    // The former leader is left, or a follower.
+    // The survivor is first the former leader, then a follower.
     for left in [1, 2] {
         let fixture = Fixture::new();
         let mut servers = vec![fixture.start(1, &bootstrap).await];
@@ -267,7 +267,7 @@ async fn no_leader_is_reported_without_a_quorum() {
         };
         let reply = survivor.read(Query::Noop, stale).await.unwrap();
         assert!(!reply.known_leader && !reply.last_contact.is_zero());
-        // It has certainly not been written.
+        // `NoLeader` guarantees that the write was not applied.
         assert_eq!(put(&survivor, "k").await, Err(Error::NoLeader));
         survivor.shutdown().await;
     }
@@ -312,7 +312,7 @@ async fn a_connection_from_before_a_cluster_was_formed_does_not_reach_its_data()
     }
 }
 
-/// It may be a copy, and the address that of the original's leader.
+/// The restarted server may be a copy, and the remembered address may belong to the original's leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_server_forwards_nothing_to_the_leader_that_it_remembers() {
     let fixture = Fixture::new();

@@ -112,7 +112,7 @@ async fn until_paused(secondary: &Node, paused: &[Replicated]) {
     .await;
 }
 
-/// Starts an empty primary that joins node `n`, and waits until that has paused its replication.
+/// Starts an empty primary that joins node `n`, and waits until that node has paused its replication.
 async fn rebuild(fixture: &Fixture, n: u8, secondary: &Node) -> Node {
     let rebuilt = leader(fixture, 3, "dc1", "dc1").await;
     let before = state(secondary);
@@ -213,7 +213,7 @@ async fn a_restored_secondary_that_has_turned_the_mesh_off_keeps_its_entries() {
         leader_with(&fixture, 3, "dc1", "dc1", without_mesh),
         leader_with(&fixture, 4, "dc2", "dc2", without_mesh)
     );
-    // It was first started without its `primary_datacenter`.
+    // The secondary is first started as its own primary, as if `primary_datacenter` had been forgotten.
     until("it has recorded itself", async || {
         state(&secondary).primary().is_some()
     })

@@ -94,7 +94,7 @@ async fn a_stale_read_of_a_client_goes_on_to_another_server() {
     })
     .await;
     connect_and_freeze(&client, &net).await;
-    // Each picks a server at random.
+    // Each read picks a server at random.
     let reads = (0..32).map(|_| has(&client, "k", Consistency::Stale));
     assert_eq!(join_all(reads).await, [true; 32]);
     tokio::join!(leader.shutdown(), follower.shutdown(), client.shutdown());

@@ -1,4 +1,4 @@
-//! Joins at the start, and what a new cluster contains first.
+//! Tests of the joins at startup, and of the initial state of a new cluster.
 
 use super::*;
 use crate::membership::join;

@@ -11,19 +11,19 @@ use crate::{Membership, Server};
 use agent_raft::{Status, run_blocking};
 use agent_rpc::{Findings, StateRequest, Verdict};
 
-/// Interval at which the leader sees whether a comparison is due.
+/// Interval at which the leader checks whether a comparison is due.
 const TICK: Duration = Duration::from_secs(10);
 
-/// Longest time of a periodic comparison: enough to hash many gigabytes.
+/// Timeout of a periodic comparison. Long enough to hash many gigabytes.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// Interval at which a follower fetches the leader's findings, in case it was not told of new ones.
 const FETCH_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Time for which a checkpoint is kept. It holds on to the memory of rows that have changed since.
+/// How long a checkpoint is kept. A checkpoint retains the memory of rows that have changed since.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(15);
 
-/// Compares states periodically while this server leads, and follows the findings of other leaders.
+/// Compares states periodically while this server is the leader, and otherwise fetches the leader's findings.
 pub(crate) async fn check_states(server: Arc<Server>) {
     tokio::join!(
         server.compare_periodically(),
@@ -42,6 +42,7 @@ impl Server {
             if !self.leads() || !is_needed {
                 continue;
             }
+
             let holders = holders(&status, &self.membership);
             let index = self.shared.load().last_index();
             if let Some((last, at)) = &last
@@ -49,6 +50,7 @@ impl Server {
             {
                 continue;
             }
+
             let deadline = Instant::now() + COMPARISON_TIME_MAX;
             let index = match self.compare_states(deadline).await {
                 Ok(report) => {
@@ -62,6 +64,7 @@ impl Server {
                     None
                 }
             };
+
             let hash_time = *self.state_check.hash_time.lock().await;
             let check = LastCheck {
                 holders,

@@ -1,4 +1,4 @@
-//! The hash of a state.
+//! Computes per-table hashes of the state store.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use agent_state::{ACL_TABLE, CANONICAL_VERSION, Store};
 
 /// Hashes each table of a state. Slow for large states.
 ///
-/// Any agent can ask for the result. So the hash of the ACL table, with the secrets of its tokens, is part of all
-/// others: without a token, nobody can test a guess of a value.
+/// Any agent can request the result. So the hash of the ACL table, which contains the token secrets, is mixed into all other
+/// hashes. This prevents a caller without a token from verifying a guessed value.
 pub(super) fn of(store: &Store) -> StateHash {
     let mut tables = BTreeMap::new();
     store.canonical_rows(|table, row| {
@@ -31,7 +31,7 @@ pub(super) fn of(store: &Store) -> StateHash {
     }
 }
 
-/// One short hash of all tables, for people.
+/// A short hash over all tables, for display.
 pub(super) fn summary(hash: &StateHash) -> String {
     let mut context = Context::new(&SHA256);
     hash.tables.values().for_each(|table| context.update(table));
@@ -40,7 +40,8 @@ pub(super) fn summary(hash: &StateHash) -> String {
     bytes.map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The names of the tables in which any of the states differ. If the ACLs do, nothing is known about the others.
+/// The names of the tables that differ between the states. If the ACL table differs, only it is returned, because its hash is
+/// mixed into all others.
 pub(super) fn differing_tables(states: &[&StateHash]) -> Vec<String> {
     let differs = |table: &str| {
         let mut pairs = states.windows(2);

@@ -21,7 +21,8 @@ fn put(value: &str) -> Command {
     })
 }
 
-/// A report on servers 0, 1, ... Each word is the value that one has, with `@` and a release, or `-` for no answer.
+/// Builds a report for servers 0, 1, ... Each word is a server's KV value, optionally followed by `@RELEASE`, or `-` for no
+/// response.
 fn report_of(servers: &str) -> StateReport {
     let hash = |word: &str| {
         let (value, release) = word.split_once('@').unwrap_or((word, "1"));
@@ -91,7 +92,7 @@ fn an_alarm_ends_only_when_its_server_agrees_with_a_majority_or_is_gone() {
         let is_peer = |id: &RaftId| *id < report.servers.len() as u64;
         let news = verdict::conclusive(&report, (1, number), &known);
         verdict::merge(&mut known, news, is_peer);
-        // Another server still has these.
+        // Merging older findings from another server must not change the result.
         for findings in earlier.clone() {
             verdict::merge(&mut known, findings, is_peer);
         }

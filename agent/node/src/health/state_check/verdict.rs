@@ -1,4 +1,4 @@
-//! Decides which servers differ, which alarms stand, and when a comparison is due. Pure.
+//! Pure functions that decide which servers differ, which alarms are active, and when a comparison is due.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,10 +8,10 @@ use agent_raft::RaftId;
 use agent_rpc::{Finding, Findings, StateHash, StateReport, Verdict};
 use agent_types::alarm::{Alarm, AlarmKind};
 
-/// Interval between comparisons while the same servers run.
+/// Interval between comparisons while the leader and the set of server processes are unchanged.
 const INTERVAL: Duration = Duration::from_secs(300);
 
-/// The pause after a periodic comparison is at least so many times as long as the hash took.
+/// Minimum pause after a periodic comparison, as a multiple of the hash duration.
 const PAUSE_PER_HASH_TIME: u32 = 100;
 
 /// The hash of each server, or why it gave none.
@@ -41,7 +41,7 @@ pub(super) fn judge(own: &Result<StateHash, String>, all: &Hashes) -> Verdict {
 /// The verdicts of a report that replace earlier ones.
 pub(super) fn conclusive(report: &StateReport, sequence: (u64, u64), known: &Findings) -> Findings {
     let servers = &report.servers;
-    // A majority has named one of them before, which says more than the tie.
+    // An earlier majority verdict against one of the tied servers is more informative than the tie.
     let is_tie_explained = servers.iter().any(|server| {
         let before = known.get(&server.raft_id).map(|finding| &finding.verdict);
         matches!(
@@ -74,7 +74,7 @@ pub(super) fn conclusive(report: &StateReport, sequence: (u64, u64), known: &Fin
     findings
 }
 
-/// Keeps the later finding on each server that is still in the configuration.
+/// Keeps the newer finding for each server, and drops servers that are no longer in the Raft configuration.
 pub(super) fn merge(known: &mut Findings, news: Findings, is_peer: impl Fn(&RaftId) -> bool) {
     for (id, finding) in news {
         let is_earlier = |old: &Finding| old.sequence < finding.sequence;
@@ -85,7 +85,7 @@ pub(super) fn merge(known: &mut Findings, news: Findings, is_peer: impl Fn(&Raft
     known.retain(|id, _| is_peer(id));
 }
 
-/// The alarm of a finding, if it is a difference.
+/// The alarm for a finding, if the finding is a mismatch.
 pub(super) fn alarm(finding: &Finding) -> Option<Alarm> {
     let Finding { node, index, .. } = finding;
     let (others, tables, note) = match &finding.verdict {
@@ -107,10 +107,10 @@ pub(super) fn alarm(finding: &Finding) -> Option<Alarm> {
 /// The processes that hold the state: the leader's term, and each reachable server with its gossip generation.
 pub(super) type Holders = (u64, BTreeSet<(RaftId, u64)>);
 
-/// What the last periodic comparison covered.
+/// The coverage of the last periodic comparison.
 pub(super) struct LastCheck {
     pub(super) holders: Holders,
-    /// Its index; `None` if it failed, or left out a server.
+    /// The index that was compared; `None` if the comparison failed, or skipped a server.
     pub(super) index: Option<u64>,
     /// Time that the leader's hash took.
     pub(super) hash_time: Duration,

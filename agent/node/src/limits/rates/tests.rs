@@ -151,7 +151,7 @@ fn the_config_entry_replaces_the_configured_limits_while_it_exists() {
         ..WRITE
     };
     assert_eq!(ask(&rates, write), Err(Error::RateExceeded));
-    // A reload does not lift it.
+    // A reload does not remove the config entry's limit.
     rates.set_limits(true, limits(RequestMode::Disabled, None, None));
     assert_eq!(ask(&rates, write), Err(Error::RateExceeded));
     rates.set_entry(None);

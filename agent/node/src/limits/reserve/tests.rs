@@ -1,4 +1,4 @@
-//! Leaks of each kind against the reserve, on one node and without tokens.
+//! Tests the reserve against each kind of data leak, on one node and without tokens.
 
 use super::*;
 use agent_state::{

@@ -1,4 +1,4 @@
-//! Datacenters without a living server, and whether a primary that was rebuilt may be joined.
+//! Finds datacenters without a live server, and decides whether a rebuilt primary may be joined.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,14 +8,14 @@ use crate::Membership;
 use agent_gossip::affiliation::{cluster_of, restored_from};
 use agent_gossip::{KnownServer, Member, Status};
 
-/// A datacenter of which no server is alive in the WAN pool.
+/// A datacenter with no live server in the WAN pool.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnreachableDatacenter {
-    /// Its name.
+    /// The name of the datacenter.
     pub name: String,
     /// Its failed servers, by their names in the WAN pool.
     pub failed: Vec<String>,
-    /// For the primary: the address of a new cluster in its place, which has restored no snapshot of it.
+    /// For the primary: the address of a new cluster that replaces it, but was not restored from its snapshot.
     pub replacement: Option<SocketAddr>,
 }
 
@@ -32,12 +32,12 @@ impl Membership {
         let config = &self.config;
         let primary = &config.primary_datacenter;
         let mut found = unreachable(&wan.gossip.members(), primary, replacement);
-        // This server is not alive itself while it leaves.
+        // Exclude the local datacenter, which looks unreachable while this server leaves.
         found.retain(|datacenter| datacenter.name != config.datacenter);
         found
     }
 
-    /// Whether this server of a secondary datacenter has met a server of the primary, also before a restart.
+    /// Whether this is a server of a secondary datacenter that has seen a server of the primary, even before a restart.
     pub(crate) async fn remembers_primary(&self) -> bool {
         let config = &self.config;
         let Some(wan) = self.wan.as_ref().filter(|_| config.is_secondary()) else {
@@ -49,8 +49,8 @@ impl Membership {
             .any(|one| one.datacenter == config.primary_datacenter)
     }
 
-    /// Removes the servers of a new primary without the data of the former from `found`. Requests would get empty
-    /// results there, and a restore is probably still to come.
+    /// Removes from `found` the servers of a rebuilt primary that lacks the previous primary's data. Requests to it would return
+    /// empty results, and a snapshot restore is probably still to come.
     pub(crate) async fn hold_back_new_primary(&self, found: &mut Vec<(SocketAddr, Member)>) {
         let config = &self.config;
         let Some(wan) = self.wan.as_ref().filter(|_| config.is_secondary()) else {
@@ -67,6 +67,7 @@ impl Membership {
         *wan.new_primary
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = held;
+
         let unreachable = self.unreachable_datacenters();
         if let Some(address) = unreachable.iter().find_map(|one| one.replacement) {
             tracing::warn!(
@@ -100,10 +101,10 @@ fn unreachable(
         .collect()
 }
 
-/// Whether `server` is in the primary datacenter, and its cluster does not continue the one that is remembered there.
+/// Whether `server` is in the primary datacenter, and its cluster is neither the remembered one nor restored from it.
 fn is_new_primary(server: &Member, primary: &str, known: &[KnownServer]) -> bool {
     let former = known.iter().filter(|one| one.datacenter == primary);
-    // With its source, because a restore may be repeated.
+    // Include the cluster that the former primary was restored from, because the same snapshot may be restored again.
     let former: Vec<_> = former
         .flat_map(|one| [one.cluster, one.restored_from])
         .flatten()

@@ -1,5 +1,5 @@
-//! Routing table of the datacenters, computed from the members of the WAN pool: server addresses, distances, and which
-//! servers must still join. Pure.
+//! The routing table of the datacenters, a pure function of the members of the WAN pool: server addresses, distances, and the
+//! servers that still have to join.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -301,7 +301,7 @@ mod tests {
         ];
         let wan = [
             member("a.dc1", "dc1", 1, Status::Alive),
-            // It has failed in the WAN pool and is alive again in the LAN pool.
+            // Server c has failed in the WAN pool, but is alive again in the LAN pool.
             member("c.dc1", "dc1", 3, Status::Failed),
             member("x.dc2", "dc2", 7, Status::Alive),
         ];

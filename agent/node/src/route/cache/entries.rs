@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-/// Most entries, and most estimated memory of their results. Beyond that, those that were read longest ago are dropped.
+/// Maximum number of entries, and maximum estimated memory of their results. Beyond these, the least recently read entries are
+/// evicted.
 const ENTRIES_MAX: usize = 4096;
 const BYTES_MAX: usize = 256 << 20;
 
@@ -30,7 +31,7 @@ impl<K, V> Default for Entries<K, V> {
 }
 
 impl<K: Ord + Clone, V> Entries<K, V> {
-    /// An entry, which does not count as read.
+    /// Returns an entry without updating its last read time.
     pub(super) fn peek(&self, key: &K) -> Option<&Slot<V>> {
         self.all.get(key)
     }
@@ -55,7 +56,7 @@ impl<K: Ord + Clone, V> Entries<K, V> {
         self.make_room_for(&key);
     }
 
-    /// Sets the size of an entry's result. One that exceeds the limit stays until the next change.
+    /// Sets the size of an entry's result. An entry that exceeds the limit by itself is kept until the next change.
     pub(super) fn resize(&mut self, key: &K, bytes: usize) {
         if let Some(slot) = self.all.get_mut(key) {
             self.bytes = self.bytes - slot.bytes + bytes;

@@ -10,18 +10,18 @@ use super::super::found::decoded_bytes;
 use super::super::stale::is_current;
 use crate::Reply;
 
-/// The newest result that a server has given.
+/// The newest result that a server has returned.
 #[derive(Clone)]
 pub(super) struct Known {
     pub(super) reply: Arc<Reply>,
-    /// When the result was last known to be the leader's; `None` while a server with a leader confirms it.
+    /// When the result was last known to match the leader's; `None` while a server with a leader confirms it.
     confirmed: Option<Instant>,
-    /// How often the result has changed under the same index, because the token's permissions have.
+    /// How often the result has changed at the same index, because the token's permissions changed.
     pub(super) refilterings: u64,
 }
 
 impl Known {
-    /// What is known after a reply. That of a server without a leader never replaces a newer result.
+    /// The cached result after a reply. A reply from a server without a leader never replaces a newer result.
     pub(super) fn after_reply(before: Option<&Self>, reply: Arc<Reply>, now: Instant) -> Self {
         let refilterings = before.map_or(0, |before| {
             let is_refiltered =
@@ -49,7 +49,8 @@ impl Known {
         }
     }
 
-    /// What is known after a refresh has failed. The server on which it waited may have lost its leader that long ago.
+    /// The cached result after a failed refresh. The server may have lost its leader up to `LEADERLESS_TIME_MAX` ago, so the age
+    /// starts from then.
     pub(super) fn after_failure(&self, now: Instant) -> Self {
         Self {
             reply: self.reply.clone(),
@@ -58,7 +59,7 @@ impl Known {
         }
     }
 
-    /// About how much memory the result takes.
+    /// Estimated memory of the result.
     pub(super) fn bytes(&self) -> usize {
         decoded_bytes(self.reply.answer.rows(), &self.reply.answer)
     }
@@ -83,7 +84,7 @@ mod tests {
     use super::*;
     use agent_state::Answer;
 
-    /// The reply of a server that has had no leader for so many seconds.
+    /// The reply of a server that has had no leader for `silence` seconds.
     fn reply(index: u64, silence: u64) -> Arc<Reply> {
         Arc::new(Reply {
             answer: Answer::Nothing,

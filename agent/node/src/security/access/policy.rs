@@ -24,13 +24,13 @@ pub(crate) const INTENTION_POLICY_TAG: &str = "intention_policy";
 /// What a client denies by default because its servers do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InheritedDenial {
-    /// Access to the cluster's data. The servers have `default_intention_policy = "allow"`.
+    /// Only access to the cluster's data is denied. The servers have `default_intention_policy = "allow"`.
     Data,
-    /// That access, and connections that match no intention.
+    /// Access to the cluster's data is denied, and so are connections that match no intention.
     DataAndConnections,
 }
 
-/// The ACL settings that a member announces. The stricter ones are the greater.
+/// The ACL settings that a member announces. Stricter settings compare as greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Announced {
     Disabled,
@@ -43,9 +43,9 @@ pub(crate) struct EffectivePolicy {
     own: Option<DefaultPolicy>,
     /// Whether this agent has its own `default_intention_policy`.
     has_intention_policy: bool,
-    /// The servers' policy while it is stricter. Only a client has this channel.
+    /// The servers' policy, while it is stricter than this agent's. `None` on a server.
     stricter: Option<watch::Sender<Option<InheritedDenial>>>,
-    /// Keeps `stricter`, so that a restarted client is not open until it has joined.
+    /// The file that persists `stricter`, so that a restarted client does not allow everything until it has joined.
     file: PathBuf,
 }
 
@@ -58,8 +58,8 @@ impl Announced {
         }
     }
 
-    /// The strictest settings that at least half of the servers have, failed ones included. Neither an outage nor one
-    /// misconfigured server of three opens or closes the clients.
+    /// The strictest settings that at least half of the servers have, failed ones included. So neither an outage nor one
+    /// misconfigured server of three changes the clients' policy.
     pub(crate) fn by_servers(members: &[Arc<Member>]) -> Option<Self> {
         median_of_servers(members, Self::by)
     }
@@ -79,7 +79,7 @@ impl InheritedDenial {
         }
     }
 
-    /// A file that cannot be read denies everything.
+    /// Loads the persisted denial. An unreadable file denies everything.
     fn load(env: &Env, file: &Path) -> Option<Self> {
         if env
             .disk
@@ -135,13 +135,13 @@ impl EffectivePolicy {
         self.get() != self.own
     }
 
-    /// Follows the servers of a client until gossip ends. During an outage, their last policy stays in force.
+    /// Tracks the servers' policy on a client until gossip stops. During an outage, their last policy stays in force.
     pub(crate) async fn follow(self: Arc<Self>, env: Env, lan: Gossip) {
         let Some(stricter) = &self.stricter else {
             return;
         };
         let mut unstored = stricter.subscribe();
-        // Separate, so that a stalled disk delays no change of the policy.
+        // Persist in a separate future, so that a stalled disk cannot delay a policy change.
         let store = async {
             while unstored.changed().await.is_ok() {
                 let policy = *unstored.borrow_and_update();
@@ -191,7 +191,7 @@ impl EffectivePolicy {
     }
 }
 
-/// The greatest value that at least half of the servers reach, failed ones included.
+/// The upper median of `value` over the servers, failed ones included.
 fn median_of_servers<T: Ord + Copy>(
     members: &[Arc<Member>],
     value: impl Fn(&Member) -> T,

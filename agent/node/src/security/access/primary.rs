@@ -1,7 +1,7 @@
-//! Tokens of the primary datacenter, on the servers of a secondary one that stores no tokens.
+//! Caches tokens of the primary datacenter, on the servers of a secondary datacenter that stores no tokens.
 //!
-//! Permission checks do not wait. So each request first calls [`Route::fetch_primary_token`], which fills the cache that
-//! the checks read.
+//! Permission checks are synchronous. So each request first calls [`Route::fetch_primary_token`], which fills the cache that the
+//! checks read.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,16 +19,16 @@ use agent_config::{self as config, DownPolicy};
 use agent_rpc::{Answer, Request};
 use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclQuery, AclToken, Query, Stamped, Store};
 
-/// Most cached tokens.
+/// Maximum number of cached tokens.
 const CACHED_MAX: usize = 16 * 1024;
 
 /// Timeout of the request to the primary datacenter. Less than the time for which clients wait for a server.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Shortest time between two requests for a token that could not be fetched, and shortest blocking query.
+/// Minimum interval between fetches of a token that could not be fetched, and minimum duration of a blocking query.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The rules of the anonymous token while they are unknown: some of them may deny what the default policy allows.
+/// The rules of the anonymous token while its real rules are unknown, because those may deny what the default policy allows.
 const DENY_ALL: &str = r#"
 acl = "deny"
 keyring = "deny"
@@ -44,7 +44,7 @@ service_prefix "" { policy = "deny" intentions = "deny" }
 session_prefix "" { policy = "deny" }
 "#;
 
-/// A request to the primary datacenter, for which all requests with that token wait.
+/// A pending fetch from the primary datacenter, shared by all requests with that token.
 type Fetch = Shared<BoxFuture<'static, ()>>;
 
 /// The cache of the primary datacenter's tokens, by secret ID.
@@ -72,16 +72,17 @@ enum Fetched {
 /// The policies and roles of a token at the time of its fetch.
 #[derive(Default)]
 struct Links {
-    /// Those that the primary datacenter had.
+    /// The policies and roles that the primary datacenter had.
     all: AclNames,
-    /// Those of them that were not replicated yet.
+    /// The subset of `all` that was not replicated yet.
     awaited: AclNames,
     /// [`Store::last_restore`].
     last_restore: u64,
 }
 
 impl Links {
-    /// Those that must exist here. Another one can only be missing because it was deleted, or by a restore.
+    /// The policies and roles that must exist locally before the token is used. Unless a snapshot was restored, any other missing
+    /// one has been deleted.
     fn required(&self, store: &Store) -> &AclNames {
         if store.last_restore() == self.last_restore {
             &self.awaited
@@ -92,7 +93,7 @@ impl Links {
 }
 
 impl Fetched {
-    /// Whether `down_policy` applies. Not to a rate limit, which any caller can provoke.
+    /// Whether `down_policy` applies. It does not apply to rate limit errors, which any caller can provoke.
     fn is_down(&self) -> bool {
         matches!(self, Self::Failed(error) if !matches!(error, Error::RateExceeded | Error::CallRateExceeded))
     }
@@ -128,7 +129,8 @@ impl PrimaryTokens {
         self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a request may use the old entry while it is refreshed: the token may have been deleted long ago.
+    /// Whether a request may use an expired entry while it is refreshed. Usually not, because the token may have been deleted
+    /// long ago.
     fn may_use_old(&self, secret: &str) -> bool {
         match (
             self.entries().get(secret).map(|entry| &entry.fetched),
@@ -136,14 +138,14 @@ impl PrimaryTokens {
         ) {
             (None, _) => false,
             (Some(_), DownPolicy::AsyncCache) => !self.ttl.is_zero(),
-            // It grants nothing, and the primary datacenter may not answer for a long time.
+            // A failed entry grants nothing, so use it rather than wait for a primary that may be down for a long time.
             (Some(fetched), policy) => {
                 matches!(fetched, Fetched::Failed(_)) && policy != DownPolicy::Allow
             }
         }
     }
 
-    /// Whether the secret is cached, and `down_policy` lets requests go on without the primary datacenter.
+    /// Whether the secret is cached, and `down_policy` lets requests proceed without the primary datacenter.
     fn outlasts_outage(&self, secret: &str) -> bool {
         self.down_policy != DownPolicy::Deny && self.entries().contains_key(secret)
     }
@@ -161,6 +163,7 @@ impl PrimaryTokens {
             Fetched::Found(..) | Fetched::Missing => self.ttl.min(UNKNOWN_TTL_MAX),
         };
         let fresh_until = now + ttl;
+
         if let Some(old) = entries.get_mut(secret)
             && fetched.is_down()
             && extends
@@ -169,20 +172,22 @@ impl PrimaryTokens {
             old.fresh_until = now + self.ttl;
             return;
         }
+
         let is_oversized = |secret: &str, fetched: &Fetched| {
             secret.len() > super::UNKNOWN_SECRET_BYTES_MAX && !matches!(fetched, Fetched::Found(..))
         };
-        // The request that has fetched it reads it from here, so the latest one stays.
+        // Keep only the latest oversized secret, because the request that fetched it reads the result from this cache.
         if is_oversized(secret, &fetched) {
             entries.retain(|secret, entry| !is_oversized(secret, &entry.fetched));
         }
         if entries.len() >= CACHED_MAX {
-            // Anybody can send unknown secrets, and these must not displace the valid ones.
+            // Evict unknown secrets first: any caller can send them, and they must not displace valid tokens.
             entries.retain(|_, entry| matches!(entry.fetched, Fetched::Found(..)));
             if entries.len() >= CACHED_MAX * 3 / 4 {
                 entries.clear();
             }
         }
+
         let entry = Entry {
             fresh_until,
             fetched,
@@ -193,7 +198,8 @@ impl PrimaryTokens {
 }
 
 impl Authorizer {
-    /// Whether the cache decides on this secret. Before the first replication of tokens, only a usable entry does.
+    /// Whether this secret is resolved from the cache. While the first token replication is pending, that requires a usable
+    /// entry.
     pub(super) fn uses_fetched_token(&self, store: &Store, secret: &str) -> bool {
         let acl = store.acl();
         let is_usable = |entry: &Entry| match &entry.fetched {
@@ -256,7 +262,7 @@ impl Authorizer {
         let anonymous = || TokenRules::of(acl, &AclToken::anonymous(), "");
         let unresolved = |why: &str| {
             if is_anonymous {
-                // No error: servers use it among themselves, also to form their cluster.
+                // Do not return an error, because servers use the anonymous token among themselves, including for the bootstrap.
                 Ok(TokenRules {
                     rules: vec![DENY_ALL.to_owned()],
                     ..anonymous()
@@ -274,7 +280,7 @@ impl Authorizer {
             }
             Some(Fetched::Found(token, links)) => {
                 match not_replicated(acl, token, links.required(store)) {
-                    // It may have a rule that denies.
+                    // Refuse the token, because the missing policy or role may contain a deny rule.
                     Some(name) => unresolved(&format!(
                         "its policy or role {name:?} is not replicated yet; see /v1/acl/replication, and check acl.tokens.replication"
                     )),
@@ -329,12 +335,13 @@ impl Route<'_> {
     /// Caches the caller's token, if it belongs to the primary datacenter and is not cached.
     pub(crate) async fn fetch_primary_token(self) {
         if self.lacks_primary_token() {
-            // Boxed, because every request has this future.
+            // Boxed, to keep the future of every request small.
             Box::pin(self.refresh_primary_token()).await;
         }
     }
 
-    /// As [`Self::fetch_primary_token`], for an encoded command. Bad news uses the cached token if the primary datacenter is slow.
+    /// As [`Self::fetch_primary_token`], for an encoded command. A failure report uses the cached token if the primary datacenter
+    /// is slow.
     pub(crate) async fn fetch_primary_token_for(self, command: &Bytes) {
         if !self.lacks_primary_token() {
             return;
@@ -349,7 +356,7 @@ impl Route<'_> {
         } else {
             Duration::MAX
         };
-        // After a timeout, the fetch goes on in its task.
+        // After a timeout, the fetch continues in its task.
         let _ = Box::pin(tokio::time::timeout(wait, self.refresh_primary_token())).await;
     }
 
@@ -358,7 +365,7 @@ impl Route<'_> {
             return;
         };
         let start = || {
-            // In a task, because the request that starts it may be cancelled.
+            // Fetch in a separate task, because the request that starts it may be cancelled.
             let router = self.router.clone();
             let scope = self.scope.clone();
             let task = tokio::spawn(async move {
@@ -369,7 +376,7 @@ impl Route<'_> {
                     tokens.fetches().remove(secret);
                 }
             });
-            // It fails only at shutdown.
+            // The task fails only at shutdown.
             task.map(drop).boxed().shared()
         };
         let fetch = tokens
@@ -382,7 +389,7 @@ impl Route<'_> {
         }
     }
 
-    /// A primary that awaits its restore counts as down for the tokens that it lacks, and for the anonymous one.
+    /// Treats a rebuilt primary that is not yet restored as down, for tokens that it lacks and for the anonymous token.
     fn unless_primary_is_new(&self, fetched: Fetched) -> Fetched {
         let is_lost =
             matches!(fetched, Fetched::Missing) || self.scope.caller.secret() == ANONYMOUS_SECRET;

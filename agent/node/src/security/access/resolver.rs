@@ -21,16 +21,16 @@ use agent_metrics::{Metrics, Timer};
 use agent_rpc::{Answer, Request};
 use agent_types::Secret;
 
-/// Most tokens in a client's cache.
+/// Maximum number of tokens in a client's cache.
 const CACHED_TOKENS_MAX: usize = 4096;
 
-/// Time limit for a server to have a token resolved by another one.
+/// Timeout when a server asks another server to resolve a token.
 const RESOLVE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// How long a report waits for the refresh of its token. Short enough for a TTL of a second.
+/// How long a check update waits for the refresh of its token. Short enough for a check with a TTL of one second.
 pub(super) const REPORT_WAIT_MAX: Duration = Duration::from_millis(300);
 
-/// How long the refresh goes on.
+/// Timeout of that refresh, which continues in the background.
 const REFRESH_TIME_MAX: Duration = Duration::from_secs(7);
 
 /// Resolves tokens to their permissions.
@@ -40,7 +40,7 @@ pub(crate) struct TokenResolver {
     membership: Arc<Membership>,
     tokens: Arc<AgentTokens>,
     pub(crate) policy: Arc<EffectivePolicy>,
-    /// Its tokens have the default policy of this agent's configuration.
+    /// Cached tokens, compiled with the default policy of this agent's own configuration.
     cache: TokenCache,
     resolve_time: Timer,
 }
@@ -134,13 +134,13 @@ impl TokenResolver {
             }
             Ok(_) => Err(Error::Unknown),
             Err(Error::AclDisabled) => Ok(Permissions::unrestricted()),
-            // Servers of 0.4.0 do not tell another datacenter.
+            // Servers of 0.4.0 do not send token rules to another datacenter.
             Err(Error::Refused(_)) => self.permissions(route).await,
             Err(error) => Err(error),
         }
     }
 
-    /// Resolves the token of a TTL report without waiting for absent servers, or the TTL would expire meanwhile.
+    /// Resolves the token of a TTL check update without waiting for unavailable servers, because the TTL would expire meanwhile.
     pub(crate) async fn permissions_of_report(
         self: &Arc<Self>,
         route: Route<'_>,
@@ -148,6 +148,7 @@ impl TokenResolver {
         let Caller::Token(secret) = &route.scope.caller else {
             return self.permissions(route).await;
         };
+
         let acl = &self.config.acl;
         let now_ms = self.env.clock.unix_ms();
         let applies = !self.config.server
@@ -159,6 +160,7 @@ impl TokenResolver {
         let Some(cached) = cached.filter(|token| !token.is_expired(now_ms)) else {
             return self.permissions(route).await;
         };
+
         let resolver = self.clone();
         let secret = secret.clone();
         let router = route.router.clone();
@@ -171,6 +173,7 @@ impl TokenResolver {
                 .await;
             resolver.cache_token_rules(&secret, response)
         });
+
         let token = match tokio::time::timeout(REPORT_WAIT_MAX, refresh).await {
             Ok(Ok(Err(error))) if !is_response(&error) => self.without_servers(stale, error)?,
             Ok(Ok(refreshed)) => refreshed?,
@@ -188,7 +191,7 @@ impl TokenResolver {
         self.cache.keep(secret, None);
     }
 
-    /// Resolves a token on a server that has not caught up with a leader, and so cannot tell that it does not exist.
+    /// Resolves a token on a server that has not caught up with a leader, and so cannot conclude that a token does not exist.
     async fn resolve_while_behind(
         &self,
         route: Route<'_>,
@@ -223,7 +226,7 @@ impl TokenResolver {
         let mut rules = format!(
             "agent {name:?} {{ policy = \"write\" }}\nnode_prefix \"\" {{ policy = \"read\" }}"
         );
-        // No other token can be resolved then, and `agent status` must be able to say why.
+        // Without a live server with data, no other token can be resolved, so grant `agent status` the access to explain why.
         let has_data = |member: &Arc<Member>| {
             member.status == Status::Alive && member.tags.contains_key(CLUSTER)
         };
@@ -251,6 +254,7 @@ impl TokenResolver {
             let expired = |holder: &SharedResolvedToken| holder.is_expired(now_ms);
             !known.holder.as_ref().is_some_and(expired)
         });
+
         let is_fresh = |known: &CachedToken| {
             let age = known.since.elapsed();
             age < acl.token_ttl && (known.holder.is_some() || age < UNKNOWN_TTL_MAX)
@@ -274,7 +278,7 @@ impl TokenResolver {
             }
             known => match self.fetch_token_rules(route, secret).await {
                 Err(error) if !is_response(&error) => {
-                    // Otherwise every request of an outage would wait for the servers.
+                    // Extend the entry. Otherwise every request during an outage would wait for the servers.
                     if acl.down_policy == DownPolicy::ExtendCache {
                         self.cache.extend(secret);
                     }
@@ -336,7 +340,7 @@ impl TokenResolver {
             }
             (DownPolicy::Deny | DownPolicy::ExtendCache | DownPolicy::AsyncCache, _) => {
                 if self.policy.is_inherited() {
-                    // Nobody has configured this client to deny. Callers retry an error, but believe an empty list.
+                    // This client is not configured to deny, so return an error: callers retry it, but would trust an empty list.
                     return Err(if error == Error::AclDisabled {
                         Error::NoLeader
                     } else {
@@ -378,7 +382,7 @@ impl TokenCache {
         known.get(secret).cloned()
     }
 
-    /// Starts the time to live of an entry again.
+    /// Restarts the TTL of an entry.
     fn extend(&self, secret: &str) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(token) = known.get_mut(secret) {
@@ -393,7 +397,7 @@ impl TokenCache {
             return;
         }
         if known.len() >= CACHED_TOKENS_MAX {
-            // Anybody can send unknown secrets, and an outage needs the valid ones.
+            // Evict unknown secrets first: any caller can send them, and the valid tokens are needed during an outage.
             known.retain(|_, token| token.holder.is_some());
             if known.len() >= CACHED_TOKENS_MAX * 3 / 4 {
                 known.clear();
@@ -404,7 +408,8 @@ impl TokenCache {
     }
 }
 
-/// Whether the error fails a request instead of invoking `down_policy`. Any caller can provoke a rate limit.
+/// Whether the error fails the request instead of invoking `down_policy`. Rate limit errors do, because any caller can provoke
+/// them.
 fn is_response(error: &Error) -> bool {
     matches!(
         error,

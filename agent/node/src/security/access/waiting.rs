@@ -1,4 +1,4 @@
-//! Waiting for a change that a caller may see.
+//! Blocking queries with ACLs, which also end when the caller's permissions change.
 
 use std::time::Duration;
 

@@ -20,22 +20,22 @@ use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query, Store};
 /// all agents of a cluster renew at about the same time when the root has changed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Longest wait of a [`LeafWatch`], and so of its blocking query for the roots.
+/// Maximum wait of a [`LeafWatch`], and so of its blocking query for the roots.
 const WATCH_TIME: Duration = Duration::from_secs(300);
 
-/// Pause of a [`LeafWatch`] after each certificate. A new one is due at once while a server that lags shows the old root.
+/// Pause of a [`LeafWatch`] after each certificate. Prevents a renewal loop while a lagging server still shows the old root.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 
-/// Attempts per change, because each one fails if another change of the authority is applied first.
+/// Maximum number of attempts per change. An attempt fails if another CA change is applied first.
 const ATTEMPTS_MAX: usize = 5;
 
-/// Follows the certificate of a service through its renewals.
+/// Watches the certificate of a service through its renewals.
 pub struct LeafWatch {
     service: String,
     hosts: Vec<String>,
-    /// Held, so that the cache keeps it.
+    /// The certificate's cache slot. Holding it prevents eviction.
     slot: ca::Slot,
-    /// Of the certificate that was returned last.
+    /// The index of the certificate that was returned last.
     pub(crate) index: u64,
 }
 
@@ -49,7 +49,7 @@ impl LeafWatch {
         }
     }
 
-    /// The first certificate at once, and each further one when it has been issued. `node` must be allowed to write the
+    /// Returns the first certificate immediately, and each later one when it has been issued. `node` needs `service:write` on the
     /// service.
     pub async fn next(&mut self, node: &Node) -> Result<SharedLeaf, Error> {
         node.need(Resource::Service, &self.service, Access::Write)
@@ -69,7 +69,7 @@ impl LeafWatch {
         wait: Duration,
     ) -> Result<(SharedLeaf, bool), Error> {
         let until = Instant::now() + wait;
-        // Without servers, the read would hold back a cached certificate for `rpc_hold_timeout`.
+        // Skip the read without a leader, because it would delay a cached certificate by `rpc_hold_timeout`.
         let mut roots = if wait.is_zero() && is_client_without_leader(route).await {
             Err(Error::NoLeader)
         } else {
@@ -189,7 +189,7 @@ impl Route<'_> {
         }
     }
 
-    /// Has the leader sign a certificate request (PKCS #10, DER), with the permissions of this route.
+    /// Asks the leader to sign a certificate request (PKCS #10, DER), with the permissions of this route.
     pub async fn sign_csr(self, csr: Vec<u8>) -> Result<Signed, Error> {
         match self.call_leader(Request::SignLeaf(csr.into())).await? {
             Answer::Signed(signed) => Ok(*signed),
@@ -239,6 +239,7 @@ impl Server {
         }
         let is_ingress =
             matches!(&subject, Some(ca::Subject::Service(name)) if has_ingress_entry(&store, name));
+
         let settings = ca::current(&store)?;
         let _permit = self.csr_limit.acquire(&settings).await?;
         let by = (env.clock.unix_ms(), env.random.next_u64());
@@ -296,12 +297,14 @@ impl Server {
             let Some((step, unknown)) = change.await.map_err(|_| Error::ShuttingDown)?? else {
                 return Ok(Answer::Applied(Outcome::Bool(false)));
             };
+
             let CaCommand::Set { roots, .. } = &step;
             let after = roots.first().map(|root| root.id.clone());
             let proposed = self.propose_own(Command::Ca(step), deadline);
             if proposed.await? != Outcome::Bool(true) {
                 continue;
             }
+
             for name in unknown {
                 tracing::warn!(target: "connect", "{name} of the CA configuration has no effect here: this version does not support it");
             }

@@ -1,4 +1,4 @@
-//! The certificate that this agent presents to others. Warns before one from a file expires.
+//! The certificate that this agent presents to others. Warns before a certificate from a file expires.
 //!
 //! With `auto_encrypt`, a client requests its certificate at startup, and again before it expires or when the CA root
 //! changes. It is kept in memory only, so a restart requests a new one.
@@ -24,17 +24,17 @@ use agent_tls::expiry::ExpiryWarnings;
 /// Timeout of a request to one server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// First and longest pause after all servers have failed, without jitter.
+/// Initial and maximum backoff after all servers have failed, before jitter.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Longest time between two checks of the active CA root.
+/// Maximum interval between checks of the active CA root.
 const ROOT_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Time between two checks whether certificates from files expire soon.
+/// Interval between checks whether certificates from files expire soon.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Warns of own certificates that have expired or will soon, until the node stops.
+/// Logs warnings about this agent's certificates that have expired or will soon, until the node stops.
 pub(crate) async fn warn_of_expiry(env: Env, tls: Arc<Tls>) {
     let mut changes = tls.watch();
     let mut warnings = ExpiryWarnings::default();
@@ -94,7 +94,7 @@ impl CertificateRenewal {
         }
     }
 
-    /// Waits; while no server is known, only until the servers change.
+    /// Sleeps for `pause`. If no server is known, returns early when the servers change.
     async fn pause(&self, pause: Duration) {
         let mut members = self.membership.lan.watch_servers();
         members.mark_unchanged();
@@ -143,6 +143,7 @@ impl CertificateRenewal {
                 Err(error) => Err(error.to_string()),
             }
         };
+
         let unexpected = || format!("{server}: unexpected response");
         let roots = Request::Read(Query::CaRoots, ReadOptions::default());
         let roots = match ask(roots).await? {
@@ -152,6 +153,7 @@ impl CertificateRenewal {
             },
             _ => return Err(unexpected()),
         };
+
         let requested = self.signing_request(&roots);
         let requested = requested.map_err(|error| format!("{server}: {error}"))?;
         match ask(Request::SignLeaf(requested.csr.into())).await? {
@@ -197,7 +199,7 @@ impl CertificateRenewal {
             .without_rate_limits()
             .with_caller(self.tokens.agent());
         let own = self.router.route(&own);
-        // Older versions of the roots cannot contain a change after the certificate was signed.
+        // Only a root change after the certificate was signed matters.
         let mut last_index = signed.index;
         loop {
             let left = Duration::from_millis(renew_at.saturating_sub(env.clock.unix_ms()));
@@ -229,7 +231,7 @@ fn log_roots_error(error: &Error) {
     tracing::debug!(target: "agent", "failed to read the CA roots: {error}");
 }
 
-/// Whether a server has ended the connection, as one without `allow_tls` or of an older version does.
+/// Whether the server closed the connection, as servers without `allow_tls` and older servers do.
 fn is_turned_away(error: &transport::Error) -> bool {
     match error {
         transport::Error::Lost(_) => true,

@@ -9,20 +9,19 @@ use tokio::time::Instant;
 
 use agent_acl::login::{Key, ProviderMetadata, Remote};
 
-/// Time for which a cached set is used without a new fetch. A key that its issuer has withdrawn is accepted for at most
-/// this long.
+/// How long a cached set is used without a new fetch. A revoked signing key is accepted for at most this long.
 const FRESH_TIME: Duration = Duration::from_secs(300);
 
 /// Time for which a cached set is used while its issuer is unreachable.
 const STALE_TIME_MAX: Duration = Duration::from_secs(3600);
 
-/// Shortest time between two fetches, successful or not: any client can cause one by naming an unknown key.
+/// Minimum interval between fetches, successful or not, because any client can trigger one by naming an unknown key.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 
-/// Longest wait for the refresh of a set that is still usable. The rest of the login needs time too.
+/// Maximum wait for the refresh of a set that is still usable, to leave time for the rest of the login.
 const REFRESH_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Most cached sets. When there are more, the cache is cleared, which costs one fetch per set.
+/// Maximum number of cached sets. Beyond that, the cache is cleared, which costs one fetch per set.
 const CACHED_MAX: usize = 64;
 
 /// A published key set.
@@ -37,7 +36,7 @@ pub(super) struct KeySet {
 #[derive(Clone, Copy)]
 pub(super) enum Wanted<'a> {
     Any,
-    /// A newer one than this, which lacks a key.
+    /// A set newer than this one, which lacks the wanted key.
     NewerThan(&'a Arc<KeySet>),
 }
 
@@ -79,7 +78,7 @@ impl KeySets {
         if !has_fallback {
             return entry.refresh(wanted, fetch()).await;
         }
-        // In a task, or the keys of a slow issuer would never arrive.
+        // Refresh in a task that outlives the timeout. Otherwise the keys of a slow issuer would never arrive.
         let refresh = tokio::spawn(Arc::clone(&entry).refresh(Wanted::Any, fetch()));
         if let Ok(Ok(refreshed)) = tokio::time::timeout(REFRESH_WAIT_MAX, refresh).await {
             return refreshed;

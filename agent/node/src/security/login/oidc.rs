@@ -1,5 +1,5 @@
-//! Login in a browser (OpenID Connect). The leader sends the person to the provider, remembers the login, and exchanges the
-//! code that comes back for the person's claims.
+//! Browser login (OpenID Connect). The leader redirects the user to the provider, stores the pending login, and exchanges the
+//! returned authorization code for the user's claims.
 
 use std::sync::Arc;
 
@@ -130,7 +130,7 @@ impl Logins {
         Ok(url)
     }
 
-    /// Exchanges the code of a callback for the identity of the person.
+    /// Exchanges the authorization code of a callback for the user's identity.
     async fn complete(
         &self,
         oidc: &Oidc,
@@ -144,6 +144,7 @@ impl Logins {
         let known = self.provider(&https, oidc).await?;
         let provider = metadata(&known)?;
         let unix_s = env.clock.unix_ms() / 1000;
+
         let request = oidc.token_request(
             provider,
             (&callback.code.0, &start.redirect_uri, &secrets.verifier),
@@ -155,12 +156,14 @@ impl Logins {
         if oidc.is_verbose {
             tracing::debug!(target: "acl", "OIDC provider response: auth_method={} id_token={}", start.method, sent.id_token.0);
         }
+
         let unix_s = env.clock.unix_ms() / 1000;
         let verified = self.verify(&https, &oidc.id_token, &sent.id_token.0, unix_s);
         let wrong = |why: String| format!("the provider's ID token was rejected: {why}");
         let mut claims = verified.await.map_err(wrong)?;
         oidc.check_id_token(&claims, &secrets.nonce)
             .map_err(|why| wrong(why.into()))?;
+
         if let Some(endpoint) = oidc.userinfo_endpoint(provider)? {
             let more = https.get_with_token(&endpoint, &sent.access_token).await;
             let added = more.and_then(|more| Ok(add_userinfo(&mut claims, &more)?));

@@ -1,4 +1,4 @@
-//! Logins whose people are at the login page of a provider.
+//! Pending OIDC logins, which wait for the provider's callback.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 use agent_acl::login::{OidcCallback, OidcSecrets, OidcStart};
 
-/// Time to log in at the provider. Source: Consul.
+/// Time that a user has to log in at the provider. Same as in Consul.
 pub(super) const PENDING_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Most pending logins. The oldest makes room for a new one: anybody may begin a login, and nobody can lock others out for
-/// longer than they send requests.
+/// Maximum number of pending logins. A new login evicts the oldest. Any caller may start a login, so eviction ensures that a
+/// flood blocks others only while it lasts.
 const PENDING_MAX: usize = 4096;
 
 /// A login that has begun.
@@ -22,7 +22,7 @@ pub(super) struct PendingLogin {
     pub(super) secrets: OidcSecrets,
 }
 
-/// The pending logins in the order of their begin.
+/// The pending logins, oldest first.
 #[derive(Default)]
 pub(super) struct PendingLogins(Mutex<VecDeque<(Instant, PendingLogin)>>);
 
@@ -36,7 +36,7 @@ impl PendingLogins {
         all.push_back((now, login));
     }
 
-    /// Removes the login that a callback is for: it can be completed once, by whoever began it.
+    /// Removes and returns the login of a callback. A login can be completed only once, and only by the client that started it.
     pub(super) fn take(
         &self,
         callback: &OidcCallback,

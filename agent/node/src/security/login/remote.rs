@@ -21,7 +21,7 @@ use agent_types::Secret;
 /// Timeout of one request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Largest response that is read. Key sets and token reviews have a few kilobytes.
+/// Maximum size of a response. Key sets and token reviews have a few kilobytes.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// Path of an issuer's metadata: OpenID Connect Discovery 1.0, section 4.
@@ -44,7 +44,7 @@ impl HttpsClient {
         }
     }
 
-    /// A client of an issuer, through the proxy in `HTTPS_PROXY`.
+    /// An HTTP client for an issuer, which uses the proxy in `HTTPS_PROXY`.
     fn client(&self, endpoint: &HttpsEndpoint) -> Result<Client, agent_client::Error> {
         let client = self.direct_client(endpoint)?;
         Ok(client.with_proxy(&|name| std::env::var(name).ok()))
@@ -108,7 +108,7 @@ impl HttpsClient {
         Ok(found)
     }
 
-    /// Exchanges the code of a login in a browser for an ID token.
+    /// Exchanges the authorization code of a browser login for an ID token.
     pub(super) async fn exchange_code(
         &self,
         endpoint: &HttpsEndpoint,
@@ -133,7 +133,7 @@ impl HttpsClient {
         Ok(TokenResponse::parse(&answer.body)?)
     }
 
-    /// Fetches what an access token gives access to.
+    /// Sends a GET request with an access token as the bearer token.
     pub(super) async fn get_with_token(
         &self,
         endpoint: &HttpsEndpoint,
