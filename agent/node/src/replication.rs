@@ -111,10 +111,10 @@ fn log_change(what: Replicated, datacenter: &str, problem: Option<&ReplicationPr
     match (what, problem) {
         (Replicated::CertificateAuthority, Some(error)) => tracing::warn!(
             target: "connect",
-            "the CA cannot follow datacenter {datacenter}, will retry, and stays as it is until then: {error}"
+            "failed to replicate the CA from datacenter {datacenter}; keeping the current CA and retrying: {error}"
         ),
         (Replicated::CertificateAuthority, None) => {
-            tracing::info!(target: "connect", "the CA follows datacenter {datacenter} again");
+            tracing::info!(target: "connect", "replication of the CA from datacenter {datacenter} resumed");
         }
         (_, Some(error)) => {
             tracing::warn!(target: "consul", "replication of {name} failed, will retry: error={error}");
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_row_does_not_keep_out_those_behind_it() {
+    async fn a_refused_row_does_not_block_later_rows() {
         let commands = || (1..=4).map(|up_to| Command::ReapTombstones { up_to });
         let mut tried = 0;
         let result = apply_all(commands(), |command| {

@@ -82,7 +82,7 @@ impl Node {
             Ok(Answer::StateUsage(usage)) => Ok(*usage),
             Ok(_) => Err(Error::Unknown),
             Err(Error::Refused(why)) => Err(Error::Refused(format!(
-                "the size of the state is known to a leader of 0.4.0 or later: {why}"
+                "reporting the state size needs a leader of 0.4.0 or later: {why}"
             ))),
             Err(error) => Err(error),
         }

@@ -45,7 +45,7 @@ impl Node {
             Ok(Answer::Traffic(report)) => Ok(*report),
             Ok(_) => Err(Error::Unknown),
             Err(Error::Refused(why)) => Err(Error::Refused(format!(
-                "the requests of a datacenter are counted by servers of 0.4.0 or later: {why}"
+                "reporting the requests of a datacenter needs servers of 0.4.0 or later: {why}"
             ))),
             Err(error) => Err(error),
         }

@@ -75,7 +75,7 @@ mod tests {
     use agent_state::{ServiceAddress, ServiceHealth};
 
     #[test]
-    fn address_of_the_same_family_stands_in_for_a_missing_one() {
+    fn falls_back_to_the_wan_address_of_the_same_family() {
         for (own, wan, wanted) in [("lan", "wan", "wan"), ("lan", "", "v4"), ("::1", "", "::1")] {
             let tagged = [
                 (WAN.to_owned(), wan.to_owned()),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn wan_addresses_replace_the_others() {
+    fn wan_addresses_replace_node_and_service_addresses() {
         let node = Node {
             address: "10.0.0.1".into(),
             tagged_addresses: [(WAN.to_owned(), "9.9.9.9".to_owned())].into(),

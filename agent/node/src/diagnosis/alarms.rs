@@ -50,7 +50,7 @@ fn set_aside(text: &str, node: &str) -> Step {
 fn replace_data(alarm: &Alarm, node: &str) -> Vec<Step> {
     let decision = match alarm.kind {
         AlarmKind::DivergedHistory => format!(
-            "Decide which history to keep. These steps give up that of {node}, with the writes that only it has."
+            "Decide which history to keep. These steps discard the history of {node}, including writes that exist only there."
         ),
         _ => "The majority has the right state.".to_owned(),
     };
@@ -88,10 +88,10 @@ fn refused_join(
             // The stray cluster has different ACL tokens, or none.
             if *has_acls || observed.has_acls {
 Step::manual(format!(
-                    "Writes that only it has are given up. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
+                    "Writes that exist only on that server are lost. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
                 ))
 } else {
-set_aside("Writes that only it has are given up.", node)
+set_aside("Writes that exist only on that server are lost.", node)
 },
             Step::manual(format!("Start the agent on {node} again.")),
         ]),

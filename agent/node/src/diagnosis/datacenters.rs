@@ -46,7 +46,7 @@ pub(super) fn not_replicated(
                 r#"On each server, set `acl.tokens.replication` to a global token with `acl = "write"`, `operator = "write"` and `service_prefix "" { policy = "read" intentions = "read" }`. Without token replication, `acl = "read"` is enough. It takes effect within a minute."#
             }
             ReplicationProblem::Failed(Error::Refused(_)) => {
-                "Correct what the error names. The leader tries again within a minute."
+                "Fix the cause given in the error. The leader tries again within a minute."
             }
             ReplicationProblem::Failed(_) => {
                 "Check `agent status` in the primary datacenter, and that the servers here reach its server port (8300 by default)."

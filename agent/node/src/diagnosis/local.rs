@@ -10,7 +10,7 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
         let (severity, effect) = if is_server(observed) {
 (Severity::Critical, "it cannot store writes or votes")
 } else {
-(Severity::Warning, "changes of its services and checks wait")
+(Severity::Warning, "changes to its services and checks are blocked")
 };
         let what = format!("The disk of {node} is stalled, so {effect}: {call}.");
         let remedy = format!(

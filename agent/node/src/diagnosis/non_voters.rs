@@ -87,7 +87,7 @@ fn not_promoted(server: &Member, peers: &[ServerHealth]) -> (String, Vec<Step>) 
         Step::manual(format!(
             "A server that has just joined becomes a voter by itself. If this lasts, allow TCP between the server ports (8300 by default) of {name} and the leader, and search the leader's log for {name}."
         )),
-        Step::agent(format!("See on {name} what it reports:"), "status", &[]).on(name),
+        Step::agent(format!("Check the status on {name}:"), "status", &[]).on(name),
     ];
     (
         format!("Server {name} is alive, but not a voter: {why}."),

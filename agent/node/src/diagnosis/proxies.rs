@@ -33,16 +33,16 @@ fn cut_off(proxies: &[&ProxyStatus], agent: &str) -> Option<Problem> {
     let steps = match first.state {
         ProxyState::Behind if first.agent == agent => vec![
             Step::manual(
-                "Repair the cause that is named here, and the other problems of this agent. The proxy then catches up by itself.",
+                "Fix the cause given above, and the other problems of this agent. The proxy then catches up by itself.",
             ),
             Step::agent(
-                "Servers before 0.5.0 apply the limit of a token or address to its proxies, too. List the limits, and lift such a one with `-remove`:",
+                "Servers before 0.5.0 apply the limit of a token or address to its proxies, too. List the limits, and remove any that affects a proxy with `-remove`:",
                 "operator limit",
                 &[],
             ),
         ],
         ProxyState::Behind => vec![Step::manual(format!(
-            "Run `agent status` on {}, which serves it, and repair what that reports. The proxy then catches up by itself.",
+            "Run `agent status` on {}, which serves it, and fix the problems that it reports. The proxy then catches up by itself.",
             first.agent
         ))],
         _ => vec![Step::manual(format!(
@@ -65,7 +65,7 @@ fn rejecting(proxies: &[&ProxyStatus]) -> Option<Problem> {
         rejection.resource, rejection.message
     );
     let remedy = Step::manual(
-        "Correct what Envoy names, in the registration or in the config entry. If a port is in use, choose another one, or free it: the listener is sent again within 30 s.",
+        "Fix the error that Envoy reports, in the registration or in the config entry. If a port is in use, choose another one, or free it: the listener is sent again within 30 s.",
     );
     let verbs = [
         "rejects a part of its configuration",
@@ -101,7 +101,7 @@ fn unauthorized(proxies: &[&ProxyStatus]) -> Option<Problem> {
             ],
         )],
         (_, Some(accessor)) => vec![Step::agent(
-            "Add that permission to a policy of the gateway's token. This lists them:",
+            "Add that permission to a policy of the gateway's token. List the token's policies:",
             "acl token read",
             &[&format!("-accessor-id={accessor}")],
         )],

@@ -26,7 +26,7 @@ pub(super) fn problem(usage: &StateUsage, has_owner: bool) -> Option<Problem> {
     let mut steps = vec![
         Step::agent("See what fills the state:", "operator usage state", &[]),
         Step::agent(
-            "Find the client that writes it, and stop or limit that:",
+            "Find the client that writes the data, and stop it or limit its rate:",
             "top",
             &["-sort=writes", "-once"],
         ),

@@ -103,7 +103,7 @@ fn unhealthy_server(
             };
             let behind = last_index.saturating_sub(server.last_index);
             let text = format!(
-                "A server that has just started catches up by itself. Otherwise, see on {name} what it reports:"
+                "A server that has just started catches up by itself. Otherwise, check the status on {name}:"
             );
             warning(
                 Kind::ServerUnhealthy,

@@ -88,13 +88,13 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
         _ if what.is_empty() => return None,
         Cause::Acl => token_steps(observed, &rows, unread),
         Cause::Quota => vec![Step::agent(
-            "Delete what fills the state, or raise its quota. The agent retries by itself. This shows what fills it:",
+            "Delete unneeded data, or raise the state quota. The agent retries by itself. See what fills the state:",
             "operator usage state",
             &[],
         )],
         Cause::Limit => vec![
             Step::agent(
-                "Find the program that uses up the rate, and stop it. The agent retries by itself:",
+                "Find the client that exhausts the rate limit, and stop it. The agent retries by itself:",
                 "top",
                 &["-sort=writes", "-once"],
             ),
@@ -108,7 +108,7 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
             "The agent retries by itself. If this lasts, run `agent status` on the leader, and check the network to its server port.",
         )],
         Cause::Rejected => vec![Step::manual(
-            "Correct what the message names, in the registration or in the agent's configuration. The agent retries by itself.",
+            "Fix the cause given in the message, in the registration or in the agent's configuration. The agent retries by itself.",
         )],
     };
 

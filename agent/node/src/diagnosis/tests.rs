@@ -132,7 +132,7 @@ impl Cluster {
 }
 
 #[test]
-fn server_without_data_refers_to_those_that_have_some() {
+fn server_without_data_names_the_servers_with_data() {
     let mut cluster = Cluster::with_survivors([(0, 0), (2, 900), (0, 0)]);
     cluster.servers.clear();
     let what = &cluster.problems()[0].what;
@@ -169,7 +169,7 @@ fn live_server_is_a_problem_unless_it_votes_or_waits_for_the_stabilization_time(
 }
 
 #[test]
-fn of_servers_with_one_raft_id_the_one_with_data_is_kept() {
+fn duplicate_raft_id_remedy_keeps_the_server_with_data() {
     let mut cluster = Cluster::of(3);
     cluster.member(1).tags.insert("raft_id", "7");
     for n in [2, 3] {
@@ -184,7 +184,7 @@ fn of_servers_with_one_raft_id_the_one_with_data_is_kept() {
 }
 
 #[test]
-fn servers_that_form_no_cluster_say_why() {
+fn explains_why_servers_form_no_cluster() {
     let three = ("expect", "3");
     for (third, part) in [
         (&[("expect", "5")][..], "but s3 has -bootstrap-expect=5"),
@@ -260,7 +260,7 @@ fn each_problem_has_a_remedy() {
 }
 
 #[test]
-fn a_voter_that_gossip_misses_counts_for_the_quorum_only_with_the_whole_log() {
+fn voter_failed_in_gossip_counts_for_the_quorum_only_if_caught_up() {
     for (behind, severity) in [(0, Severity::Warning), (1, Severity::Critical)] {
         let mut cluster = Cluster::of(3);
         cluster.lose(2, Status::Failed);
@@ -300,7 +300,7 @@ fn a_stalled_disk_or_a_stuck_agent_is_the_only_explanation_of_a_missing_leader()
 }
 
 #[test]
-fn a_recovery_continues_with_the_highest_term_then_index_then_first_name() {
+fn recovery_picks_the_highest_term_then_index_then_first_name() {
     for (ends, wanted) in [
         ([(2, 900), (3, 10), (2, 950)], "s2"),
         ([(2, 900), (2, 10), (2, 950)], "s3"),
@@ -386,7 +386,7 @@ fn a_server_that_has_left_is_told_to_join_the_servers_that_may_be_running() {
 }
 
 #[test]
-fn voters_that_gossip_does_not_know_are_given_up_only_after_the_advice_to_join() {
+fn advises_joining_unknown_voters_before_a_recovery() {
     let cluster = after_leave();
     assert_eq!(cluster.survivor().as_deref(), Some("s1"));
     let problem = &cluster.problems()[0];
@@ -398,7 +398,7 @@ fn voters_that_gossip_does_not_know_are_given_up_only_after_the_advice_to_join()
 }
 
 #[test]
-fn a_server_that_this_one_does_not_know_as_a_peer_is_compared_too() {
+fn recovery_also_compares_servers_outside_the_raft_configuration() {
     let mut cluster = Cluster::with_survivors([(2, 900), (2, 900), (3, 950)]);
     cluster.servers.remove(2);
     assert_eq!(cluster.survivor().as_deref(), Some("s3"));
@@ -407,7 +407,7 @@ fn a_server_that_this_one_does_not_know_as_a_peer_is_compared_too() {
 }
 
 #[test]
-fn a_server_gives_up_its_history_only_for_one_with_a_leader() {
+fn advises_set_aside_only_if_the_other_history_has_a_leader() {
     let mut cluster = Cluster::with_survivors([(2, 900); 3]);
     let (alarm, _) = alarm_of(AlarmKind::DivergedHistory);
     cluster
@@ -420,7 +420,7 @@ fn a_server_gives_up_its_history_only_for_one_with_a_leader() {
 }
 
 #[test]
-fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
+fn no_recovery_is_offered_if_it_risks_more_data_loss_or_split_brain() {
     let changes: [fn(&mut Cluster); 8] = [
         |c| c.observed.owner = Some("ns/demo".to_owned()),
         // A server is alive, and its log is unknown.
@@ -471,7 +471,7 @@ fn roots(ends: i64) -> Vec<Arc<CaRoot>> {
 }
 
 #[test]
-fn what_is_meant_to_be_is_no_problem() {
+fn expected_states_are_not_reported_as_problems() {
     let none: [fn(&mut Cluster); 5] = [
         // A server restarts or leaves.
         |c| c.lose(2, Status::Leaving),
@@ -546,7 +546,7 @@ fn a_first_root_outside_its_validity_is_a_problem() {
 }
 
 #[test]
-fn a_stored_root_with_a_damaged_text_is_a_problem() {
+fn a_stored_root_with_malformed_pem_is_a_problem() {
     let mut cluster = Cluster::of(3);
     cluster.observed.roots = roots(NOW + 365 * DAY);
     let root = Arc::make_mut(&mut cluster.observed.roots[0]);
@@ -613,7 +613,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_dead_server_gives_one_message_and_keeps_all_kinds() {
+fn a_dead_server_is_one_cause_with_its_consequences_still_listed() {
     let cluster = without_second_server();
     assert_eq!(cluster.causes(), [Kind::ServerDown]);
 
@@ -629,7 +629,7 @@ fn a_dead_server_gives_one_message_and_keeps_all_kinds() {
 }
 
 #[test]
-fn a_dead_server_hides_no_problem_with_another_cause() {
+fn a_dead_server_does_not_hide_unrelated_problems() {
     let mut cluster = without_second_server();
     let checks = &mut cluster.observed.critical_checks;
     checks.push(check("s1", "http", "web"));
@@ -685,7 +685,7 @@ fn a_restart_includes_a_short_time_to_catch_up() {
 }
 
 #[test]
-fn a_bootstrap_server_that_leaves_three_voters_is_not_missed() {
+fn bootstrap_server_is_not_expected_back_if_three_voters_remain() {
     let mut cluster = Cluster::of(4);
     cluster.lose(2, Status::Left);
     cluster.servers.remove(1);

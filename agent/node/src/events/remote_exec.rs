@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everything_that_a_command_started_ends_with_its_job() {
+    async fn child_processes_are_killed_when_the_job_ends() {
         let spec = Spec {
             command: "sleep 1000 & echo; wait".into(),
             ..Spec::default()

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_behind_a_firewall_reports_that_and_not_its_missing_entries() {
+    fn blocked_port_is_reported_instead_of_missing_entries() {
         let status = Status::of_leader(1, 1, 10);
         let committed = WireLogId { term: 1, index: 11 };
         let found = |blocked: BTreeSet<RaftId>| {

@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_the_manual_has_the_rules_of_each_kind() {
+    fn documented_table_matches_the_rules_of_each_kind() {
         let manual = include_str!("../../../../docs/reference/limits.md");
         let session = agent_state::Session::plain(Uuid::nil(), "n");
         let node = session.node.clone();
@@ -461,7 +461,7 @@ mod tests {
 
     /// Otherwise an entry that refuses everything could never be lifted.
     #[test]
-    fn the_entry_with_the_limits_is_never_limited_itself() {
+    fn rate_limit_config_entry_is_exempt() {
         let entry = |kind: &str| {
             let kind = kind.to_owned();
             let name = "global".to_owned();

@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_new_cluster_is_protected_without_a_setting() {
+    fn only_a_new_cluster_enforces_the_quota_by_default() {
         let old = uuid::Builder::from_random_bytes([7; 16]).into_uuid();
         let new = new_cluster_id(old);
         let memory = Some(256 << 20);

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_fall_silent_need_no_memory() {
+    fn buckets_of_idle_addresses_are_removed() {
         let rates = SourceRates::new(vec![limit("", true)]);
         let mut now = Instant::now();
         for number in 0..10_000 {

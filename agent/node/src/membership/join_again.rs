@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_always_look_for_others_and_clients_while_they_have_none_with_data() {
+    fn servers_always_rejoin_and_clients_only_without_a_server_with_data() {
         let alive = server(1, Status::Alive, true);
         let failed = server(2, Status::Failed, true);
         let left = server(3, Status::Left, true);

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_without_a_common_version_are_named_with_the_one_to_upgrade() {
+    fn incompatibility_message_names_the_agent_to_upgrade() {
         let server = ("port", "8300");
         let members = [
             member("old", Status::Alive, &[server]),

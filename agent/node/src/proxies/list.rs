@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_report_of_an_agent_counts_and_among_agents_the_open_stream() {
+    fn merge_prefers_an_agents_newest_report_and_open_streams_across_agents() {
         let of_client = |state, second| row("client", "client", state, second);
         assert_eq!(
             merged(of_client(InSync, 1), Some(of_client(Disconnected, 2))),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_server_may_serve_any_proxy_without_an_agent() {
+    fn disconnected_agentless_proxy_is_unknown_if_a_server_does_not_respond() {
         assert_eq!(merged(row("pod", "s1", Disconnected, 1), None), Unknown);
         assert_eq!(merged(row("pod", "s1", InSync, 1), None), InSync);
         assert_eq!(

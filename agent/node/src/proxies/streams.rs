@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_does_not_hide_an_open_stream_and_both_age() {
+    fn open_stream_wins_over_a_refusal_and_both_states_age() {
         let mut streams = Streams::default();
         let now = Instant::now();
         let open = OpenStream {

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_of_a_server_does_not_get_its_messages() {
+    fn address_book_prefers_the_live_then_the_configured_server() {
         let server = |host: u8, status| {
             let tags = [("port", "8300"), ("raft_id", "7")];
             let member = Member::clone(&member(host, 1, status, true));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_fail_and_are_back_when_they_are_alive_again_or_were_started_again() {
+    fn reports_servers_as_gone_or_back_on_failure_recovery_and_restart() {
         let mut servers = AliveServers::default();
         let a = SocketAddr::from(([127, 0, 0, 1], 8300));
         let back = || Changes {

@@ -64,7 +64,7 @@ mod tests {
     use agent_env::MemoryDisk;
 
     #[test]
-    fn node_id_is_replaced_only_at_a_new_address_and_if_nobody_knows_it() {
+    fn node_id_is_replaced_only_at_a_new_address_and_outside_any_cluster() {
         let text = r#"{"bind_addr": "127.0.0.1", "data_dir": "/d"}"#;
         let config = load_text("a.json", text).unwrap().config;
         let other = Uuid::from_u128(7);

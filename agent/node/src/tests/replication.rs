@@ -229,7 +229,7 @@ async fn a_restored_secondary_that_has_turned_the_mesh_off_keeps_its_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_datacenter_without_the_mesh_becomes_a_secondary_without_acceptance() {
+async fn datacenter_without_the_mesh_becomes_a_secondary_without_accept_primary() {
     let fixture = Fixture::new();
     let without_mesh = r#", "connect": {"enabled": false}"#;
     let (primary, independent) = tokio::join!(
@@ -252,7 +252,7 @@ async fn a_datacenter_without_the_mesh_becomes_a_secondary_without_acceptance() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_primary_with_another_name_needs_no_acceptance() {
+async fn primary_with_a_new_name_needs_no_accept_primary() {
     let fixture = Fixture::new();
     former_federation(&fixture).await;
     let (promoted, secondary) = tokio::join!(
@@ -269,7 +269,7 @@ async fn a_primary_with_another_name_needs_no_acceptance() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secondary_refuses_an_entry_from_a_client_that_takes_it_for_the_primary() {
+async fn secondary_refuses_an_entry_from_a_client_without_primary_datacenter() {
     let fixture = Fixture::new();
     let server = leader(&fixture, 1, "dc2", "dc1").await;
     let client = fixture.start(9, r#", "datacenter": "dc2""#).await;

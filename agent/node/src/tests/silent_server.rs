@@ -85,7 +85,7 @@ async fn connect_and_freeze(node: &Node, net: &FreezingNet) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stale_read_of_a_client_goes_on_to_another_server() {
+async fn stale_read_of_a_client_fails_over_to_another_server() {
     let fixture = Fixture::new();
     let ([leader, follower, client], net) = nodes(&fixture, 9, "").await;
     client.join(&fixture.address(1)).await.unwrap();

@@ -20,7 +20,7 @@ async fn an_agent_that_has_used_up_its_join_attempts_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retry_join_goes_on_while_only_the_agent_itself_answers() {
+async fn retry_join_continues_while_only_the_agent_itself_answers() {
     let fixture = Fixture::new();
     let own = fixture.address(9);
     let other = fixture.address(10);

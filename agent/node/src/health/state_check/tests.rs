@@ -50,7 +50,7 @@ fn letter(verdict: &Verdict) -> char {
 }
 
 #[test]
-fn the_majority_of_one_release_decides_who_differs() {
+fn servers_are_compared_with_the_majority_of_their_release() {
     for (servers, expected) in [
         ("a", "="),
         ("a a a", "==="),
@@ -122,7 +122,7 @@ fn hashes_cannot_be_guessed_without_the_tokens() {
 }
 
 #[test]
-fn a_comparison_is_due_after_a_change_and_takes_a_hundredth_of_the_time_at_most() {
+fn comparison_is_due_after_a_change_and_uses_at_most_one_percent_of_the_time() {
     let holders = |generation| (1, BTreeSet::from([(1, generation)]));
     for (covered, hash_seconds, generation, seconds, expected) in [
         (Some(7), 0, 1, 9999, false),

@@ -64,7 +64,7 @@ async fn reads_and_writes_have_separate_limits_and_exempt_requests_have_none() {
 }
 
 #[test]
-fn a_leader_over_its_limit_refuses_writes_with_an_error_of_their_own() {
+fn leader_over_its_limit_refuses_writes_with_a_distinct_error() {
     let rates = server(limits(RequestMode::Enforcing, Some(0.0), Some(0.0)));
     let leader = |operation| rates.count_request(|| operation, || true, None);
     assert_eq!(leader(READ), Err(Error::RateExceeded));

@@ -230,7 +230,7 @@ mod tests {
     fn unknown_and_unreachable_datacenters_have_different_errors() {
         let route = |dc| table().route(dc, None, &SeededRandom::new(1));
         assert_eq!(route("dc9"), Err(Error::NoPath));
-        assert_eq!(route("dc4"), Err(Error::NoPath), "all of it left");
+        assert_eq!(route("dc4"), Err(Error::NoPath), "all its servers left");
         assert_eq!(route("dc3"), Err(Error::Unreachable));
     }
 

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_that_were_read_longest_ago_make_room() {
+    fn least_recently_read_entries_are_evicted() {
         let start = Instant::now();
         let at = |seconds: usize| start + Duration::from_secs(seconds as u64);
         let keys = |entries: &Entries<usize, ()>| entries.all.keys().copied().collect::<Vec<_>>();

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_a_leader_makes_a_result_neither_older_nor_current() {
+    fn leaderless_reply_neither_replaces_a_newer_result_nor_confirms_it() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let seen = |known: &Known, now| (known.reply.index, known.age(at(now)).as_secs());

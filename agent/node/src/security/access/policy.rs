@@ -210,7 +210,7 @@ mod tests {
     use agent_gossip::Tags;
 
     #[test]
-    fn stricter_half_of_the_servers_counts_until_it_has_left() {
+    fn stricter_half_of_the_servers_decides_unless_it_has_left() {
         let server = |status, acls| {
             Arc::new(Member {
                 name: "server".to_owned(),

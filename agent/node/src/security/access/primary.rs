@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_limit_extends_nothing_and_only_async_cache_uses_an_old_token() {
+    fn rate_limit_does_not_extend_the_cache_and_only_async_cache_uses_an_old_token() {
         for (down_policy, uses_old) in [
             (DownPolicy::ExtendCache, false),
             (DownPolicy::AsyncCache, true),

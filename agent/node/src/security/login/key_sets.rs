@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_issuer_stops_no_login_with_a_cached_key() {
+    async fn unresponsive_issuer_does_not_block_logins_with_a_cached_key() {
         let fixture = Fixture::new();
         let remote = at("x");
         let set = fixture.find(Wanted::Any, true).await.unwrap();
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_new_keys_of_a_slow_issuer_arrive() {
+    async fn refresh_from_a_slow_issuer_completes_in_the_background() {
         let fixture = Fixture::new();
         let remote = at("x");
         let old = fixture.find(Wanted::Any, true).await.unwrap();

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_is_completed_once_and_in_time() {
+    fn a_login_can_be_completed_only_once_and_before_it_expires() {
         let pending = PendingLogins::default();
         let begin = Instant::now();
         add(&pending, "a", begin);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_began_a_login_can_complete_it() {
+    fn only_the_client_that_started_a_login_can_complete_it() {
         let now = Instant::now();
         for (method, client_nonce) in [("other", "mine"), ("corp", "")] {
             let pending = PendingLogins::default();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_login_makes_room_for_a_new_one() {
+    fn a_new_login_evicts_the_oldest() {
         let pending = PendingLogins::default();
         let now = Instant::now();
         for number in 0..=PENDING_MAX {
