@@ -394,7 +394,9 @@ fn check_command(request: &Request, config: &Config) -> Result<(), Error> {
             request,
             ..
         } if *datacenter == config.datacenter => check_command(request, config),
-        Request::Propose(bytes) => match Stamped::decode_shared(bytes).map(|one| one.command) {
+        Request::Propose(bytes) => match Stamped::decode_shared(bytes)
+            .map(|stamped| stamped.command)
+        {
             Ok(Command::CheckedEntry(_)) if config.is_secondary() => Err(Error::Refused(format!(
                 "config entries and intentions are replicated from the primary datacenter: set primary_datacenter = {:?} on all agents",
                 config.primary_datacenter

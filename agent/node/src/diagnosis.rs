@@ -90,7 +90,9 @@ pub fn problems(
 
     consequences::mark_checks(&mut found, observed, servers);
     if let Some(owner) = &observed.owner {
-        let managed = found.iter_mut().filter(|one| one.kind.changes_agents());
+        let managed = found
+            .iter_mut()
+            .filter(|problem| problem.kind.changes_agents());
         managed.for_each(|problem| problem.set_steps(vec![ask_operator(owner)]));
     }
 

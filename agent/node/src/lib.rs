@@ -357,8 +357,11 @@ impl Node {
     /// The initial management token that a leader with this configuration creates. `None` on a client, and for a datacenter
     /// that gets its tokens from elsewhere.
     pub fn initial_token(&self) -> Option<AclToken> {
-        let server = self.server();
-        let server = server.filter(|_| self.scope.remote_datacenter.is_none())?;
+        if self.scope.remote_datacenter.is_some() {
+            return None;
+        }
+
+        let server = self.server()?;
         let env = &self.inner.env;
         let unix_ms = env.clock.unix_ms();
         server.acl_duty.new_initial_token(unix_ms, &*env.random)

@@ -154,8 +154,8 @@ impl Handler for Calls {
         let calls = unlimited.as_deref().unwrap_or(self);
         let mut count = |response: Bytes| {
             if let Some(sample) = &mut sample {
-                (sample.bytes, sample.is_refused) =
-                    ((body.len() + response.len()) as u64, !is_admitted);
+                sample.bytes = (body.len() + response.len()) as u64;
+                sample.is_refused = !is_admitted;
             }
             response
         };
@@ -182,7 +182,10 @@ impl Handler for Calls {
             // The request was added in a later version. The sender falls back to an older request.
             Err(error) => Response(Err(crate::Error::Refused(error.to_string()))),
         };
-        if let Some((timer, started)) = write.filter(|_| answered.0.is_ok()) {
+
+        if answered.0.is_ok()
+            && let Some((timer, started)) = write
+        {
             timer.record(started.elapsed());
         }
         Ok(Some(count(answered.encode())))

@@ -92,16 +92,16 @@ impl Node {
     /// The rows that cannot be synced, without the names that the caller may not read.
     pub(super) fn visible_sync_report(&self, permissions: &Permissions) -> SyncReport {
         let mut report = self.local().sync_report();
-        for one in &mut report.rows {
-            let (resource, name) = match one.service_name.as_str() {
+        for unsynced in &mut report.rows {
+            let (resource, name) = match unsynced.service_name.as_str() {
                 "" => (Resource::Node, self.config().node_name.as_str()),
                 service => (Resource::Service, service),
             };
             let may_read = permissions.may(resource, name, Access::Read);
-            if let (Row::Service(id) | Row::Check(id), false) = (&mut one.row, may_read) {
+            if !may_read && let Row::Service(id) | Row::Check(id) = &mut unsynced.row {
                 "<hidden>".clone_into(id);
                 "names and details need service:read and node:read"
-                    .clone_into(&mut one.refusal.text);
+                    .clone_into(&mut unsynced.refusal.text);
             }
         }
         report

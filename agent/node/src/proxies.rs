@@ -143,13 +143,13 @@ impl Proxies {
     pub(super) fn gauges(&self) -> [Gauge; 5] {
         let own = self.own_proxies();
         let name = &self.config.node_name;
-        let count = |is_meant: &dyn Fn(&ProxyStatus) -> bool| {
-            own.iter().filter(|one| is_meant(one)).count() as f64
+        let count = |predicate: &dyn Fn(&ProxyStatus) -> bool| {
+            own.iter().filter(|proxy| predicate(proxy)).count() as f64
         };
         // Count only local registrations: an agentless proxy may have moved to another server.
-        let is_disconnected = |one: &ProxyStatus| one.has_lost_stream() && one.node == *name;
-        let is_agentless = |one: &ProxyStatus| one.state.is_connected() && one.node != *name;
-        let in_state = |state: ProxyState| count(&|one| one.state == state);
+        let is_disconnected = |proxy: &ProxyStatus| proxy.has_lost_stream() && proxy.node == *name;
+        let is_agentless = |proxy: &ProxyStatus| proxy.state.is_connected() && proxy.node != *name;
+        let in_state = |state: ProxyState| count(&|proxy| proxy.state == state);
         [
             ("xds.proxies.disconnected", count(&is_disconnected)),
             ("xds.proxies.behind", in_state(ProxyState::Behind)),
@@ -167,7 +167,7 @@ impl Proxies {
         let name = &self.config.node_name;
         let local = &self.local;
         let mut registered = local.services();
-        registered.retain(|_, one| !one.row.kind.is_empty());
+        registered.retain(|_, service| !service.row.kind.is_empty());
         let store = self.server.as_ref().map(|server| server.shared.load());
         let is_registered = |node: &str, id: &str| {
             if node == name {
@@ -180,9 +180,9 @@ impl Proxies {
         };
 
         let mut own = lock(&self.streams).statuses(Instant::now(), is_registered);
-        let known = own.iter().filter(|one| one.node == *name);
-        for one in known {
-            registered.remove(&one.id);
+        let known = own.iter().filter(|proxy| proxy.node == *name);
+        for proxy in known {
+            registered.remove(&proxy.id);
         }
 
         own.extend(registered.into_keys().map(|id| {
@@ -196,14 +196,15 @@ impl Proxies {
                 ..list::without_stream(is_running)
             }
         }));
-        own.iter_mut().for_each(|one| one.agent.clone_from(name));
+        own.iter_mut()
+            .for_each(|proxy| proxy.agent.clone_from(name));
         own
     }
 
     fn with_report_time(&self, mut proxies: Vec<ProxyStatus>) -> Vec<ProxyStatus> {
         let unix_ms = i64::try_from(self.env.clock.unix_ms()).unwrap_or(i64::MAX);
         let now = Timestamp::from_millisecond(unix_ms).ok();
-        proxies.iter_mut().for_each(|one| one.reported_at = now);
+        proxies.iter_mut().for_each(|proxy| proxy.reported_at = now);
         proxies
     }
 
@@ -288,7 +289,10 @@ impl Proxies {
                     .ask_until_accepted(&request, ASK_TIMEOUT)
                     .await
                 {
-                    Ok(_) => (reported, due) = (Some(current), Instant::now() + REPORT_INTERVAL),
+                    Ok(_) => {
+                        reported = Some(current);
+                        due = Instant::now() + REPORT_INTERVAL;
+                    }
                     Err(error) => {
                         tracing::debug!(target: "envoy", "failed to report the status of proxies: {error}");
                         sleep(RETRY_PAUSE).await;

@@ -161,7 +161,8 @@ pub(crate) async fn replicate_from_primary(
     let mut restores = server.shared.watch_restores();
     loop {
         if !server.leads() {
-            (position, last_problem) = (Position::default(), None);
+            position = Position::default();
+            last_problem = None;
             report(None);
             let leads = |status: &agent_raft::Status| status.is_leader().then_some(());
             server.consensus.wait_until(leads).await;
@@ -209,7 +210,11 @@ pub(crate) async fn replicate_from_primary(
         // One failure is normal during an election, and before the first join.
         let is_first_failure =
             last_problem.is_none() && matches!(result, Err(ReplicationProblem::Failed(_)));
-        report(problem.clone().filter(|_| !is_first_failure));
+        report(if is_first_failure {
+            None
+        } else {
+            problem.clone()
+        });
         last_problem = problem;
 
         position = match result {

@@ -511,7 +511,8 @@ impl<'a> Route<'a> {
             let request = request();
             let pick = self.router.pick_server(servers.len(), &request);
             let answered = attempts.ask(servers.swap_remove(pick), request).await;
-            let answered = answered.map_or(Response(Err(Error::NoLeader)), |(_, one)| one);
+            let answered =
+                answered.map_or(Response(Err(Error::NoLeader)), |(_, response)| response);
             match answered.0 {
                 Err(Error::NoLeader) => {}
                 // A server that has just joined knows no configuration yet.

@@ -360,7 +360,9 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
         };
         node.spawn(renewal.run());
     }
-    if let Some(server) = server.filter(|_| config.auto_encrypt.allow_tls) {
+    if let Some(server) = server
+        && config.auto_encrypt.allow_tls
+    {
         node.spawn(follow_mesh_roots(server.clone(), tls));
     }
 
@@ -505,14 +507,14 @@ async fn start_raft(
     shared: Arc<SharedStore>,
     metrics: Arc<Metrics>,
 ) -> Result<(Box<dyn agent_env::Listener>, Consensus), StartError> {
-    let folder = config.data_dir.join("raft");
+    let directory = config.data_dir.join("raft");
     let finished = agent_data_dir::damaged::finish(&env, &config.data_dir);
     finished.map_err(|source| StartError::DataDir {
         action: "create",
-        path: folder.clone(),
+        path: directory.clone(),
         source,
     })?;
-    recovery::withdraw_if_servers_are_back(&env, &folder, protocol.own()).await?;
+    recovery::withdraw_if_servers_are_back(&env, &directory, protocol.own()).await?;
 
     let address = config.rpc_bind();
     let bound = env.net.listen(address).await;
@@ -522,7 +524,9 @@ async fn start_raft(
         source,
     })?;
     let options = raft_options(&config);
-    let consensus = Consensus::start(&env, &folder, options, addresses, protocol, shared, metrics);
+    let consensus = Consensus::start(
+        &env, &directory, options, addresses, protocol, shared, metrics,
+    );
     Ok((listener, consensus.await?))
 }
 
@@ -565,9 +569,11 @@ fn raft_options(config: &Config) -> agent_raft::Options {
     agent_raft::Options {
         snapshot_threshold: config.raft.snapshot_threshold,
         trailing_logs: config.raft.trailing_logs,
-        trailing_log_bytes: defaults
-            .trailing_log_bytes
-            .filter(|_| !config.raft.trailing_logs_set),
+        trailing_log_bytes: if config.raft.trailing_logs_set {
+            None
+        } else {
+            defaults.trailing_log_bytes
+        },
         recovery: config
             .quorum_recovery
             .map(|order| agent_raft::QuorumRecovery {

@@ -101,11 +101,13 @@ impl Node {
         for member in self
             .members()
             .iter()
-            .filter(|one| one.status == Status::Alive)
+            .filter(|member| member.status == Status::Alive)
         {
             let address = member.addr.ip().to_string();
             let row = report.addresses.iter_mut().find(|row| row.name == address);
-            if let Some(row) = row.filter(|_| may_read(Resource::Node, &member.name)) {
+            if let Some(row) = row
+                && may_read(Resource::Node, &member.name)
+            {
                 row.description.clone_from(&member.name);
             }
         }
@@ -122,8 +124,11 @@ impl Node {
         {
             row.name = token.accessor().to_string();
         }
-        let server = self.server().filter(|_| with_description);
-        if let Some(token) = server.and_then(|one| one.shared.load().acl().token_of(&secret)) {
+
+        if with_description
+            && let Some(server) = self.server()
+            && let Some(token) = server.shared.load().acl().token_of(&secret)
+        {
             row.description.clone_from(&token.description);
         }
     }

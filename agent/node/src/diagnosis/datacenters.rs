@@ -23,7 +23,7 @@ pub(super) fn not_replicated(
     if observed
         .unreachable
         .iter()
-        .any(|one| observed.primary.as_ref() == Some(&one.name))
+        .any(|datacenter| observed.primary.as_ref() == Some(&datacenter.name))
     {
         return None;
     }
@@ -37,9 +37,9 @@ pub(super) fn not_replicated(
             ReplicationProblem::NewPrimary(address) => {
                 let what = "Replication is paused: the primary datacenter is a new cluster, and has not restored a snapshot of the previous primary.";
                 // Only a server can join the WAN pool.
-                let is_server = servers.iter().any(|one| one.name == observed.node);
-                let leader = servers.iter().find(|one| one.leader && !is_server);
-                let node = leader.map_or("", |one| one.name.as_str());
+                let is_server = servers.iter().any(|server| server.name == observed.node);
+                let leader = servers.iter().find(|server| server.leader && !is_server);
+                let node = leader.map_or("", |leader| leader.name.as_str());
                 return Some(problem(what.to_owned(), new_primary_steps(*address, node)));
             }
             ReplicationProblem::HiddenEntries | ReplicationProblem::Failed(Error::Denied(_)) => {
@@ -98,8 +98,12 @@ fn describe(datacenter: &UnreachableDatacenter, is_primary: bool) -> (String, Ve
             "If they are new or have new addresses, add one to `retry_join_wan`, and run `agent join -wan` with it.",
         ),
     ];
-    // A secondary cannot do without its primary.
-    let removable = failed.iter().filter(|_| !is_primary).take(NAMES_MAX);
+    // A secondary datacenter needs its primary, so never advise removing the primary's servers.
+    if is_primary {
+        return (what, steps);
+    }
+
+    let removable = failed.iter().take(NAMES_MAX);
     steps.extend(removable.map(|server| {
         let text = format!("If {name} is permanently gone, remove {server} instead:");
         Step::agent(text, "force-leave", &["-wan", "-prune", "--", server])

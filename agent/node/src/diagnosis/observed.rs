@@ -17,13 +17,15 @@ pub fn servers(observed: &ClusterObservations) -> Vec<ServerHealth> {
         Some(health) => health.servers.clone(),
         None => {
             let servers = observed.configuration.iter();
-            servers.map(|server| unled(server, observed)).collect()
+            servers
+                .map(|server| health_without_leader(server, observed))
+                .collect()
         }
     }
 }
 
 /// Estimates a server's health from its status response and gossip.
-fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
+fn health_without_leader(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
     let member = member(observed, server.id);
     let build = member.and_then(|member| member.tags.get("build"));
     let version = build.and_then(|build| build.split(':').next());

@@ -279,7 +279,8 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
         .find_map(|member| member.tags.get("expect")?.parse().ok());
     let has_cluster = |member: &&Member| member.tags.contains_key(CLUSTER);
     let join = "run `agent join` with the address of one of its members, or set `retry_join`";
-    let has_data = |one: &&Member| status(observed, one.id).is_some_and(|own| own.last_index > 0);
+    let has_data =
+        |server: &&Member| status(observed, server.id).is_some_and(|own| own.last_index > 0);
     let with_data: Vec<&Member> = alive.iter().copied().filter(has_data).collect();
 
     let (what, remedy) = if !with_data.is_empty() {

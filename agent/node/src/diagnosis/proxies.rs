@@ -10,18 +10,18 @@ use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 /// The proxy problems, all warnings because the cluster itself works. Each problem shows the remedy for its first proxy. `agent`
 /// is the name of this agent.
 pub(super) fn problems(proxies: &[ProxyStatus], agent: &str) -> impl Iterator<Item = Problem> {
-    let of = |is_meant: fn(&ProxyStatus) -> bool| -> Vec<&ProxyStatus> {
-        proxies.iter().filter(|one| is_meant(one)).collect()
+    let matching = |predicate: fn(&ProxyStatus) -> bool| -> Vec<&ProxyStatus> {
+        proxies.iter().filter(|proxy| predicate(proxy)).collect()
     };
-    let is_cut_off = |one: &ProxyStatus| match one.state {
+    let is_cut_off = |proxy: &ProxyStatus| match proxy.state {
         // A proxy that has just started is also behind, but has an empty `reason`.
-        ProxyState::Behind => !one.reason.is_empty() && !one.lacks_permission(),
-        _ => one.has_lost_stream(),
+        ProxyState::Behind => !proxy.reason.is_empty() && !proxy.lacks_permission(),
+        _ => proxy.has_lost_stream(),
     };
     let found = [
-        cut_off(&of(is_cut_off), agent),
-        rejecting(&of(|one| one.state == ProxyState::Rejecting)),
-        unauthorized(&of(ProxyStatus::lacks_permission)),
+        cut_off(&matching(is_cut_off), agent),
+        rejecting(&matching(|proxy| proxy.state == ProxyState::Rejecting)),
+        unauthorized(&matching(ProxyStatus::lacks_permission)),
     ];
     found.into_iter().flatten()
 }
@@ -143,21 +143,21 @@ fn create_token(proxy: &ProxyStatus) -> Step {
 fn problem(
     kind: Kind,
     proxies: &[&ProxyStatus],
-    [one, several]: [&str; 2],
+    [singular, plural]: [&str; 2],
     detail: &str,
     mut steps: Vec<Step>,
 ) -> Problem {
     let names = proxies
         .iter()
-        .map(|one| format!("{} on {}", one.id, one.node));
+        .map(|proxy| format!("{} on {}", proxy.id, proxy.node));
     let names: Vec<String> = names.collect();
     let detail = detail.trim_end_matches('.');
     let what = match (&names[..], detail) {
-        ([only], "") => format!("Proxy {only} {one}."),
-        ([only], _) => format!("Proxy {only} {one}: {detail}."),
-        (_, "") => format!("{} proxies {several}: {}.", names.len(), list(&names)),
+        ([only], "") => format!("Proxy {only} {singular}."),
+        ([only], _) => format!("Proxy {only} {singular}: {detail}."),
+        (_, "") => format!("{} proxies {plural}: {}.", names.len(), list(&names)),
         _ => format!(
-            "{} proxies {several}: {}. The first: {detail}.",
+            "{} proxies {plural}: {}. The first: {detail}.",
             names.len(),
             list(&names)
         ),

@@ -57,7 +57,9 @@ pub(super) fn retry_join(
 ) -> String {
     let others = servers.iter().filter(|s| s.healthy && s.name != except);
     let members = others.filter_map(|server| member(observed, server.id));
-    let addresses: Vec<_> = members.map(|one| format!("\"{}\"", one.addr)).collect();
+    let addresses: Vec<_> = members
+        .map(|member| format!("\"{}\"", member.addr))
+        .collect();
     format!("`retry_join = [{}]`", addresses.join(", "))
 }
 
@@ -87,7 +89,8 @@ fn unhealthy_server(
         address.ip()
     ));
     // The leader may notice a failure first, and `force-leave` has no effect before this agent has noticed it too.
-    let is_alive_here = member(observed, server.id).is_some_and(|one| one.status == Status::Alive);
+    let is_alive_here =
+        member(observed, server.id).is_some_and(|member| member.status == Status::Alive);
     let status = match server.member_status.as_str() {
         "failed" if is_alive_here => "alive",
         status => status,

@@ -59,16 +59,22 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
     let mut rows: Vec<&Unsynced> = report
         .rows
         .iter()
-        .filter(|one| one.refusal.cause == cause)
+        .filter(|row| row.refusal.cause == cause)
         .collect();
-    rows.sort_by_key(|one| !one.is_bad_news);
-    let unread = report.unread.as_ref().filter(|one| one.cause == cause);
+    rows.sort_by_key(|row| !row.is_bad_news);
+    let unread = report
+        .unread
+        .as_ref()
+        .filter(|refusal| refusal.cause == cause);
 
     let reason = |refusal: &Refusal| refusal.text.trim_end_matches('.').to_owned();
     let mut what = Vec::new();
     let mut severity = Severity::Warning;
     if let Some(first) = rows.first() {
-        let names: Vec<String> = rows.iter().map(|one| one.row.to_string()).collect();
+        let names: Vec<String> = rows
+            .iter()
+            .map(|unsynced| unsynced.row.to_string())
+            .collect();
         let names = list(&names);
         let reason = reason(&first.refusal);
         what.push(format!(
@@ -128,7 +134,7 @@ fn token_steps(
     let node = &observed.node;
     let datacenter = &observed.datacenter;
     let mut steps = Vec::new();
-    if unread.is_some() || rows.iter().any(|one| one.needs_agent_token) {
+    if unread.is_some() || rows.iter().any(|row| row.needs_agent_token) {
         steps.push(Step::agent(
             format!("Create a token for the agent, with node:write on {node}:"),
             "acl token create",
@@ -138,7 +144,7 @@ fn token_steps(
             "On {node}, run `agent acl set-agent-token agent SECRET` with its secret. Also put it into `acl.tokens.agent`, unless `acl.enable_token_persistence` is on."
         )));
     }
-    if rows.iter().any(|one| !one.needs_agent_token) {
+    if rows.iter().any(|row| !row.needs_agent_token) {
         steps.push(Step::manual(
             "Register each of these services and checks again with a valid token that has service:write on the service, or node:write for a check of the node. A check that came inside a service is registered with it. For a definition in a file, set its `token` or `acl.tokens.config_file_service_registration`, and run `agent reload`.",
         ));

@@ -111,7 +111,8 @@ impl Cluster {
             cluster.servers[n - 1].last_index = 0;
         }
         for (server, (last_term, last_index)) in cluster.servers.iter_mut().zip(ends) {
-            (server.last_term, server.last_index) = (last_term, last_index);
+            server.last_term = last_term;
+            server.last_index = last_index;
             cluster.observed.statuses.push(ServerStatus {
                 id: server.id,
                 last_term,
@@ -290,7 +291,8 @@ fn a_stalled_disk_or_a_stuck_agent_is_the_only_explanation_of_a_missing_leader()
         (None, Some(stuck), "s1 is stuck: no progress in Raft."),
     ] {
         let mut cluster = Cluster::with_survivors([(2, 900); 3]);
-        (cluster.observed.disk_stall, cluster.observed.stuck) = (disk_stall, stuck);
+        cluster.observed.disk_stall = disk_stall;
+        cluster.observed.stuck = stuck;
         let [problem] = &cluster.problems()[..] else {
             panic!("{:?}", cluster.problems());
         };
@@ -527,7 +529,8 @@ fn an_expired_intermediate_certificate_is_a_problem() {
     let mut cluster = Cluster::of(3);
     cluster.observed.roots = roots(NOW + 365 * DAY);
     let root = Arc::make_mut(&mut cluster.observed.roots[0]);
-    (root.root_cert, root.intermediate_certs) = (expired(), vec![expired()]);
+    root.root_cert = expired();
+    root.intermediate_certs = vec![expired()];
     let found = cluster.problems();
     assert!(
         found[0].what.starts_with("The intermediate certificate"),

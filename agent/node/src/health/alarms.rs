@@ -87,17 +87,19 @@ impl Health {
             let entry = store.history().iter().rfind(|entry| entry.raft_id == id);
             entry.map_or_else(|| id.to_string(), |entry| entry.node.clone())
         });
-        let (node, who) = match is_copy {
-            // A healthy server may have that name by now.
-            false if is_former => (
-                format!("{name} (no member)"),
-                format!("Server {name}, with data that no member runs with now,"),
-            ),
-            true => (
+        let (node, who) = if is_copy {
+            (
                 format!("{name} (copy)"),
                 format!("A second process with the identity of server {name}"),
-            ),
-            false => (name.clone(), format!("Server {name}")),
+            )
+        } else if is_former {
+            // A healthy server may have that name by now.
+            (
+                format!("{name} (no member)"),
+                format!("Server {name}, with data that no member runs with now,"),
+            )
+        } else {
+            (name.clone(), format!("Server {name}"))
         };
         let has_leader = server.consensus.has_active_leader();
         let cause = if is_copy || (is_former && has_leader) {
@@ -186,8 +188,9 @@ impl Health {
         let mut conflicts = self.membership.lan.conflicts().into_iter();
         let found =
             conflicts.find(|found| found.alarm == *alarm && found.tags.contains_key(CLUSTER));
-        let Some(found) = found.filter(|_| self.config.server) else {
-            return tracing::error!(target: "consul", "{alarm}");
+        let found = match found {
+            Some(found) if self.config.server => found,
+            _ => return tracing::error!(target: "consul", "{alarm}"),
         };
         let config = &self.config;
         let name = &alarm.node;

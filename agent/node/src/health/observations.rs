@@ -331,7 +331,7 @@ impl Node {
     async fn replication_problems(&self, members: &[Arc<Member>]) -> ReplicationProblems {
         let is_secondary = members
             .iter()
-            .any(|one| one.tags.contains_key(PRIMARY_DATACENTER));
+            .any(|member| member.tags.contains_key(PRIMARY_DATACENTER));
         if is_secondary
             && all_servers_support(members, Feature::Primary.tag())
             && let Ok(Ok(agent_rpc::Answer::ReplicationProblems(found))) = timeout(

@@ -83,7 +83,7 @@ impl StateCheck {
 
         for (id, finding) in findings.iter() {
             let is_new = before.get(id).map(|old| &old.verdict) != Some(&finding.verdict);
-            if let Some(alarm) = verdict::alarm(finding).filter(|_| is_new) {
+            if is_new && let Some(alarm) = verdict::alarm(finding) {
                 tracing::error!(target: "consul", "state mismatch: {alarm}");
             }
         }

@@ -64,7 +64,7 @@ mod tests {
 
     /// How many of 100 simultaneous requests are accepted.
     fn accepted(bucket: &mut Bucket, now: Instant) -> usize {
-        (0..100).filter(|_| bucket.take(now)).count()
+        (0..100).map(|_| usize::from(bucket.take(now))).sum()
     }
 
     fn seconds(seconds: f64) -> Duration {

@@ -101,13 +101,12 @@ impl Limiter {
         match (request, &self.server) {
             (Request::WithToken { request, .. }, _) => self.operation_of(request),
             (Request::Propose(bytes), Some(server)) => match Stamped::decode_shared(bytes) {
-                Ok(one) if server.leads() => {
-                    Operation::of_write(&one.command, &server.shared.load())
+                Ok(stamped) if server.leads() => {
+                    Operation::of_write(&stamped.command, &server.shared.load())
                 }
                 // A follower's state may be stale, and it only redirects the sender to the leader, so classify without the state.
-                Ok(one) => {
-                    Operation::of_command(&one.command).or_bad_news(one.command.may_be_bad_news())
-                }
+                Ok(stamped) => Operation::of_command(&stamped.command)
+                    .or_bad_news(stamped.command.may_be_bad_news()),
                 Err(_) => Operation::of_request(request),
             },
             _ => Operation::of_request(request),
@@ -168,15 +167,17 @@ impl Limiter {
         let mut sample = self.traffic.sample(Instant::now())?;
         let (secret, request) = request.unwrapped();
         if self.policy.get().is_some() {
-            sample.set_token(
-                Some(secret)
-                    .filter(|one| !one.is_empty())
-                    .unwrap_or(ANONYMOUS_SECRET),
-            );
+            sample.set_token(if secret.is_empty() {
+                ANONYMOUS_SECRET
+            } else {
+                secret
+            });
         }
 
         let command = match request {
-            Request::Propose(bytes) => Stamped::decode_shared(bytes).ok().map(|one| one.command),
+            Request::Propose(bytes) => Stamped::decode_shared(bytes)
+                .ok()
+                .map(|stamped| stamped.command),
             _ => None,
         };
         let (operation, subject) = match (request, &command) {
@@ -202,8 +203,8 @@ fn subject_of_command(command: &Command) -> Subject<'_> {
             _ => Subject::Nothing,
         },
         Command::Register(register) => {
-            let own = register.services.iter().map(|one| &one.service);
-            let mut names = own.chain(register.checks.iter().map(|one| &one.service_name));
+            let own = register.services.iter().map(|instance| &instance.service);
+            let mut names = own.chain(register.checks.iter().map(|check| &check.service_name));
             let name = names.find(|name| !name.is_empty());
             name.map_or(Subject::Nothing, |name| Subject::Service(name))
         }

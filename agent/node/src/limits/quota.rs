@@ -102,8 +102,11 @@ impl StateQuota {
             .map(|(name, bytes)| (name.to_owned(), bytes))
             .collect();
         let bytes = tables.values().sum();
-        let enforced = quota_bytes.filter(|_| is_enforced);
-        let counted_max = enforced.map_or(0, |quota| quota.saturating_sub(bytes).max(1));
+
+        let counted_max = match quota_bytes {
+            Some(quota) if is_enforced => quota.saturating_sub(bytes).max(1),
+            _ => 0,
+        };
         self.counted_bytes_max.store(counted_max, Relaxed);
         if !self.is_full(store) {
             *self.reserve() = Reserve::default();
@@ -133,7 +136,9 @@ impl StateQuota {
             usage.tables.insert(name.to_owned(), bytes);
         }
         usage.tables.retain(|_, bytes| *bytes > 0);
-        usage.history_seconds = store.revision_settings().map(|one| one.max_age.as_secs());
+        usage.history_seconds = store
+            .revision_settings()
+            .map(|settings| settings.max_age.as_secs());
         let limits = store.entry(rate_limit::KIND, rate_limit::NAME);
         usage.limited_clients = limits.map_or(0, |entry| rate_limit::client_rates(entry).len());
         usage

@@ -86,7 +86,8 @@ impl Reserve {
         for (growth, mut charge) in rows.iter().zip(wanted) {
             // A lock that is deleted and created again is charged only once.
             if let Some(old) = self.remove(&growth.row) {
-                (charge.bytes, charge.writes) = (charge.bytes.max(old.bytes), old.writes);
+                charge.bytes = charge.bytes.max(old.bytes);
+                charge.writes = old.writes;
             }
             charge.add_to(&mut self.accounts);
             pending.0.push(charge.writes.clone());
@@ -115,7 +116,8 @@ impl Reserve {
             self.remove(&row);
         }
         self.accounts.retain(|_, bytes| *bytes > 0);
-        (self.refunded_at, self.charges_since_refund) = (Some(now), 0);
+        self.refunded_at = Some(now);
+        self.charges_since_refund = 0;
     }
 
     fn remove(&mut self, row: &GrownRow) -> Option<Charge> {

@@ -135,7 +135,9 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
     let may_change = match (&wanted, current) {
         (Some(_), None) => server.features.supports(Feature::Revisions),
         // Disable the history only if all servers agree, so that one misconfigured server cannot delete it as the leader.
-        (None, Some(_)) => peers.all(|(id, _)| others.get(id).is_some_and(|one| !one.has_history)),
+        (None, Some(_)) => {
+            peers.all(|(id, _)| others.get(id).is_some_and(|limits| !limits.has_history))
+        }
         _ => true,
     };
 

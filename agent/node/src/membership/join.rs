@@ -93,7 +93,9 @@ impl Membership {
                     Err(error) => failure = Some(error),
                 }
             }
-            if let Some(error) = failure.filter(|_| nodes.len() == before) {
+            if let Some(error) = failure
+                && nodes.len() == before
+            {
                 tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}");
             }
         }
@@ -126,10 +128,9 @@ impl Membership {
             self.first_join_round(Pool::Lan, &config.retry_join)
         );
         log_rejoined(remembered);
-        // A copy that stayed would take the original's place at its next restart.
-        if let Some(refusal) = self
-            .refusal_as_copy()
-            .filter(|_| !self.has_company(Pool::Lan))
+        // A duplicate that kept running would replace the original at the original's next restart.
+        if let Some(refusal) = self.refusal_as_copy()
+            && !self.has_other_members(Pool::Lan)
         {
             return Err(refusal.to_string());
         }
@@ -202,7 +203,7 @@ impl Membership {
         let shown = discovery::redacted(addresses);
         let mut attempts = 1;
         while answers.others == 0 && !addresses.is_empty() {
-            if answers.own && self.has_company(pool) {
+            if answers.own && self.has_other_members(pool) {
                 return Ok(());
             }
             let is_last = max_attempts > 0 && attempts >= max_attempts;
@@ -252,7 +253,7 @@ impl Membership {
     }
 
     /// Whether other members of the pool are alive.
-    fn has_company(&self, pool: Pool) -> bool {
+    fn has_other_members(&self, pool: Pool) -> bool {
         let members = self.pool(pool).map(|(gossip, _)| gossip.member_list());
         members.is_some_and(|members| members.count(Status::Alive) > 1)
     }

@@ -97,7 +97,9 @@ impl Membership {
         let searches = entries.iter().map(|entry| async move {
             let addresses = discovery::addresses(&self.env, entry).await;
             let addresses = addresses.unwrap_or_default();
-            let found = addresses.iter().map(|one| gossip.find_outsiders(one, port));
+            let found = addresses
+                .iter()
+                .map(|address| gossip.find_outsiders(address, port));
             join_all(found).await.concat()
         });
         let mut found = join_all(searches).await.concat();

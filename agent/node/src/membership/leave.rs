@@ -142,8 +142,12 @@ impl Server {
         let deadline = Instant::now() + LEAVE_TIMEOUT;
         while Instant::now() < deadline {
             let members = self.membership.servers();
-            let leaving = members.iter().filter(|one| one.status == Status::Leaving);
-            let leaving: Vec<_> = leaving.filter_map(|one| Some(peer_of(one)?.0)).collect();
+            let leaving = members
+                .iter()
+                .filter(|member| member.status == Status::Leaving);
+            let leaving: Vec<_> = leaving
+                .filter_map(|member| Some(peer_of(member)?.0))
+                .collect();
             let mut successors = self.consensus.status().successors();
             successors.retain(|id| !leaving.contains(id));
             if successors.is_empty() {

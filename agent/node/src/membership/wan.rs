@@ -136,9 +136,13 @@ impl Membership {
             return Some(configured());
         }
         let servers = self.servers();
-        let alive = || servers.iter().filter(|one| one.status == Status::Alive);
-        let announced = alive().find_map(|one| one.tags.get(PRIMARY_DATACENTER));
-        let would_announce = alive().any(|one| one.tags.contains_key(Feature::Primary.tag()));
+        let alive = || {
+            servers
+                .iter()
+                .filter(|server| server.status == Status::Alive)
+        };
+        let announced = alive().find_map(|server| server.tags.get(PRIMARY_DATACENTER));
+        let would_announce = alive().any(|server| server.tags.contains_key(Feature::Primary.tag()));
         announced
             .map(str::to_owned)
             .or_else(|| would_announce.then(configured))
@@ -213,7 +217,7 @@ impl Membership {
                 &wan.gossip.members(),
                 &self.config.datacenter,
             );
-            let fresh = missing.iter().filter(|one| !tried.contains(one));
+            let fresh = missing.iter().filter(|server| !tried.contains(server));
             // Join concurrently, so that an unresponsive server does not delay the others.
             let attempts = fresh.map(|(name, address)| async move {
                 if let Err(error) = wan.gossip.join(&address.to_string(), address.port()).await {

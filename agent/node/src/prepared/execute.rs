@@ -91,8 +91,10 @@ impl<E: From<rpc::Error> + Send> Executed<E> {
         reader: &mut R,
         origin: Option<SearchOrigin>,
     ) -> Result<(), E> {
-        let Some(origin) = origin.filter(|_| self.failovers == 0 && self.instances.len() > 1)
-        else {
+        if self.failovers > 0 || self.instances.len() <= 1 {
+            return Ok(());
+        }
+        let Some(origin) = origin else {
             return Ok(());
         };
         if has_hidden_token(&self.query) {
@@ -177,7 +179,10 @@ pub async fn execute<R: Reader>(
             }
         }
     }
-    if let Some(error) = search.refusal.filter(|_| instances.is_empty()) {
+
+    if let Some(error) = search.refusal
+        && instances.is_empty()
+    {
         return Err(error);
     }
     Ok(Outcome::Executed(Box::new(Executed {

@@ -27,13 +27,13 @@ pub(super) fn without_stream(is_running: bool) -> ProxyStatus {
     }
 }
 
-/// Whether one status of a proxy replaces another.
-pub(super) fn is_more_current(one: &ProxyStatus, other: &ProxyStatus) -> bool {
-    if one.agent == other.agent && one.reported_at != other.reported_at {
-        return one.reported_at > other.reported_at;
+/// Whether `status` should replace `other` as the status of a proxy.
+pub(super) fn is_more_current(status: &ProxyStatus, other: &ProxyStatus) -> bool {
+    if status.agent == other.agent && status.reported_at != other.reported_at {
+        return status.reported_at > other.reported_at;
     }
     let rank = |of: &ProxyStatus| (of.state.is_connected(), of.since, of.reported_at.is_some());
-    rank(one) > rank(other)
+    rank(status) > rank(other)
 }
 
 /// A row for each registered proxy that the token may read, with the most current report.
@@ -101,9 +101,13 @@ pub(super) fn merge(
             **row = other;
         }
     }
-    for row in rows.into_values().filter(|_| !is_complete) {
-        if !row.state.is_connected() && !agents.contains(&*row.node) {
-            (row.state, row.reason) = (ProxyState::Unknown, NO_RESPONSE.to_owned());
+
+    if !is_complete {
+        for row in rows.into_values() {
+            if !row.state.is_connected() && !agents.contains(&*row.node) {
+                row.state = ProxyState::Unknown;
+                row.reason = NO_RESPONSE.to_owned();
+            }
         }
     }
     own
@@ -143,7 +147,11 @@ mod tests {
     use ProxyState::{Disconnected, InSync, NeverConnected, Unknown};
 
     fn row(node: &str, agent: &str, state: ProxyState, second: i64) -> ProxyStatus {
-        let time = Timestamp::from_second(second).ok().filter(|_| second > 0);
+        let time = if second > 0 {
+            Timestamp::from_second(second).ok()
+        } else {
+            None
+        };
         ProxyStatus {
             node: node.to_owned(),
             agent: agent.to_owned(),

@@ -109,7 +109,7 @@ mod tests {
 
     fn states(streams: &mut Streams, now: Instant) -> Vec<ProxyState> {
         let all = streams.statuses(now, |_, id| id != "deregistered");
-        all.iter().map(|one| one.state).collect()
+        all.iter().map(|proxy| proxy.state).collect()
     }
 
     #[test]

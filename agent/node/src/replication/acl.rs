@@ -99,7 +99,7 @@ async fn replicate_acl(
         roles,
         tokens,
     };
-    if let Some(why) = wanted.unusable().filter(|_| copies_tokens) {
+    if copies_tokens && let Some(why) = wanted.unusable() {
         return Err(Error::Refused(why.to_owned()).into());
     }
 
@@ -154,7 +154,8 @@ fn tokens(reply: Reply) -> Result<(Vec<Arc<AclToken>>, u64), Error> {
 impl Server {
     pub(super) fn resolves_in_primary(&self) -> bool {
         let authorizer = self.authorizer.as_ref();
-        authorizer.is_some_and(|one| one.resolves_in_primary(self.shared.load().acl()))
+        authorizer
+            .is_some_and(|authorizer| authorizer.resolves_in_primary(self.shared.load().acl()))
     }
 
     fn update_replication_status(&self, change: impl FnOnce(&mut ReplicationStatus)) {

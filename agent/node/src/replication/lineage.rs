@@ -86,15 +86,16 @@ impl Server {
         let name = &self.config.primary_datacenter;
         let servers = self.primary_servers();
         let known = store.primary().filter(|known| known.datacenter == *name);
-        let mut clusters = servers.iter().filter_map(|one| cluster_of(&one.tags));
+        let mut clusters = servers.iter().filter_map(|server| cluster_of(&server.tags));
         known.is_some_and(|known| clusters.any(|id| !lineage(name, id, &servers).continues(known)))
     }
 
     fn primary_servers(&self) -> Vec<Arc<Member>> {
         let name = &self.config.primary_datacenter;
         let mut servers = self.membership.wan_members();
-        servers
-            .retain(|one| one.status == Status::Alive && one.tags.get("dc") == Some(name.as_str()));
+        servers.retain(|server| {
+            server.status == Status::Alive && server.tags.get("dc") == Some(name.as_str())
+        });
         servers
     }
 }
@@ -151,8 +152,11 @@ fn lineage(datacenter: &str, cluster: Uuid, servers: &[Arc<Member>]) -> PrimaryL
     };
     let own = servers
         .iter()
-        .filter(|one| cluster_of(&one.tags) == Some(cluster));
-    add_clusters(&mut found, own.filter_map(|one| restored_from(&one.tags)));
+        .filter(|server| cluster_of(&server.tags) == Some(cluster));
+    add_clusters(
+        &mut found,
+        own.filter_map(|server| restored_from(&server.tags)),
+    );
     found
 }
 

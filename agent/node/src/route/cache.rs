@@ -173,7 +173,8 @@ impl Route<'_> {
 
         let mut found = Found::from(known.reply.clone());
         if !known.is_current() {
-            (found.known_leader, found.last_contact) = (false, age);
+            found.known_leader = false;
+            found.last_contact = age;
         }
         found.cache_age = is_hit.then_some(age);
         Ok(found)
@@ -267,7 +268,8 @@ impl Route<'_> {
                     .await?
             }
             (_, None) => {
-                let (options, until) = (only_current(&options), Instant::now() + options.wait);
+                let until = Instant::now() + options.wait;
+                let options = only_current(&options);
                 let read = self.read_from_any(query, &options, until, until + CALL_TIMEOUT);
                 Arc::new(read.await?)
             }

@@ -41,7 +41,9 @@ impl<'a> Route<'a> {
         options: &'a ReadOptions,
         cache: Option<CacheControl>,
     ) -> impl Future<Output = Result<Found, Error>> + Send + 'a {
-        if let Some(control) = cache.filter(|_| self.forwards_reads()) {
+        if let Some(control) = cache
+            && self.forwards_reads()
+        {
             return Either::Left(Box::pin(self.read_cached(query, options, control)));
         }
         Either::Right(match self.find_at_once(query, options) {
@@ -55,9 +57,10 @@ impl<'a> Route<'a> {
         if self.router.limiter.rates.is_enabled() {
             return false;
         }
-        let server = self.server();
-        let server = server.filter(|_| !self.lacks_primary_token());
-        server.is_some_and(|server| server.is_unchanged(&self.scope.caller, query, options, index))
+        self.server().is_some_and(|server| {
+            !self.lacks_primary_token()
+                && server.is_unchanged(&self.scope.caller, query, options, index)
+        })
     }
 
     /// The result of a read that is refused, or that can be answered locally without waiting. `None` for other reads.
@@ -68,12 +71,19 @@ impl<'a> Route<'a> {
         if matches!(query, Query::PreparedSearch(_)) {
             return None;
         }
-        let server = self.own_server().filter(|_| !self.lacks_primary_token())?;
+
+        let server = self.own_server()?;
+        if self.lacks_primary_token() {
+            return None;
+        }
         server.read_at_once(&self.scope.caller, query, options)
     }
 
     fn own_server(&self) -> Option<&Server> {
-        self.server().filter(|_| !self.forwards_reads())
+        if self.forwards_reads() {
+            return None;
+        }
+        self.server()
     }
 
     #[expect(

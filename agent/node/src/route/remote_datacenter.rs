@@ -85,7 +85,9 @@ impl Route<'_> {
             };
             let answered = attempts.ask(server, Cow::Owned(request)).await;
             if let Some(wan) = &self.router.membership.wan {
-                let current = answered.as_ref().filter(|(_, one)| has_leader(one));
+                let current = answered
+                    .as_ref()
+                    .filter(|(_, response)| has_leader(response));
                 let next = servers[(at + 1) % servers.len()];
                 wan.prefer_server(datacenter, current.map_or(next, |(from, _)| *from));
             }
@@ -99,10 +101,13 @@ impl Route<'_> {
         if let Some(answered) = attempts.late_response().await {
             return answered.0;
         }
-        Err(match forwarded {
-            true => Error::Unreachable,
-            false if lacks_path => Error::NoPath,
-            false => self.router.no_server_error(),
+
+        Err(if forwarded {
+            Error::Unreachable
+        } else if lacks_path {
+            Error::NoPath
+        } else {
+            self.router.no_server_error()
         })
     }
 

@@ -37,8 +37,11 @@ impl Server {
 
     /// As [`Server::leader_address`], but `None` if the leader has no quorum.
     pub(crate) fn active_leader_address(&self) -> Option<SocketAddr> {
-        let is_active = self.consensus.has_active_leader();
-        self.leader_address().filter(|_| is_active)
+        if self.consensus.has_active_leader() {
+            self.leader_address()
+        } else {
+            None
+        }
     }
 
     pub(crate) fn voter_addresses(&self) -> Vec<SocketAddr> {
@@ -52,8 +55,12 @@ impl Server {
 
     pub(crate) fn configuration(&self) -> (Vec<RaftServer>, u64) {
         let status = self.consensus.status();
-        // Raft remembers the last leader, also across a restart.
-        let leader = status.leader.filter(|_| self.consensus.has_active_leader());
+        // Raft remembers the last leader, even across a restart, so report it only while it is active.
+        let leader = if self.consensus.has_active_leader() {
+            status.leader
+        } else {
+            None
+        };
         let servers = status.peers.iter().map(|(id, peer)| RaftServer {
             id: peer.node_id,
             node: peer.name.clone(),
@@ -555,9 +562,14 @@ impl Server {
         let deadline = deadline.min(Instant::now() + CALL_TIMEOUT);
         let left = deadline.saturating_duration_since(Instant::now());
         let target = self.consensus.transfer_leader(&candidates, left).await?;
-        let elected = self
-            .consensus
-            .wait_until(|now| now.leader.filter(|_| now.term > status.term));
+
+        let elected = self.consensus.wait_until(|now| {
+            if now.term > status.term {
+                now.leader
+            } else {
+                None
+            }
+        });
         let leader = tokio::time::timeout_at(deadline, elected).await.ok();
         if !leader.is_some_and(|leader| leader == target || (to.is_none() && leader != status.id)) {
             let leader = leader.map_or_else(|| "no server".to_owned(), |id| status.name_of(id));

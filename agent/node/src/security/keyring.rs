@@ -57,8 +57,9 @@ impl Node {
         let reaches_all_pools = own_only
             || self.membership().wan.is_some()
             || !self.membership().servers().iter().any(has_wan);
-        let Some(server) = self.server().filter(|_| reaches_all_pools) else {
-            return keys_of(self.route().ask_servers(&request).await?);
+        let server = match self.server() {
+            Some(server) if reaches_all_pools => server,
+            _ => return keys_of(self.route().ask_servers(&request).await?),
         };
         server.check_request(&self.scope.caller, &request)?;
         if matches!(op, KeyringOp::List | KeyringOp::Install(_)) {
@@ -155,7 +156,7 @@ async fn ask_pool(gossip: &Gossip, op: &KeyringOp) -> Vec<(String, Result<Vec<St
         .buffer_unordered(CONCURRENT_REQUESTS_MAX)
         .collect()
         .await;
-    answers.sort_by(|one, other| one.0.cmp(&other.0));
+    answers.sort_by(|a, b| a.0.cmp(&b.0));
     answers
 }
 

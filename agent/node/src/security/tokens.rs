@@ -188,7 +188,7 @@ impl AgentTokens {
     /// # Errors
     /// If the token cannot be stored in the data directory. It is in use until the agent restarts.
     pub fn set_token(&self, token_use: TokenUse, secret: &str) -> Result<(), Error> {
-        let _one = self.configured.lock();
+        let _guard = self.configured.lock();
         let mut tokens = Tokens::clone(&self.active.load());
         *token_use.secret_mut(&mut tokens) = Secret(secret.to_owned());
         self.active.store(Arc::new(tokens));

@@ -94,7 +94,8 @@ impl Server {
             ("session_ttl.active", counts.sessions as f64),
             ("rpc.queries_blocking", self.shared.waiting() as f64),
         ];
-        if let Some(age) = contact.filter(|_| !has_quorum) {
+
+        if !has_quorum && let Some(age) = contact {
             gauges.push(("raft.last_contact_ms", age.as_secs_f64() * 1000.0));
         }
 
@@ -116,7 +117,7 @@ impl Server {
             .len()
                 + self.membership.lan.refused_servers().len();
             gauges.push(("autopilot.servers_not_voting", not_voting as f64));
-            let running = store.agentless_proxies().filter(|one| one.is_running);
+            let running = store.agentless_proxies().filter(|proxy| proxy.is_running);
             gauges.push(("state.agentless_proxies", running.count() as f64));
             if let Some(root) = store.ca_roots().iter().find(|root| root.active) {
                 gauges.extend(ca_gauges(root, self.env.clock.unix_ms()));

@@ -21,7 +21,9 @@ fn agent(node: &Node) -> Block {
     let local = &node.inner.local;
     let checks = local.checks();
     let count = |is_kind: fn(&Kind) -> bool| {
-        let of_kind = checks.values().filter(|one| is_kind(&one.definition.kind));
+        let of_kind = checks
+            .values()
+            .filter(|check| is_kind(&check.definition.kind));
         of_kind.count().to_string()
     };
     block([
@@ -80,7 +82,9 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
             // Not in Consul. The operator reads it before it changes the servers' image.
             blocks.insert("formats".to_owned(), formats.collect());
             let usage = server.quota.usage(&server.shared.load());
-            if let Some(quota) = usage.quota_bytes.filter(|_| server.leads()) {
+            if let Some(quota) = usage.quota_bytes
+                && server.leads()
+            {
                 // Not in Consul. The operator reports it as a condition.
                 let state = block([
                     ("bytes", usage.bytes.to_string()),
@@ -137,7 +141,9 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
     let alarms = node.own_health().alarms();
     if !alarms.is_empty() {
         // Not in Consul. The operator shows them in the status.
-        let alarms = alarms.iter().map(|one| (one.info_key(), one.to_string()));
+        let alarms = alarms
+            .iter()
+            .map(|alarm| (alarm.info_key(), alarm.to_string()));
         blocks.insert(alarm::INFO_BLOCK.to_owned(), alarms.collect());
     }
     let incompatible = node.membership().incompatible_members();

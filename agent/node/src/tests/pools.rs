@@ -75,7 +75,7 @@ async fn a_restarted_secondary_does_not_join_a_rebuilt_primary() {
         let members = secondary.membership().wan_members();
         members
             .iter()
-            .any(|one| agent_gossip::affiliation::cluster_of(&one.tags).is_some())
+            .any(|member| agent_gossip::affiliation::cluster_of(&member.tags).is_some())
     })
     .await;
     tokio::join!(former.shutdown(), secondary.shutdown());
@@ -86,7 +86,9 @@ async fn a_restarted_secondary_does_not_join_a_rebuilt_primary() {
     until("the new primary is reported", async || {
         assert_eq!(rebuilt.membership().wan_members().len(), 1);
         let unreachable = secondary.membership().unreachable_datacenters();
-        unreachable.iter().any(|one| one.replacement.is_some())
+        unreachable
+            .iter()
+            .any(|datacenter| datacenter.replacement.is_some())
     })
     .await;
     tokio::join!(rebuilt.shutdown(), secondary.shutdown());

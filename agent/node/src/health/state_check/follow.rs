@@ -56,7 +56,8 @@ impl Server {
                 Ok(report) => {
                     tracing::debug!(target: "consul", "compared the states of the servers: {report:?}");
                     let mut verdicts = report.servers.iter().map(|server| &server.verdict);
-                    let has_gap = verdicts.any(|one| matches!(one, Verdict::NotCompared(_)));
+                    let has_gap =
+                        verdicts.any(|verdict| matches!(verdict, Verdict::NotCompared(_)));
                     (!has_gap).then_some(report.index)
                 }
                 Err(error) => {

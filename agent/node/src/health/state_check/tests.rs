@@ -64,7 +64,7 @@ fn servers_are_compared_with_the_majority_of_their_release() {
         ("a a b@2 b@2 c@2", "====!"),
     ] {
         let report = report_of(servers);
-        let verdicts = report.servers.iter().map(|one| letter(&one.verdict));
+        let verdicts = report.servers.iter().map(|server| letter(&server.verdict));
         assert_eq!(verdicts.collect::<String>(), expected, "{servers}");
     }
     let tables = vec!["kv".to_owned()];
@@ -97,7 +97,7 @@ fn an_alarm_ends_only_when_its_server_agrees_with_a_majority_or_is_gone() {
             verdict::merge(&mut known, findings, is_peer);
         }
         earlier.push(known.clone());
-        let verdicts = known.values().map(|one| letter(&one.verdict));
+        let verdicts = known.values().map(|finding| letter(&finding.verdict));
         assert_eq!(verdicts.collect::<String>(), expected, "{servers}");
         let alarms = known.values().filter_map(verdict::alarm).count();
         assert_eq!(alarms, expected.matches(['!', '?']).count());
@@ -115,10 +115,10 @@ fn hashes_cannot_be_guessed_without_the_tokens() {
         let token = Command::Acl(AclCommand::set_token(Box::new(token), 0));
         hash_after(vec![put("password"), token])
     };
-    let one = with_secret("one");
-    let other = with_secret("other");
-    assert_ne!(one.tables["kv"], other.tables["kv"]);
-    assert_eq!(hash::differing_tables(&[&one, &other]), ["acl"]);
+    let first = with_secret("one");
+    let second = with_secret("other");
+    assert_ne!(first.tables["kv"], second.tables["kv"]);
+    assert_eq!(hash::differing_tables(&[&first, &second]), ["acl"]);
 }
 
 #[test]

@@ -92,8 +92,8 @@ fn requests_over_a_limit_are_counted_in_every_mode_but_disabled() {
         let counters = shown["Counters"].as_array().unwrap();
         let found = counters
             .iter()
-            .find(|one| one["Name"] == "consul.rpc.rate_limit.exceeded");
-        let count = found.map_or(0, |one| one["Count"].as_u64().unwrap());
+            .find(|counter| counter["Name"] == "consul.rpc.rate_limit.exceeded");
+        let count = found.map_or(0, |counter| counter["Count"].as_u64().unwrap());
         assert_eq!(count, counted, "{mode:?}");
         if let Some(found) = found {
             let wanted = serde_json::json!(

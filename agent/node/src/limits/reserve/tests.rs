@@ -91,7 +91,12 @@ fn each_leak_ends_within_half_the_reserve_and_leaves_room_for_a_failover() {
         assert!(leader.write(key("apps/vault/keyring".into(), 1)));
         assert!(leader.write(instance("n", "db", "db", "db")));
         assert!((1..5000).any(|n| !leader.write(leak(n))), "{what:?}");
-        let used: u64 = leader.reserve.charges.values().map(|one| one.bytes).sum();
+        let used: u64 = leader
+            .reserve
+            .charges
+            .values()
+            .map(|charge| charge.bytes)
+            .sum();
         assert!(used <= BYTES_MIN / 2, "{what:?}");
         for n in 0..5 {
             for command in [

@@ -40,21 +40,23 @@ impl Membership {
     /// Whether this is a server of a secondary datacenter that has seen a server of the primary, even before a restart.
     pub(crate) async fn remembers_primary(&self) -> bool {
         let config = &self.config;
-        let Some(wan) = self.wan.as_ref().filter(|_| config.is_secondary()) else {
-            return false;
+        let wan = match &self.wan {
+            Some(wan) if config.is_secondary() => wan,
+            _ => return false,
         };
         let known = wan.gossip.known_servers().await;
         known
             .iter()
-            .any(|one| one.datacenter == config.primary_datacenter)
+            .any(|server| server.datacenter == config.primary_datacenter)
     }
 
     /// Removes from `found` the servers of a rebuilt primary that lacks the previous primary's data. Requests to it would return
     /// empty results, and a snapshot restore is probably still to come.
     pub(crate) async fn hold_back_new_primary(&self, found: &mut Vec<(SocketAddr, Member)>) {
         let config = &self.config;
-        let Some(wan) = self.wan.as_ref().filter(|_| config.is_secondary()) else {
-            return;
+        let wan = match &self.wan {
+            Some(wan) if config.is_secondary() => wan,
+            _ => return,
         };
         let primary = &config.primary_datacenter;
         let known = wan.gossip.known_servers().await;
@@ -69,7 +71,10 @@ impl Membership {
             .unwrap_or_else(PoisonError::into_inner) = held;
 
         let unreachable = self.unreachable_datacenters();
-        if let Some(address) = unreachable.iter().find_map(|one| one.replacement) {
+        if let Some(address) = unreachable
+            .iter()
+            .find_map(|datacenter| datacenter.replacement)
+        {
             tracing::warn!(
                 target: "agent",
                 "(WAN) not joining {address}: the primary datacenter {primary} is a new cluster that was not restored from a snapshot of the previous primary. \
@@ -96,23 +101,23 @@ fn unreachable(
         .map(|(name, servers)| UnreachableDatacenter {
             name: name.to_owned(),
             failed: servers.iter().map(|server| server.name.clone()).collect(),
-            replacement: replacement.filter(|_| name == primary),
+            replacement: if name == primary { replacement } else { None },
         })
         .collect()
 }
 
 /// Whether `server` is in the primary datacenter, and its cluster is neither the remembered one nor restored from it.
 fn is_new_primary(server: &Member, primary: &str, known: &[KnownServer]) -> bool {
-    let former = known.iter().filter(|one| one.datacenter == primary);
+    let former = known.iter().filter(|known| known.datacenter == primary);
     // Include the cluster that the former primary was restored from, because the same snapshot may be restored again.
     let former: Vec<_> = former
-        .flat_map(|one| [one.cluster, one.restored_from])
+        .flat_map(|known| [known.cluster, known.restored_from])
         .flatten()
         .collect();
     let own = [cluster_of(&server.tags), restored_from(&server.tags)];
     server.tags.get("dc") == Some(primary)
         && !former.is_empty()
-        && !own.iter().flatten().any(|one| former.contains(one))
+        && !own.iter().flatten().any(|cluster| former.contains(cluster))
 }
 
 #[cfg(test)]
@@ -147,7 +152,7 @@ mod tests {
         let members = members.map(|(name, status)| Arc::new(server(name, status, &[])));
         let names = |primary| {
             let found = unreachable(&members, primary, None).into_iter();
-            found.map(|one| one.name).collect::<Vec<_>>()
+            found.map(|datacenter| datacenter.name).collect::<Vec<_>>()
         };
         assert_eq!(names("dc1"), ["dc1", "dc3"]);
         assert_eq!(names("dc2"), ["dc3"]);

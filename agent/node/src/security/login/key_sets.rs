@@ -107,7 +107,7 @@ impl Entry {
         wanted: Wanted<'_>,
         fetch: impl Future<Output = Result<KeySet, String>>,
     ) -> Result<Arc<KeySet>, String> {
-        let _one = self.fetching.lock().await;
+        let _fetching = self.fetching.lock().await;
         if let Some(answer) = self.cached().answer_from_cache(wanted, Instant::now()) {
             return answer;
         }
@@ -209,11 +209,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_key_set_is_fetched_once_and_again_when_it_is_stale() {
         let fixture = Fixture::new();
-        let (one, two) = tokio::join!(
+        let (first, second) = tokio::join!(
             fixture.find(Wanted::Any, true),
             fixture.find(Wanted::Any, true)
         );
-        assert!(Arc::ptr_eq(&one.unwrap(), &two.unwrap()));
+        assert!(Arc::ptr_eq(&first.unwrap(), &second.unwrap()));
         assert_eq!(fixture.count(), 1);
         tokio::time::advance(FRESH_TIME).await;
         fixture.find(Wanted::Any, true).await.unwrap();

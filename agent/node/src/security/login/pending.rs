@@ -58,7 +58,7 @@ impl PendingLogins {
     fn remove(&self, state: &str) -> Option<(Instant, PendingLogin)> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut states = all.iter().map(|(_, login)| login.secrets.state.0.as_str());
-        let at = states.position(|one| one == state)?;
+        let at = states.position(|pending| pending == state)?;
         all.remove(at)
     }
 }
