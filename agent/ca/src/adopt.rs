@@ -1,4 +1,4 @@
-//! The certificate authority of another cluster, whose state is restored here.
+//! Adopts the CA of another cluster when that cluster's state is restored here.
 
 use serde_json::{Map, Value};
 
@@ -7,28 +7,29 @@ use super::settings::{self, PROVIDER, Settings};
 use super::{Error, change};
 use agent_state::{CaConfig, CaRoot};
 
-/// Key types that this version generates, with their length.
+/// Key types that this version can generate, with their length in bits.
 const GENERATED: [(&str, u32); 2] = [("ec", 256), ("ec", 384)];
 
-/// Checks that this version can sign with an authority's active root, and returns its configuration in this version's
-/// form.
+/// Checks that this version can sign with a CA's active root, and converts the CA's configuration to this version's format.
 ///
 /// # Errors
-/// Why it cannot.
+/// When the provider is not supported, there is no active root, or the key or settings are unusable.
 pub fn adopt(config: &CaConfig, roots: &[CaRoot]) -> Result<CaConfig, Error> {
     if config.provider != PROVIDER {
         return Err(Error::Provider(config.provider.clone()));
     }
     let root = roots.iter().find(|root| root.active);
     let root = root.ok_or(Error::Uninitialized)?;
+
     let mut given: Map<String, Value> = serde_json::from_str(&config.config).unwrap_or_default();
     given.insert("PrivateKey".into(), config.private_key.as_str().into());
     if !GENERATED.contains(&(root.private_key_type.as_str(), root.private_key_bits)) {
-        // As if the user had provided the key: this version can use it, but would not generate it.
+        // This version cannot generate this key type, but can use it, so treat the key as user-provided.
         given.retain(|name, _| !settings::name_of(name).starts_with("PrivateKey"));
         given.insert("PrivateKey".into(), root.signing_key.as_str().into());
         given.insert("RootCert".into(), root.root_cert.as_str().into());
     }
+
     let parsed = settings::read(&given, "").map_err(Error::Settings)?;
     validate_user_provided(&Settings {
         private_key: root.signing_key.clone(),

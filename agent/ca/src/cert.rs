@@ -21,7 +21,7 @@ use agent_client::tls::pem::{Validity, validity_of};
 use agent_client::tls::signing_key;
 use agent_state::CaRoot;
 
-/// How far certificates are backdated, because clocks differ. Consul's value.
+/// How far certificates are backdated to allow for clock skew. Consul's value.
 pub(super) const DRIFT_MS: u64 = 60_000;
 
 /// Time and serial number of a new certificate.
@@ -68,7 +68,7 @@ fn whole_seconds(ms: u64) -> u64 {
     ms - ms % 1000
 }
 
-/// Creates a root, or uses the key and certificate of the settings.
+/// Creates a root, using the private key and certificate from the settings if they are set.
 pub(super) fn create_root(
     settings: &Settings,
     cluster_id: Uuid,
@@ -86,6 +86,7 @@ pub(super) fn create_root(
             pem.to_owned()
         }
     };
+
     let der = read_cert(&pem)?;
     let cert = parse(&der)?;
     let ms = |at: x509_parser::time::ASN1Time| u64::try_from(at.timestamp()).unwrap_or(0) * 1000;
@@ -94,6 +95,7 @@ pub(super) fn create_root(
             "RootCert: it is not valid yet: set it after its start date".to_owned(),
         ));
     }
+
     let (kind, bits) = key_type(&key);
     Ok(CaRoot {
         id: hex_with_colons(digest(&SHA1_FOR_LEGACY_USE_ONLY, &der).as_ref()),
@@ -117,10 +119,10 @@ pub fn user_provided_validity(settings: &Settings) -> Option<Validity> {
     validity_of(&read_cert(&settings.root_cert).ok()?).ok()
 }
 
-/// Validates a user-provided private key and root certificate, except for its dates.
+/// Validates a user-provided private key and root certificate, except for the certificate's validity period.
 ///
 /// # Errors
-/// What is wrong with them.
+/// When the key cannot be parsed, or the certificate is not a usable CA certificate for the key.
 pub fn validate_user_provided(settings: &Settings) -> Result<(), Error> {
     if settings.private_key.is_empty() {
         return Ok(());
@@ -180,14 +182,14 @@ fn validate_root(pem: &str, key: &KeyPair, stamp: Stamp) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks every certificate of a root's text: proxies get all of it, in one file with the other roots.
+/// Checks every certificate in a root's PEM text, because proxies get the whole text in one bundle with the other roots.
 fn check_text(pem: &str) -> Result<(), Error> {
     let all = agent_types::pem::certificates(pem);
     let all = all.map_err(|why| Error::Settings(format!("RootCert: {why}")))?;
     all.iter().try_for_each(|der| parse(der).map(drop))
 }
 
-/// Why proxies cannot use a stored root. Releases before 0.5.0 accepted such roots.
+/// Returns the reason why proxies cannot use a stored root, if any. Releases before 0.5.0 accepted such roots.
 pub fn defect(root: &CaRoot) -> Option<Error> {
     let checked = match root.external_trust_domain.parse() {
         Ok(id) if root.active => {
@@ -198,7 +200,7 @@ pub fn defect(root: &CaRoot) -> Option<Error> {
     checked.err()
 }
 
-/// Reduces a damaged text to the root's own certificate, which is the first one.
+/// Truncates a corrupt PEM text to its first certificate, which is the root itself.
 pub(super) fn remove_damage(root: &mut CaRoot) {
     const END: &str = "-----END CERTIFICATE-----";
     if check_text(&root.root_cert).is_err()
@@ -217,10 +219,11 @@ fn check_usable_by_proxies(pem: &str, trust_domain: &str) -> Result<(), Error> {
     if matches!(cert.key_usage(), Ok(Some(usage)) if !usage.value.key_cert_sign()) {
         return Err(invalid("its key usage lacks keyCertSign"));
     }
+
     let Ok(Some(constraints)) = cert.name_constraints() else {
         return Ok(());
     };
-    // Whether one of the constraints on URIs covers the trust domain; `None` if there is none.
+    // Whether any URI constraint covers the trust domain; `None` if there are no URI constraints.
     let covers = |subtrees: &Option<Vec<GeneralSubtree<'_>>>| {
         let hosts = subtrees
             .iter()
@@ -257,9 +260,10 @@ pub(super) fn cross_sign(
     let end = stamp.not_after_ms(life).min(old.not_after_ms);
     let mut params = stamp.params(stamp.not_before_ms(), end);
     if cert.subject().iter().next().is_some() {
-        // A placeholder: without a subject, rcgen marks the alternative names as critical.
+        // Set a placeholder subject: without one, rcgen marks the subject alternative names as critical.
         params.distinguished_name.push(DnType::CommonName, "CA");
     }
+
     let names = cert.subject_alternative_name().ok().flatten();
     for name in names.iter().flat_map(|names| &names.value.general_names) {
         if let GeneralName::URI(text) = name {
@@ -271,6 +275,7 @@ pub(super) fn cross_sign(
     let id = key_id(&cert).unwrap_or_default().to_vec();
     params.key_identifier_method = KeyIdMethod::PreSpecified(id);
     let key = SubjectPublicKeyInfo::from_der(cert.public_key().raw)?;
+
     let signer = Signer::of(old)?;
     if !signer.is_root {
         return Err(Error::Make(

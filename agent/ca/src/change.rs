@@ -16,15 +16,16 @@ use agent_state::{CaCommand, CaConfig, CaRoot, Store};
 /// Minimum validity of a cross-signed root. Consul's value.
 const CROSS_SIGNED_TTL_MIN: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Most cross-signed roots in the chain of a certificate. rustls accepts six intermediates, and a secondary adds one.
+/// Maximum number of cross-signed roots in a certificate chain. rustls accepts six intermediates, and a secondary datacenter adds
+/// one.
 const CROSS_SIGNED_MAX: usize = 4;
 
 /// A configuration change requested through the API.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
-    /// The provider.
+    /// Name of the CA provider.
     pub provider: String,
-    /// Its settings as a JSON object.
+    /// The provider's settings as a JSON object.
     pub config: String,
     /// Allow a new root that the old one has not cross-signed.
     pub without_cross_signing: bool,
@@ -32,11 +33,11 @@ pub struct Update {
     pub cas: Option<u64>,
 }
 
-/// Creates the command that sets up the CA. The trust domain is derived from the cluster id, unless the settings have
-/// another one.
+/// Creates the command that initializes the CA. The trust domain is derived from the cluster ID, unless the settings override the
+/// ID.
 ///
 /// # Errors
-/// When these settings do not allow to create a root.
+/// When no root can be created from these settings.
 pub fn initialize(
     parsed: &ParsedSettings,
     cluster_id: Uuid,
@@ -133,7 +134,7 @@ fn read<'a>(
 
 /// Creates the command that removes expired roots, if there are any.
 pub fn expire_roots(store: &Store, now_ms: u64) -> Option<CaCommand> {
-    // The usual case: this runs every second.
+    // Fast path: this function runs every second, and usually no root has been rotated out.
     if store
         .ca_roots()
         .iter()
@@ -141,6 +142,7 @@ pub fn expire_roots(store: &Store, now_ms: u64) -> Option<CaCommand> {
     {
         return None;
     }
+
     let ttl = current(store).ok()?.leaf_ttl;
     let mut kept = rows(store);
     kept.retain(|root| !is_expired(root, ttl, now_ms));
@@ -153,6 +155,7 @@ pub fn expire_roots(store: &Store, now_ms: u64) -> Option<CaCommand> {
         let needed = usize::from(cert::intermediate_validity(last).is_some());
         last.intermediate_certs.truncate(needed);
     }
+
     Some(CaCommand::Set {
         config: Box::new(CaConfig::clone(store.ca_config()?)),
         roots: kept,
@@ -160,7 +163,7 @@ pub fn expire_roots(store: &Store, now_ms: u64) -> Option<CaCommand> {
     })
 }
 
-/// Whether no valid certificate of a rotated-out root can exist: after twice the leaf TTL, as in Consul.
+/// Whether all certificates issued by a rotated-out root have expired. As in Consul, this is assumed after twice the leaf TTL.
 pub(super) fn is_expired(root: &CaRoot, leaf_ttl: Duration, now_ms: u64) -> bool {
     let ttl = u64::try_from(leaf_ttl.as_millis()).unwrap_or(u64::MAX);
     let rotated_out = root.rotated_out_at_ms.filter(|_| !root.active);
@@ -242,13 +245,14 @@ fn rotate(
         old.insert(0, new);
         return Ok(old);
     }
+
     old.retain(|root| root.id != new.id);
     let links = old.len().min(CROSS_SIGNED_MAX);
     if let Some(active) = old.iter_mut().find(|root| root.active) {
         let life = CROSS_SIGNED_TTL_MIN.max(settings.leaf_ttl * 2);
         match cert::cross_sign(&new, active, life, cross_stamp) {
             Ok(pem) => {
-                // A proxy without a stream may know only a root from before the last rotation.
+                // Keep the earlier cross-signed roots: a disconnected proxy may know only a root from before the last rotation.
                 new.intermediate_certs = [&[pem], &active.intermediate_certs[..]].concat();
                 new.intermediate_certs.truncate(links);
             }

@@ -5,26 +5,27 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Signed;
 
-/// Maximum number of cached certificates. A service beyond it costs another request; no agent has as many services.
+/// Maximum number of cached certificates, which is more than any agent has services. An eviction only costs another signing
+/// request.
 const CAPACITY: usize = 1024;
 
-/// Longest name of a service that is cached, in bytes. An entry exists before anybody has checked the request's token.
+/// Maximum length in bytes of a cached service name. Needed because an entry is created before the request's token is checked.
 const NAME_BYTES_MAX: usize = 1024;
 
 /// A service's certificate and private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leaf {
-    /// The service.
+    /// Name of the service.
     pub service: String,
-    /// PEM.
+    /// The private key in PEM.
     pub private_key: String,
     /// The certificate.
     pub signed: Signed,
     /// Grows with each new certificate of the service.
     pub index: u64,
-    /// When it was issued, in milliseconds since the Unix epoch.
+    /// When the certificate was issued, in milliseconds since the Unix epoch.
     pub made_ms: u64,
-    /// When it is renewed, in milliseconds since the Unix epoch.
+    /// When the certificate is due for renewal, in milliseconds since the Unix epoch.
     pub renew_at_ms: u64,
 }
 
@@ -72,8 +73,9 @@ impl LeafCache {
             *used = lookups;
             return slot.clone();
         }
+
         if slots.by_service.len() >= CAPACITY {
-            // Evict the least recently used entry that nobody holds.
+            // Evict the least recently used entry that is not in use.
             let idle = slots.by_service.iter();
             let idle = idle.filter(|(_, (slot, _))| Arc::strong_count(slot) == 1);
             let oldest = idle.min_by_key(|(_, (_, used))| *used);

@@ -1,8 +1,8 @@
 //! The certificate authority (CA) of the service mesh (Consul's Connect).
 //!
-//! The replicated state stores the CA's configuration and roots (`crate::state`). This module computes changes to them
-//! and signs certificates, without a clock: callers pass the time and serial numbers. Private keys and signatures
-//! always use the operating system's randomness, also in a simulation: a key must never follow from a seed.
+//! The replicated state stores the CA's configuration and roots (`crate::state`). This module computes changes to them and signs
+//! certificates, without a clock: callers pass the time and serial numbers. Private keys and signatures always use the operating
+//! system's randomness, even in a simulation, so that a key can never be derived from a seed.
 
 mod adopt;
 mod cert;
@@ -31,10 +31,10 @@ pub enum Error {
     /// Connect is disabled in the servers' configuration.
     #[error("Connect must be enabled in order to use this endpoint")]
     Disabled,
-    /// There is no root yet: no leader has created one.
+    /// No leader has created a root yet.
     #[error("CA is uninitialized and unable to sign certificates yet: no root certificate")]
     Uninitialized,
-    /// The root or intermediate certificate that signs has expired.
+    /// The signing certificate (root or intermediate) has expired.
     #[error("the certificate of the CA has expired: `agent status` says how to replace it")]
     Expired,
     /// The limit on certificate requests is reached.
@@ -43,7 +43,7 @@ pub enum Error {
     /// The provider is not supported.
     #[error("unknown CA provider {0:?}: this version only supports the provider \"consul\"")]
     Provider(String),
-    /// A secondary datacenter has no CA, or cannot update it, because of the primary datacenter.
+    /// A secondary datacenter cannot create or update its CA because of the primary datacenter's state.
     #[error("{0}")]
     Primary(String),
     /// Invalid settings.

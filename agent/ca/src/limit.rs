@@ -26,7 +26,7 @@ struct State {
     running: u32,
 }
 
-/// Permission to sign a certificate. Dropping it releases it.
+/// A permit to sign one certificate, released on drop.
 pub struct SigningPermit<'a>(&'a CsrLimit);
 
 impl State {
@@ -59,6 +59,7 @@ impl CsrLimit {
             self.lock().running += 1;
             return Ok(SigningPermit(self));
         }
+
         let max = settings.csr_max_concurrent;
         let until = Instant::now() + WAIT_MAX;
         loop {

@@ -23,7 +23,7 @@ use agent_state::{CaCommand, CaConfig, CaRoot, CaRoots, Store};
 pub enum Step {
     /// Do nothing until this time, in milliseconds since the Unix epoch, as long as the primary's roots do not change.
     Wait(u64),
-    /// Apply this command: the roots changed, and the intermediate certificate is still valid.
+    /// Apply this command, because the roots have changed. The intermediate certificate is still valid.
     Apply(CaCommand),
     /// Request an intermediate certificate with a key of this kind, for this reason.
     RequestIntermediate(KeyKind, &'static str),
@@ -48,6 +48,7 @@ pub fn next_step(
     let (cluster_id, active) = active_root(primary)?;
     let settings = settings(store, defaults);
     let request = |why| Ok(Step::RequestIntermediate(settings.key, why));
+
     if store.ca_config().map(|row| row.cluster_id) != Some(cluster_id) {
         return request("this datacenter has none for this trust domain");
     }
@@ -61,6 +62,7 @@ pub fn next_step(
         Ok(signer) if !signer.is_root => signer,
         _ => return request("this datacenter has none for this root"),
     };
+
     let issued_ms = signer.not_before_ms + DRIFT_MS;
     let renew_at_ms = issued_ms + signer.not_after_ms.saturating_sub(issued_ms) / 2;
     if now_ms >= renew_at_ms {
@@ -69,6 +71,7 @@ pub fn next_step(
     if cert::key_type(signer.issuer.key()) != cert::new_key_type(settings.key) {
         return request("a different key type is configured");
     }
+
     let intermediate = Intermediate {
         pem: signer.pem,
         key: own.signing_key.clone(),
@@ -141,7 +144,7 @@ pub fn install_intermediate(
 /// Signs the intermediate certificate of a secondary datacenter. `now_ms` is the time, `serial` a random number.
 ///
 /// # Errors
-/// [`Error::Request`] when the request is for something else, or when the root may not sign CA certificates.
+/// [`Error::Request`] when the CSR is not for this trust domain's CA, or when the root may not sign CA certificates.
 pub fn sign_intermediate(
     store: &Store,
     settings: &Settings,
@@ -152,12 +155,14 @@ pub fn sign_intermediate(
     let config = store.ca_config().ok_or(Error::Uninitialized)?;
     let root = store.ca_roots().iter().find(|root| root.active);
     let root = root.ok_or(Error::Uninitialized)?;
+
     let csr = sign::read(csr)?;
     let name = spiffe::of_authority(config.cluster_id);
     match &csr.params.subject_alt_names[..] {
         [SanType::URI(asked)] if asked.as_str().eq_ignore_ascii_case(&name) => {}
         _ => return refuse("CSR must contain the URI of this trust domain, and nothing else"),
     }
+
     let signer = Signer::valid_at(root, now_ms)?;
     if !signer.is_root {
         return refuse(
@@ -172,6 +177,7 @@ pub fn sign_intermediate(
             "the root may not sign CA certificates (path length 0): configure another RootCert",
         );
     }
+
     let stamp = Stamp { now_ms, serial };
     let end = stamp.not_after_ms(settings.intermediate_ttl);
     let begin = stamp.not_before_ms();
@@ -182,7 +188,7 @@ pub fn sign_intermediate(
     let common = format!("sec-{number:08x}.consul.ca.{}.consul", &cluster[..8]);
     params.distinguished_name.push(DnType::CommonName, common);
     params.subject_alt_names = vec![uri(&name)?];
-    // It may sign certificates of services and agents, but no CA certificates.
+    // The intermediate may sign certificates for services and agents, but no CA certificates.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = cert::CA_KEY_USAGES.to_vec();
     Ok(Signed {
@@ -209,7 +215,7 @@ fn settings(store: &Store, defaults: &ParsedSettings) -> Settings {
     current(store).unwrap_or_else(|_| defaults.settings.clone())
 }
 
-/// The roots to store: the primary's, and this datacenter's own former roots while certificates of them may be in use.
+/// The roots to store: the primary's, plus this datacenter's former roots while certificates issued by them may be in use.
 /// In the active root's row, the intermediate certificate comes before the cross-signed root.
 fn rows(
     store: &Store,
@@ -238,6 +244,7 @@ fn rows(
         }
         rows.push(row);
     }
+
     let domain = primary.cluster_id.map(|id| id.to_string());
     for old in store.ca_roots() {
         let is_own = Some(&old.external_trust_domain) != domain.as_ref();
@@ -265,7 +272,7 @@ fn command(
 ) -> Result<CaCommand, Error> {
     let config = match store.ca_config().map(Arc::as_ref) {
         None => row(defaults, cluster_id)?,
-        // A user-provided key belongs to a root that is not used any more.
+        // Drop a user-provided key, because its root is no longer used.
         Some(old) => CaConfig {
             cluster_id,
             private_key: String::new(),

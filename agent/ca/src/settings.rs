@@ -39,7 +39,7 @@ const NAMES: [&str; 13] = [
     STATE,
 ];
 
-/// State that the provider reports. Consul's built-in provider has it for the tests of its clients.
+/// The setting that holds the state that the provider reports. Consul's built-in provider supports it for client tests.
 const STATE: &str = "test_state";
 
 /// Settings for issuing certificates. Names and defaults are Consul's.
@@ -76,7 +76,7 @@ pub enum KeyKind {
     P384,
 }
 
-/// Parsed settings, with the form in which they are shown.
+/// Parsed settings, together with their representation in the API.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ParsedSettings {
     /// The parsed values.
@@ -97,7 +97,7 @@ pub fn name_of(key: &str) -> &str {
 /// Parses settings. If the private key is `HIDDEN`, `known_key` is used.
 ///
 /// # Errors
-/// What is wrong with them, in Consul's words where Consul has the same check.
+/// When a setting is invalid. The message is Consul's where Consul has the same check.
 pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettings, String> {
     let mut shown = Map::new();
     for (key, value) in config.iter().filter(|(_, value)| !value.is_null()) {
@@ -108,6 +108,7 @@ pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettin
         known_key.clone_into(&mut private_key);
     }
     shown.remove("PrivateKey");
+
     let settings = Settings {
         leaf_ttl: time(&mut shown, "LeafCertTTL", LEAF_TTL)?,
         intermediate_ttl: time(&mut shown, "IntermediateCertTTL", INTERMEDIATE_TTL)?,
@@ -118,6 +119,7 @@ pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettin
         private_key: normalize_pem(&private_key),
         root_cert: root_cert(&mut shown)?,
     };
+
     if !is_set(&shown, "SkipValidate")? {
         check(&settings)?;
     } else if settings.leaf_ttl < Duration::from_secs(1) {
@@ -126,6 +128,7 @@ pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettin
     if settings.private_key.is_empty() && !settings.root_cert.is_empty() {
         return Err("RootCert needs the matching PrivateKey".to_owned());
     }
+
     let has_no_effect = |key: &&String| *key == "RotationPeriod" || !NAMES.contains(&key.as_str());
     Ok(ParsedSettings {
         without_effect: shown.keys().filter(has_no_effect).cloned().collect(),
@@ -134,10 +137,10 @@ pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettin
     })
 }
 
-/// The id in the trust domain of a new authority, if the settings name one. Only the first leader of a cluster reads it.
+/// The cluster ID for the trust domain of a new CA, if the settings specify one. Only the first leader of a cluster reads it.
 ///
 /// # Errors
-/// When it is no UUID, in Consul's words.
+/// When the value is not a UUID. The message is Consul's.
 pub fn cluster_id(shown: &Map<String, Value>) -> Result<Option<Uuid>, String> {
     match shown.get("cluster_id") {
         None => Ok(None),
@@ -223,7 +226,8 @@ fn key_kind(shown: &Map<String, Value>) -> Result<KeyKind, String> {
     }
 }
 
-/// `RootCert` without the private key that a combined PEM file has, also in `shown`: roots are readable without a token.
+/// Reads `RootCert` and strips any private key from it, also in `shown`. A combined PEM file contains the key, and roots are
+/// readable without a token.
 fn root_cert(shown: &mut Map<String, Value>) -> Result<String, String> {
     let given = normalize_pem(&text(shown, "RootCert")?);
     let mut public = String::new();
@@ -273,7 +277,7 @@ fn is_set(shown: &Map<String, Value>, name: &str) -> Result<bool, String> {
     }
 }
 
-/// A non-negative number, also as a string.
+/// Reads a non-negative number, which may be given as a string.
 fn number(shown: &Map<String, Value>, name: &str, default: f64) -> Result<f64, String> {
     let Some(value) = shown.get(name) else {
         return Ok(default);
@@ -288,7 +292,7 @@ fn number(shown: &Map<String, Value>, name: &str, default: f64) -> Result<f64, S
         .ok_or_else(|| type_error(name, value, "a number from 0 to 4294967295"))
 }
 
-/// A Go duration, or a number of nanoseconds. A missing one is added to `shown` with its default.
+/// Reads a Go duration or a number of nanoseconds. If the setting is missing, its default is added to `shown`.
 fn time(shown: &mut Map<String, Value>, name: &str, default: Duration) -> Result<Duration, String> {
     let wanted = "a duration such as \"72h\"";
     let Some(value) = shown.get(name) else {

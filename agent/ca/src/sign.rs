@@ -51,7 +51,7 @@ pub fn request_of_agent(name: &str, dns: &[String], ips: &[IpAddr]) -> Result<Ke
 }
 
 fn request_for(names: Vec<SanType>) -> Result<KeyAndCsr, Error> {
-    // Whatever the root's key is: with TLS 1.2, Envoy accepts no other curve.
+    // Always P-256, regardless of the root's key type: with TLS 1.2, Envoy accepts no other curve.
     let key = KeyPair::generate_for(algorithm(KeyKind::P256))?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -65,19 +65,19 @@ fn request_for(names: Vec<SanType>) -> Result<KeyAndCsr, Error> {
 /// An issued certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signed {
-    /// Hexadecimal, with colons.
+    /// The serial number in colon-separated hexadecimal.
     pub serial_number: String,
     /// The certificate in PEM, followed by its intermediate certificates.
     pub cert: String,
-    /// The SPIFFE id that it certifies.
+    /// The SPIFFE ID in the certificate.
     pub uri: String,
-    /// Milliseconds since the Unix epoch.
+    /// Start of the validity period, in milliseconds since the Unix epoch.
     pub valid_after_ms: u64,
-    /// Milliseconds since the Unix epoch.
+    /// End of the validity period, in milliseconds since the Unix epoch.
     pub valid_before_ms: u64,
-    /// Id of the root that signed it.
+    /// ID of the root that signed the certificate.
     pub root_id: String,
-    /// Index of the state when it was signed.
+    /// Index of the state store at the time of signing.
     pub index: u64,
 }
 
@@ -86,7 +86,7 @@ pub struct Signed {
 pub struct SigningScope<'a> {
     /// The datacenter that signs.
     pub datacenter: &'a str,
-    /// The domain of its DNS names, without a final dot.
+    /// The DNS domain of the datacenter, without a trailing dot.
     pub domain: &'a str,
     /// Whether the subject is an ingress or API gateway, whose certificate may have host names.
     pub is_ingress: bool,
@@ -104,8 +104,8 @@ pub enum Subject {
 /// Signs a CSR with the active root. `now_ms` is the time, `serial` a random number.
 ///
 /// # Errors
-/// [`Error::Request`] when the CSR contains anything else than the id of a service or an agent of this datacenter, with
-/// the names allowed for it.
+/// [`Error::Request`] when the CSR contains anything other than the SPIFFE ID of a service or an agent of this datacenter and the
+/// names allowed for that ID.
 pub fn sign(
     csr: &[u8],
     root: &CaRoot,
@@ -117,7 +117,7 @@ pub fn sign(
     let csr = read(csr)?;
     let (name, host, datacenter) = match subject(&csr)? {
         (name, spiffe::Id::Service(id)) => {
-            // Intentions compare the text, so another spelling would escape them.
+            // Intentions compare URIs as strings, so a non-canonical encoding would bypass them.
             let canonical = spiffe::of_service(&id.host, &id.datacenter, &id.service);
             match &csr.params.subject_alt_names[1..] {
                 _ if name != canonical => {
@@ -137,6 +137,7 @@ pub fn sign(
             return refuse("SPIFFE ID in CSR must be a service or agent ID".to_owned());
         }
     };
+
     if !host.eq_ignore_ascii_case(trust_domain) {
         return refuse(format!(
             "SPIFFE ID in CSR from a different trust domain: {host}, we are {trust_domain}"
@@ -148,6 +149,7 @@ pub fn sign(
             "SPIFFE ID in CSR from a different datacenter: {datacenter}, we are {own}"
         ));
     }
+
     let signer = Signer::valid_at(root, now_ms)?;
     let stamp = Stamp { now_ms, serial };
     let begin = stamp.not_before_ms();
@@ -167,6 +169,7 @@ pub fn sign(
         ExtendedKeyUsagePurpose::ClientAuth,
         ExtendedKeyUsagePurpose::ServerAuth,
     ];
+
     let mut cert = signer.issuer.sign(&params, &csr.public_key, None)?;
     cert.extend(root.intermediate_certs.iter().map(String::as_str));
     Ok(Signed {
@@ -215,7 +218,7 @@ fn subject(csr: &CertificateSigningRequestParams) -> Result<(&str, spiffe::Id), 
     }
 }
 
-/// Rejects names with which a client could pose as a server: only operators issue certificates of servers.
+/// Rejects names with which a client could impersonate a server. Only operators issue server certificates.
 fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Result<(), Error> {
     if names.len() > most {
         return refuse(format!("CSR must contain at most {most} other names"));
@@ -230,6 +233,7 @@ fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Re
         };
         scope.is_ingress && (is_under("ingress") || is_under("api-gateway"))
     };
+
     for name in names {
         match name {
             SanType::IpAddress(_) => {}
@@ -267,7 +271,7 @@ fn is_server_name(name: &str, domain: &str) -> bool {
     is_in_domain && (name.starts_with("server.") || name.contains('*'))
 }
 
-/// The key that signs, and its certificate: the root or an intermediate one.
+/// The signing key and its certificate, which is the root or an intermediate.
 pub(super) struct Signer {
     pub(super) issuer: Issuer,
     /// The certificate of the key.

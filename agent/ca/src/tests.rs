@@ -1,4 +1,4 @@
-//! Checks issued certificates with an independent verifier, the one of rustls.
+//! Checks issued certificates with an independent verifier (webpki, from rustls).
 
 use std::time::Duration;
 
@@ -153,6 +153,7 @@ fn requests_for_other_names_are_refused() {
     assert!(ask(&spiffe::of_service(&domain, "dc2", "web")).contains("different datacenter"));
     assert!(ask("spiffe://x.consul/agent/server/dc/dc1").contains("must be a service or agent ID"));
     assert!(ask("https://example.org/").contains("must be a service or agent ID"));
+
     let mut csr = request(&spiffe::of_service(&domain, "dc1", "web"))
         .unwrap()
         .csr;
@@ -177,6 +178,7 @@ fn agent_certificate_has_its_id_and_no_server_names() {
         assert_eq!(subject_of(&csr), Some(Subject::Agent("D".into())));
         sign(&csr, &root, &domain, SCOPE, TTL, (NOW, 7))
     };
+
     let signed = ask(&["localhost", "client.dc1.consul"]).unwrap();
     assert_eq!(signed.uri, id);
     assert_eq!(verify(&signed.cert, &[&root.root_cert], NOW), Ok(()));
@@ -186,12 +188,14 @@ fn agent_certificate_has_its_id_and_no_server_names() {
         let name = tokio_rustls::rustls::pki_types::ServerName::try_from(name).unwrap();
         assert_eq!(cert.verify_is_valid_for_subject_name(&name), Ok(()));
     }
+
     let refused = ask(&["localhost", "server.dc1.consul"]).unwrap_err();
     assert!(refused.to_string().contains("the server name"), "{refused}");
     let many: Vec<String> = (0..70).map(|n| format!("n{n}.example")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let refused = ask(&many).unwrap_err().to_string();
     assert!(refused.contains("at most 64"), "{refused}");
+
     // A service's certificate has one name.
     let web = spiffe::of_service(&domain, "dc1", "web");
     let csr = request_of_agent(&web, &["localhost".into()], &[])
@@ -251,6 +255,7 @@ fn certificates_of_old_and_new_root_verify_during_a_rotation() {
     // Other settings do not change the root.
     assert_eq!(ca.set(json!({"LeafCertTTL": "48h"}), NOW), Ok(true));
     assert_eq!(ca.root().id, old.id);
+
     let later = NOW + HOUR_MS;
     assert_eq!(
         ca.set(json!({"LeafCertTTL": "48h", "PrivateKeyBits": 384}), later),
@@ -266,6 +271,7 @@ fn certificates_of_old_and_new_root_verify_during_a_rotation() {
         "the old root's private key is deleted"
     );
     let after = ca.leaf("db", later);
+
     // With both roots, both certificates verify. The new certificate also verifies with either root alone.
     let both = [new.root_cert.as_str(), old.root_cert.as_str()];
     for leaf in [&before, &after] {
@@ -298,7 +304,7 @@ fn a_root_whose_subject_repeats_an_attribute_signs() {
     let key = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::default();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    // The OID of the common name, which it has already.
+    // Add a second common name, by its OID.
     params
         .distinguished_name
         .push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 3]), "second");
@@ -331,6 +337,7 @@ fn user_provided_root_signs() {
     for trusted in [cert, &old.root_cert] {
         assert_eq!(verify(&leaf.cert, &[trusted], NOW), Ok(()));
     }
+
     // Setting the same root again, also with the key shown as hidden, does not change it.
     let hidden = json!({"PrivateKey": "hidden", "RootCert": cert});
     for same in [config, hidden] {
@@ -338,6 +345,7 @@ fn user_provided_root_signs() {
         assert_eq!(ca.root().id, root.id);
     }
     assert_eq!(ca.store.ca_roots().len(), 2);
+
     for (config, wanted) in [
         (
             json!({"PrivateKey": "x"}),
@@ -381,6 +389,7 @@ fn stale_or_unsupported_update_changes_nothing() {
     assert_eq!(refused, Err(Error::Provider("vault".into())));
     let other = change(&Store::default(), &stale, NOW, &ca.random);
     assert_eq!(other, Err(Error::Uninitialized));
+
     // Two leaders that initialize the CA at the same time create one root.
     let parsed = settings::read(&serde_json::Map::new(), "").unwrap();
     let again = initialize(&parsed, Uuid::from_u128(6), NOW, &ca.random).unwrap();

@@ -126,6 +126,7 @@ fn services_in_a_secondary_datacenter_verify_with_the_primarys_root() {
     let after = datacenters.leaf(half);
     assert_eq!(verify(&after.cert, &[&root.root_cert], half), Ok(()));
     assert_eq!(verify(&leaf.cert, &[&root.root_cert], NOW), Ok(()));
+
     // A change of the key type takes effect as well.
     let update = Update {
         provider: "consul".into(),
@@ -152,7 +153,7 @@ fn leaf_certificate_expires_no_later_than_the_intermediate() {
     assert_eq!(datacenters.primary.set(short, NOW), Ok(true));
     datacenters.follow(NOW);
     assert_eq!(datacenters.leaf(NOW).valid_before_ms, NOW + 10_000);
-    // The renewal time counts from the issue, although the certificate is backdated for clock differences.
+    // The renewal time is measured from issuance, not from the backdated start of the validity period.
     assert_eq!(datacenters.next(NOW), Step::Wait(NOW + 5_000));
 }
 
@@ -210,6 +211,7 @@ fn former_own_roots_stay_while_their_certificates_may_be_in_use() {
     .unwrap();
     assert_eq!(datacenters.secondary.apply(command), Outcome::Bool(true));
     let own = datacenters.secondary.root();
+
     datacenters.follow(NOW);
     let rows = datacenters.secondary.store.ca_roots();
     assert_eq!(rows.len(), 2);
@@ -220,6 +222,7 @@ fn former_own_roots_stay_while_their_certificates_may_be_in_use() {
     );
     let domain = datacenters.secondary.store.ca_config().unwrap().cluster_id;
     assert_eq!(domain, PRIMARY);
+
     assert!(matches!(
         datacenters.next(NOW + 144 * HOUR_MS),
         Step::Wait(_)
@@ -241,6 +244,7 @@ fn invalid_requests_for_an_intermediate_are_refused() {
         NOW,
     );
     assert!(matches!(none, Err(Error::Primary(why)) if why.contains("has no CA")));
+
     let settings = current(&datacenters.primary.store).unwrap();
     let asked = request_intermediate(&datacenters.roots(), KeyKind::P256).unwrap();
     let ask = |store: &Store, csr: &[u8]| {
@@ -262,12 +266,14 @@ fn invalid_requests_for_an_intermediate_are_refused() {
             "{refused}"
         );
     }
+
     datacenters.follow(NOW);
     let refused = ask(&datacenters.secondary.store, &asked.csr);
     assert!(
         refused.contains("this datacenter is not the primary"),
         "{refused}"
     );
+
     // The root can be changed only in the primary datacenter.
     let key = include_str!("own-ca.key");
     let update = Update {
@@ -277,6 +283,7 @@ fn invalid_requests_for_an_intermediate_are_refused() {
     };
     let refused = change_secondary(&datacenters.secondary.store, &update).unwrap_err();
     assert!(refused.to_string().contains("change it there"), "{refused}");
+
     // The primary rotated its root after it signed the certificate.
     let intermediate = {
         let signed = sign_intermediate(&datacenters.primary.store, &settings, &asked.csr, (NOW, 9));
