@@ -92,7 +92,8 @@ pub(super) fn create_root(
     let ms = |at: x509_parser::time::ASN1Time| u64::try_from(at.timestamp()).unwrap_or(0) * 1000;
     if ms(cert.validity().not_before) > stamp.now_ms.saturating_add(DRIFT_MS) {
         return Err(Error::Settings(
-            "RootCert: it is not valid yet: set it after its start date".to_owned(),
+            "RootCert: the certificate is not valid yet: configure it after its start date"
+                .to_owned(),
         ));
     }
 
@@ -167,17 +168,17 @@ fn validate_root(pem: &str, key: &KeyPair, stamp: Stamp) -> Result<(), Error> {
     let der = read_cert(pem)?;
     let cert = parse(&der)?;
     if !cert.is_ca() {
-        return refuse("it is not a CA certificate");
+        return refuse("not a CA certificate");
     }
     if cert.public_key().raw != key.subject_public_key_info() {
-        return refuse("it does not match the PrivateKey");
+        return refuse("the certificate does not match the PrivateKey");
     }
     let now = i64::try_from(stamp.now_ms / 1000).unwrap_or(i64::MAX);
     if cert.validity().not_after.timestamp() <= now {
-        return refuse("it has expired");
+        return refuse("the certificate has expired");
     }
     if key_id(&cert).is_none() {
-        return refuse("it has no Subject Key Identifier extension");
+        return refuse("the certificate has no Subject Key Identifier extension");
     }
     Ok(())
 }
@@ -217,7 +218,7 @@ fn check_usable_by_proxies(pem: &str, trust_domain: &str) -> Result<(), Error> {
     let der = read_cert(pem)?;
     let cert = parse(&der)?;
     if matches!(cert.key_usage(), Ok(Some(usage)) if !usage.value.key_cert_sign()) {
-        return Err(invalid("its key usage lacks keyCertSign"));
+        return Err(invalid("the certificate's key usage lacks keyCertSign"));
     }
 
     let Ok(Some(constraints)) = cert.name_constraints() else {
@@ -242,7 +243,7 @@ fn check_usable_by_proxies(pem: &str, trust_domain: &str) -> Result<(), Error> {
         || covers(&constraints.value.excluded_subtrees) == Some(true)
     {
         return Err(invalid(&format!(
-            "its name constraints must permit URIs of {trust_domain}"
+            "the certificate's name constraints must permit URIs of {trust_domain}"
         )));
     }
     Ok(())

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_oversized_name_is_not_kept() {
+    fn oversized_service_name_is_not_cached() {
         let cache = LeafCache::default();
         let is_kept = |name: &str| Arc::ptr_eq(&cache.slot(name, &[]), &cache.slot(name, &[]));
         assert!(is_kept("web") && !is_kept(&"n".repeat(NAME_BYTES_MAX + 1)));

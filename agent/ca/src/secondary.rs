@@ -50,23 +50,23 @@ pub fn next_step(
     let request = |why| Ok(Step::RequestIntermediate(settings.key, why));
 
     if store.ca_config().map(|row| row.cluster_id) != Some(cluster_id) {
-        return request("this datacenter has none for this trust domain");
+        return request("this datacenter has no certificate for this trust domain");
     }
     let Some(own) = store.ca_roots().iter().find(|root| root.active) else {
-        return request("this datacenter has none");
+        return request("this datacenter has no active root");
     };
     if own.id != active.id {
         return request("the primary datacenter has a different root");
     }
     let signer = match Signer::of(own) {
         Ok(signer) if !signer.is_root => signer,
-        _ => return request("this datacenter has none for this root"),
+        _ => return request("this datacenter has no certificate for this root"),
     };
 
     let issued_ms = signer.not_before_ms + DRIFT_MS;
     let renew_at_ms = issued_ms + signer.not_after_ms.saturating_sub(issued_ms) / 2;
     if now_ms >= renew_at_ms {
-        return request("half of the current one's validity has passed");
+        return request("half of the current certificate's validity has passed");
     }
     if cert::key_type(signer.issuer.key()) != cert::new_key_type(settings.key) {
         return request("a different key type is configured");

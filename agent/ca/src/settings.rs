@@ -218,7 +218,7 @@ fn key_kind(shown: &Map<String, Value>) -> Result<KeyKind, String> {
             Err("EC key length must be one of (224, 256, 384, 521) bits".to_owned())
         }
         ("rsa", 0 | 2048 | 4096) => Err(
-            "this version generates no RSA keys: provide PrivateKey and RootCert, without PrivateKeyType"
+            "this version cannot generate RSA keys: provide PrivateKey and RootCert, without PrivateKeyType"
                 .to_owned(),
         ),
         ("rsa", _) => Err("RSA key length must be 2048 or 4096 bits".to_owned()),
@@ -321,7 +321,7 @@ mod tests {
 
     fn parse(value: Value) -> Result<ParsedSettings, String> {
         let Value::Object(map) = value else {
-            panic!("an object")
+            panic!("expected a JSON object")
         };
         read(&map, "KNOWN")
     }

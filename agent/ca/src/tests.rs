@@ -104,7 +104,7 @@ fn verify(chain: &str, roots: &[&str], at_ms: u64) -> Result<(), String> {
 }
 
 #[test]
-fn the_trust_domain_has_the_cluster_id_of_the_configuration() {
+fn trust_domain_uses_the_configured_cluster_id() {
     let id = Uuid::from_u128(6);
     let ca = TestCa::new(json!({"cluster_id": id}));
     assert_eq!(ca.store.ca_config().unwrap().cluster_id, id);
@@ -237,7 +237,7 @@ fn ingress_gateways_get_host_names_but_not_those_of_servers_or_services() {
 }
 
 #[test]
-fn another_spelling_of_a_service_is_not_signed() {
+fn non_canonical_service_id_is_not_signed() {
     let root = TestCa::new(json!({})).root();
     let domain = spiffe::trust_domain(Uuid::from_u128(5));
     let csr = request(&format!("spiffe://{domain}/ns/default/dc/dc1/svc/%77eb"))
@@ -300,7 +300,7 @@ fn certificates_of_old_and_new_root_verify_during_a_rotation() {
 }
 
 #[test]
-fn a_root_whose_subject_repeats_an_attribute_signs() {
+fn root_with_a_repeated_subject_attribute_can_sign() {
     let key = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::default();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -320,7 +320,7 @@ fn a_root_whose_subject_repeats_an_attribute_signs() {
 }
 
 #[test]
-fn user_provided_root_signs() {
+fn user_provided_root_can_sign() {
     // Key, subject and extensions are from OpenSSL.
     let key = include_str!("tests/own-ca.key");
     let cert = include_str!("tests/own-ca.pem");
@@ -357,11 +357,11 @@ fn user_provided_root_signs() {
         ),
         (
             json!({"PrivateKey": key, "RootCert": leaf.cert}),
-            "RootCert: it is not a CA certificate",
+            "RootCert: not a CA certificate",
         ),
         (
             json!({"PrivateKey": key, "RootCert": old.root_cert}),
-            "RootCert: it does not match the PrivateKey",
+            "RootCert: the certificate does not match the PrivateKey",
         ),
     ] {
         let error = ca.set(config, NOW).unwrap_err().to_string();
@@ -482,7 +482,7 @@ fn the_uri_of_a_request_may_follow_its_dns_names() {
 }
 
 #[test]
-fn a_rotation_repairs_a_stored_root_with_a_damaged_text() {
+fn rotation_repairs_a_stored_root_with_corrupt_pem() {
     let mut ca = TestCa::new(json!({}));
     let mut root = ca.root();
     assert_eq!(defect(&root), None);

@@ -94,7 +94,7 @@ fn services_in_a_secondary_datacenter_verify_with_the_primarys_root() {
     let root = datacenters.primary.root();
     assert_eq!(
         datacenters.follow(NOW),
-        "this datacenter has none for this trust domain"
+        "this datacenter has no certificate for this trust domain"
     );
     let half = NOW + 8760 * HOUR_MS / 2;
     assert_eq!(datacenters.next(NOW), Step::Wait(half));
@@ -120,7 +120,7 @@ fn services_in_a_secondary_datacenter_verify_with_the_primarys_root() {
     assert!(matches!(datacenters.next(half - 1), Step::Wait(_)));
     assert_eq!(
         datacenters.follow(half),
-        "half of the current one's validity has passed"
+        "half of the current certificate's validity has passed"
     );
     assert!(matches!(datacenters.next(half), Step::Wait(_)));
     let after = datacenters.leaf(half);
@@ -199,7 +199,7 @@ fn secondary_follows_rotation_and_expiry_of_the_primarys_roots() {
 }
 
 #[test]
-fn former_own_roots_stay_while_their_certificates_may_be_in_use() {
+fn former_local_roots_are_kept_while_their_certificates_may_be_in_use() {
     let mut datacenters = Datacenters::new();
     let config = parse(json!({}));
     let command = initialize(
@@ -228,7 +228,7 @@ fn former_own_roots_stay_while_their_certificates_may_be_in_use() {
         Step::Wait(_)
     ));
     let Step::Apply(command) = datacenters.next(NOW + 144 * HOUR_MS + 1) else {
-        panic!("the old root stays");
+        panic!("the old root was not removed");
     };
     assert_eq!(datacenters.secondary.apply(command), Outcome::Bool(true));
     assert_eq!(datacenters.secondary.store.ca_roots().len(), 1);
