@@ -294,7 +294,10 @@ pub fn intermediate_validity(root: &CaRoot) -> Option<Validity> {
     let first = read_cert(root.intermediate_certs.first()?).ok()?;
     let is_cross_signed_root =
         parse(&first).ok()?.public_key().raw == parse(&own).ok()?.public_key().raw;
-    validity_of(&first).ok().filter(|_| !is_cross_signed_root)
+    if is_cross_signed_root {
+        return None;
+    }
+    validity_of(&first).ok()
 }
 
 pub(super) fn uri(text: &str) -> Result<SanType, Error> {

@@ -165,9 +165,11 @@ pub fn expire_roots(store: &Store, now_ms: u64) -> Option<CaCommand> {
 
 /// Whether all certificates issued by a rotated-out root have expired. As in Consul, this is assumed after twice the leaf TTL.
 pub(super) fn is_expired(root: &CaRoot, leaf_ttl: Duration, now_ms: u64) -> bool {
+    if root.active {
+        return false;
+    }
     let ttl = u64::try_from(leaf_ttl.as_millis()).unwrap_or(u64::MAX);
-    let rotated_out = root.rotated_out_at_ms.filter(|_| !root.active);
-    rotated_out
+    root.rotated_out_at_ms
         .is_some_and(|rotated_out| now_ms > rotated_out.saturating_add(ttl.saturating_mul(2)))
 }
 
