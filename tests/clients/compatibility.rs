@@ -28,7 +28,7 @@ pub(crate) use suite::{GO_SUITES, GoSuite};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Status {
     Same,
-    /// Supported, with the difference in the note.
+    /// Supported, with a difference that the note describes.
     Differs,
     /// Exists in Consul only.
     Missing,
