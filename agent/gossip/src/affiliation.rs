@@ -17,10 +17,10 @@ pub const CLUSTER: &str = "cluster";
 /// Tag of all other members that belong to a cluster: clients, new servers, and servers in the WAN pool.
 pub const MEMBER_OF: &str = "member_of";
 
-/// Tag of a server that has applied a restore since its start: the log index of the last one.
+/// Tag of a server that has applied a restore since its start: the log index of the last restore.
 pub const LAST_RESTORE: &str = "last_restore";
 
-/// Tag of a server whose cluster has restored a snapshot of another one: the id of that one.
+/// Tag of a server whose cluster has restored another cluster's snapshot: the id of that other cluster.
 pub const RESTORED_FROM: &str = "restored_from";
 
 /// The cluster that a member with these tags belongs to.
@@ -50,7 +50,7 @@ pub(crate) fn are_foreign(a: &Tags, b: &Tags) -> bool {
     clusters.is_some_and(|(a, b)| a != b) && a.get("dc") == b.get("dc")
 }
 
-/// What a server knows about the size of its cluster. It tells people which of two clusters is the stray one.
+/// The size and age of a server's cluster. It helps operators tell which of two clusters is the stray one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Number of voters; 0 if nothing is known.
@@ -61,23 +61,23 @@ pub struct Summary {
     pub age: Duration,
 }
 
-/// The one of two clusters that should give way, by the name of a member.
+/// Which of two conflicting clusters should be discarded, identified by the name of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outsider {
     /// A client none of whose servers is alive.
     Orphan {
-        /// The client.
+        /// Name of the client.
         node: String,
-        /// Whether it has ACLs. Without a server it can resolve no token, so it refuses `agent leave`.
+        /// Whether the client has ACLs enabled. Without a server it can resolve no token, so it refuses `agent leave`.
         has_acls: bool,
     },
     /// The smaller cluster.
     Stray {
-        /// A member of it.
+        /// Name of a member of that cluster.
         node: String,
-        /// Whether that is its only server.
+        /// Whether that member is the cluster's only server.
         is_only_server: bool,
-        /// Whether it has ACLs. The tokens of the other cluster are unknown there, and it may have none at all.
+        /// Whether that cluster has ACLs enabled. It does not know the other cluster's tokens, and may have no tokens at all.
         has_acls: bool,
     },
 }
@@ -87,9 +87,9 @@ pub(crate) type Tagged<'a> = (&'a Identity, &'a Tags);
 
 /// One side of an exchange.
 pub(crate) struct Pool<'a> {
-    /// The member that speaks for it.
+    /// The member that represents this pool in the exchange.
     pub(crate) speaker: Tagged<'a>,
-    /// Its living servers.
+    /// The pool's live servers.
     pub(crate) servers: Vec<Tagged<'a>>,
     /// What the speaker knows about its own cluster.
     pub(crate) summary: Summary,
@@ -97,15 +97,15 @@ pub(crate) struct Pool<'a> {
 
 /// One of two clusters with the same datacenter.
 pub(crate) struct Side<'a> {
-    /// A member of it.
+    /// A member of this cluster.
     pub(crate) member: Tagged<'a>,
     cluster: Uuid,
-    /// Number of its servers that are alive.
+    /// Number of this cluster's servers that are alive.
     pub(crate) servers: usize,
     summary: Option<Summary>,
 }
 
-/// Two clusters with the same datacenter. Its text says what they are, and what to do.
+/// A conflict between two clusters with the same datacenter name. It can describe both clusters and the remedy.
 pub(crate) struct Clash<'a> {
     pub(crate) ours: Side<'a>,
     pub(crate) theirs: Side<'a>,
@@ -128,7 +128,8 @@ impl<'a> Pool<'a> {
         })
     }
 
-    /// The cluster that a newcomer to this pool belongs to: one with a living server, and the speaker's if it has one.
+    /// The cluster that a new member of this pool joins. It must have a live server, and must be the speaker's cluster if the
+    /// speaker has one.
     pub(crate) fn cluster(&self) -> Option<Uuid> {
         let mut served = self
             .servers
@@ -185,7 +186,7 @@ impl Side<'_> {
             .map_or(self.servers, |summary| summary.voters as usize)
     }
 
-    /// Whether this side is the smaller one, and larger by no measure.
+    /// Whether this side is smaller than `other` by some measure, and not larger by any.
     fn is_smaller_than(&self, other: &Self) -> bool {
         match self.summary.zip(other.summary) {
             Some((own, theirs)) => {
@@ -224,7 +225,7 @@ impl fmt::Display for Side<'_> {
 }
 
 impl Clash<'_> {
-    /// What the two clusters are.
+    /// Describes the two clusters.
     pub(crate) fn what(&self) -> String {
         format!(
             "Two clusters never merge: {}, and {}.",
@@ -232,7 +233,7 @@ impl Clash<'_> {
         )
     }
 
-    /// The side that should give way, if that is clear. Never the larger one.
+    /// The side that should be discarded, if that is clear. Never the larger one.
     pub(crate) fn outsider(&self) -> Option<Outsider> {
         let pairs = [(&self.theirs, &self.ours), (&self.ours, &self.theirs)];
         let name = |side: &Side<'_>| side.member.0.name.to_string();
@@ -253,7 +254,7 @@ impl Clash<'_> {
         })
     }
 
-    /// What to do.
+    /// Tells the operator how to resolve the conflict.
     pub(crate) fn remedy(&self) -> String {
         let choice = match self.outsider() {
             Some(Outsider::Orphan { node, has_acls }) => {
@@ -297,7 +298,7 @@ mod tests {
         member(name, &[("role", "consul"), ("dc", datacenter)], cluster)
     }
 
-    /// A pool for which the first member speaks.
+    /// A pool whose speaker is the first member.
     fn pool<'a>(members: &[&'a (Identity, Tags)], voters: u32, last_index: u64) -> Pool<'a> {
         let all = members.iter().map(|(who, tags)| (who, tags));
         Pool {

@@ -37,17 +37,17 @@ pub(crate) const VERSION: u8 = 1;
 pub(crate) const DATAGRAM_MAX: usize = 1400;
 /// Length of a datagram's header.
 pub(crate) const DATAGRAM_OVERHEAD: usize = DATAGRAM_MAGIC.len() + 1;
-/// Largest payload of a datagram. Always leaves space for encryption, to which a running pool can be switched.
+/// Maximum payload of a datagram. Always leaves space for encryption, which can be enabled on a running pool.
 pub(crate) const PAYLOAD_MAX: usize =
     DATAGRAM_MAX - DATAGRAM_OVERHEAD - super::encryption::DATAGRAM_OVERHEAD;
 
 /// Length of a frame's header: magic, version, kind, payload length.
 pub(crate) const FRAME_HEAD: usize = FRAME_MAGIC.len() + 1 + 1 + 4;
-/// Largest payload of a frame in bytes: about sixty thousand members, for a release that cannot compare in pages.
+/// Maximum payload of a frame in bytes. It fits about sixty thousand members, for releases that cannot compare in pages.
 pub(crate) const FRAME_MAX: usize = 16 << 20;
-/// Longest node name, in bytes: its length is one byte on the wire.
+/// Maximum length of a node name in bytes: its length is one byte on the wire.
 pub(crate) const NAME_MAX: usize = 255;
-/// Most tags of one member.
+/// Maximum number of tags of one member.
 pub(crate) const TAGS_MAX: usize = 256;
 /// Largest encoded record in bytes. Limits the memory that one member can use on all others.
 pub(crate) const RECORD_MAX: usize = 32 << 10;
@@ -61,13 +61,13 @@ pub(crate) enum DecodeError {
     /// The message ends in the middle of a value.
     #[error("truncated")]
     Truncated,
-    /// It does not start like a message of this protocol.
+    /// The message lacks this protocol's magic bytes.
     #[error("not a message of the gossip protocol")]
     Magic,
-    /// It has an unsupported version.
+    /// The message has an unsupported version.
     #[error("version {0} of the gossip protocol is not supported")]
     Version(u8),
-    /// It is encrypted, and this node has no key.
+    /// The message is encrypted, and this node has no key.
     #[error("it is encrypted, and this node has no gossip key ('encrypt')")]
     Encrypted,
     /// A value is invalid.
@@ -197,11 +197,11 @@ pub(crate) struct Hello {
 pub(crate) struct Entry {
     /// SWIM's part: identity, incarnation and state.
     pub(crate) member: Member<Identity>,
-    /// How long it has been dead; zero while it is alive.
+    /// How long the member has been dead; zero while it is alive.
     pub(crate) down_for: Duration,
-    /// The newest intent about it, with its generation.
+    /// The newest intent about the member, with its generation.
     pub(crate) intent: Option<(u64, Intent)>,
-    /// Its tags.
+    /// The member's tags.
     pub(crate) record: Option<Record>,
 }
 
@@ -233,9 +233,9 @@ impl Entry {
 /// Digest of a node's state: sums of hashes, independent of the order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
-    /// Over members.
+    /// Hash sum over all members.
     pub(crate) states: u64,
-    /// Over user events. A new member lacks older events, so this differs for a while.
+    /// Hash sum over the user events. A new member lacks older events, so this differs for a while.
     pub(crate) events: u64,
 }
 
@@ -244,7 +244,7 @@ pub(crate) struct Digest {
 pub(crate) struct Exchange {
     /// Sender and intended receiver.
     pub(crate) hello: Hello,
-    /// Members, as far as the kind of frame asks for them.
+    /// The member entries that this kind of frame carries.
     pub(crate) entries: Vec<Entry>,
     /// The sender's Lamport time for user events.
     pub(crate) event_clock: u64,
@@ -252,9 +252,10 @@ pub(crate) struct Exchange {
     pub(crate) events: Vec<UserEvent>,
     /// Digest of the sender's state. In a [`FrameKind::Sync`] request, it asks for only the parts that differ.
     pub(crate) digest: Option<Digest>,
-    /// In a join and its answer since release 0.3.0: the sender's cluster. It follows the digest, and needs one.
+    /// Summary of the sender's cluster, sent in a join and its response since release 0.3.0. On the wire it follows the digest,
+    /// so it requires one.
     pub(crate) summary: Option<Summary>,
-    /// Since release 0.4.0. It follows the summary: see [`Exchange::with_paging`].
+    /// Paging state, sent since release 0.4.0. On the wire it follows the summary: see [`Exchange::with_paging`].
     pub(crate) paging: Option<Paging>,
 }
 
@@ -304,6 +305,7 @@ impl Exchange {
             }
         }
         put_text8(&mut out, &self.hello.datacenter);
+
         out.put_u32(self.entries.len() as u32);
         for entry in &self.entries {
             let start = out.len();
@@ -312,6 +314,7 @@ impl Exchange {
             let length = (out.len() - start - 4) as u32;
             out[start..start + 4].copy_from_slice(&length.to_be_bytes());
         }
+
         out.put_u64(self.event_clock);
         out.put_u32(self.events.len() as u32);
         for event in &self.events {
@@ -321,6 +324,7 @@ impl Exchange {
             let length = (out.len() - start - 4) as u32;
             out[start..start + 4].copy_from_slice(&length.to_be_bytes());
         }
+
         if let Some(digest) = self.digest {
             out.put_u64(digest.states);
             out.put_u64(digest.events);
@@ -347,18 +351,21 @@ impl Exchange {
             },
             datacenter: reader.text8()?.to_owned(),
         };
+
         let count = reader.u32()?;
         let mut entries = Vec::new();
         for _ in 0..count {
             let length = reader.u32()? as usize;
             entries.push(Reader(reader.take(length)?).entry()?);
         }
+
         let event_clock = reader.u64()?;
         let mut events = Vec::new();
         for _ in 0..reader.u32()? {
             let length = reader.u32()? as usize;
             events.push(Reader(reader.take(length)?).user_event()?);
         }
+
         let digest = if reader.0.is_empty() {
             None
         } else {
@@ -380,9 +387,10 @@ impl Exchange {
             None => None,
             Some((2, _)) => Some(Paging::Partial),
             Some((3, rest)) => Some(Paging::Page(read_page(Reader(rest))?)),
-            // Also a kind of a later release.
+            // Unknown kinds from a later release are also treated as an offer.
             Some(_) => Some(Paging::Offer),
         };
+
         Ok(Self {
             paging,
             summary,

@@ -1,4 +1,4 @@
-//! Contacts that were refused a short time ago: copies of members, agents of other clusters, and servers whose name is taken.
+//! Recently refused contacts: duplicates of members, agents of other clusters, and servers whose name is taken.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,24 +16,24 @@ use agent_types::alarm::{Alarm, AlarmKind};
 /// How long a conflict is reported after it was last seen: two attempts of `retry_join`, and a little more.
 const RETENTION: Duration = Duration::from_secs(65);
 
-/// Most conflicts that are kept. More would tell nobody anything new.
+/// Maximum number of conflicts that are kept. More would add no useful information.
 const CONFLICTS_MAX: usize = 32;
 
-/// What to do about two processes with one node id.
+/// The remedy for two processes with one node id.
 pub(crate) const DUPLICATE_REMEDY: &str = "One of the two runs on a copy of the other's data directory: stop the copy. To make a separate cluster from it, run `agent clone DATA_DIR`; to make a new node, start it with an empty data directory.";
 
 /// A contact that was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
-    /// What it is, and what to do.
+    /// Description of the conflict, and its remedy.
     pub alarm: Alarm,
     /// Node id of the member that was refused.
     pub id: Uuid,
-    /// Its gossip address.
+    /// Gossip address of the refused member.
     pub addr: SocketAddr,
-    /// Its tags, as far as they are known.
+    /// Tags of the refused member, as far as they are known.
     pub tags: Tags,
-    /// Of two clusters, the one that should give way.
+    /// In a conflict between two clusters, the one that should be discarded.
     pub outsider: Option<Outsider>,
 }
 
@@ -68,13 +68,13 @@ pub(crate) struct Conflicts {
 struct Recent<K, V>(Mutex<BTreeMap<K, (V, Instant)>>);
 
 impl Conflicts {
-    /// Records a conflict, in the place of an earlier one with the same member.
+    /// Records a conflict, replacing an earlier one with the same member.
     pub(crate) fn record(&self, conflict: Conflict) {
         self.alarms
             .insert((conflict.alarm.kind, conflict.id), conflict);
     }
 
-    /// Ends the conflict with a member that has come to belong to this cluster.
+    /// Clears the foreign-cluster conflict of a member that now belongs to this cluster.
     pub(crate) fn end_foreign(&self, id: Uuid) {
         self.alarms.lock().remove(&(AlarmKind::ForeignCluster, id));
     }

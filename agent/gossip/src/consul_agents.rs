@@ -1,5 +1,5 @@
-//! The addresses from which agents of Consul have contacted this pool. Such agents would join Consul's servers as soon as
-//! `agent takeover back` starts them.
+//! The addresses from which HashiCorp Consul agents have contacted this pool. These agents would join the old Consul servers as
+//! soon as `agent takeover back` starts those servers.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;

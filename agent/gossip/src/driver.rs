@@ -42,11 +42,11 @@ mod suspicion;
 
 pub(crate) use exchange::Refusal;
 
-/// Most datagrams handled in a row before due timers. Datagrams go first, so that a response waiting in the socket
-/// counts before the timer that waits for it.
+/// Maximum number of datagrams handled in a row before due timers run. Datagrams go first, so that a response waiting in the
+/// socket is seen before its timeout fires.
 const BURST: u32 = 64;
-/// Pools up to this size gossip changes at once. In larger pools that would cause a flood when many members change
-/// together, and the next gossip round is never far.
+/// Pools up to this size gossip changes at once. In larger pools that would cause a flood when many members change together, and
+/// the next gossip round comes soon anyway.
 const SMALL_POOL: usize = 16;
 /// How long changes are collected before the snapshot is written.
 const SNAPSHOT_DELAY: Duration = Duration::from_millis(250);
@@ -130,7 +130,7 @@ pub(crate) enum Command {
     /// The old addresses of these moves have been probed.
     Probed {
         moves: Vec<moves::Move>,
-        /// The exchange that waits for it.
+        /// The exchange that waits for the probes.
         waiting: Option<Box<Command>>,
     },
     /// Returns whether a member is suspected of having failed.
@@ -153,7 +153,7 @@ pub(crate) enum ExchangePurpose {
     Routine,
     /// Comparing the state of two members.
     Compare { with: Identity, sent: Digest },
-    /// Comparing one page of it.
+    /// Comparing one page of the member list.
     Page { with: Identity, number: u32 },
     /// Fetching a missing record.
     Fetch { id: Uuid, attempt: u32 },
@@ -161,11 +161,11 @@ pub(crate) enum ExchangePurpose {
     SuspectCheck(SuspectCheck),
     /// Looking for a member that has failed or is missing.
     Reconnect(reconnect::Target),
-    /// Finding out about the cluster of a foreign member.
+    /// Contacting a member of another cluster, so that both sides report the conflict.
     Confront,
 }
 
-/// How far this node has left the pool.
+/// This node's progress in leaving the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Running,
@@ -196,9 +196,9 @@ pub(crate) struct Driver {
     timers: Timers,
     health: Health,
     phase: Phase,
-    /// From handles. The driver stops when all of them are gone.
+    /// Commands from handles. The driver stops when all handles are dropped.
     commands: mpsc::Receiver<Command>,
-    /// From the driver's own tasks and from streams.
+    /// Commands from the driver's own tasks and from streams.
     requests: mpsc::Receiver<Command>,
     requests_in: mpsc::Sender<Command>,
     tasks: JoinSet<()>,
@@ -209,11 +209,11 @@ pub(crate) struct Driver {
     fetching: BTreeSet<Uuid>,
     /// Whether another member is being asked for all missing records.
     fetching_all: bool,
-    /// foca's newest timer token: timers with another one are void.
+    /// foca's current timer token. Timers with another token are stale.
     token: TimerToken,
     /// Suspects that are being checked over TCP.
     checking: BTreeSet<Uuid>,
-    /// Deaths that others have reported, and whose check waits for those to end.
+    /// Deaths that others have reported, whose check waits until the running checks have finished.
     unchecked: BTreeMap<Uuid, (Identity, Incarnation)>,
     comparisons: compare::Comparisons,
     retention: reap::Retention,
@@ -221,7 +221,7 @@ pub(crate) struct Driver {
     held: BTreeMap<Uuid, Entry>,
     /// When this node returned after being declared dead.
     rejoins: Vec<Instant>,
-    /// What foca's parameters are set for.
+    /// The pool size for which foca is currently configured.
     sized_for: Size,
     known_members: BTreeMap<Uuid, KnownMember>,
     known_servers: KnownServers,
@@ -236,7 +236,7 @@ pub(crate) struct Driver {
     snapshots: u64,
 }
 
-/// What the driver needs to start.
+/// The inputs for starting a driver.
 pub(crate) struct Parts {
     pub(crate) env: Env,
     pub(crate) settings: Arc<Settings>,
@@ -324,7 +324,7 @@ impl Driver {
             writer,
             snapshot_due: false,
             snapshot_failed: false,
-            // The start has written the first one, or tried to. Publishing this node schedules the next.
+            // Startup has written the first snapshot, or tried to. Publishing this node schedules the next one.
             snapshots: 1,
         };
         let now = driver.now();
@@ -478,7 +478,7 @@ impl Driver {
         }
     }
 
-    /// Publishes what a command has changed, then replies: its sender runs on another thread, and may look at once.
+    /// Publishes a command's changes before replying, because the caller runs on another thread and may read them at once.
     fn reply_when_visible<T>(&mut self, reply: oneshot::Sender<T>, result: T) {
         self.refresh();
         let _ = reply.send(result);
@@ -486,9 +486,10 @@ impl Driver {
 
     fn receive(&mut self, datagram: &[u8], from: SocketAddr) {
         if self.phase == Phase::Left {
-            // foca would refute the report of its own death.
+            // Ignore datagrams after leaving, or foca would refute the report of this node's death.
             return;
         }
+
         let result = match decode_datagram(datagram) {
             Ok(_) if !self.settings.allows(from) => {
                 Err(format!("{from} is not in an allowed network"))
@@ -503,6 +504,7 @@ impl Driver {
                 Err(e.to_string())
             }
         };
+
         self.update_coordinate();
         let changed = !self.outbox.notifications.is_empty() || self.metadata.lock().has_changes();
         if changed && self.sized_for.members <= SMALL_POOL {
@@ -571,6 +573,7 @@ impl Driver {
             }
             self.adopt_identity();
         }
+
         self.resize();
         for (to, datagram) in std::mem::take(&mut self.outbox.datagrams) {
             if self.metadata.lock().is_foreign(&to) {
@@ -580,6 +583,7 @@ impl Driver {
                 tracing::debug!(target: "serf", "cannot send: to={} error={e}", to.addr);
             }
         }
+
         let backlog = self.swim.custom_broadcast_backlog() as u64;
         self.shared.intent_queue.store(backlog, Ordering::Relaxed);
         let score = u64::from(self.health.score());
@@ -666,6 +670,7 @@ impl Driver {
             }
         }
         drop(metadata);
+
         if !user_events.is_empty() {
             self.schedule_snapshot();
         }
@@ -676,6 +681,7 @@ impl Driver {
         if events.is_empty() {
             return;
         }
+
         for event in &events {
             if let Event::Reaped(member) = event {
                 self.confront(member.id);
@@ -683,7 +689,7 @@ impl Driver {
         }
         self.follow_clusters(&events);
         self.publish(events);
-        // This node may have taken on a cluster.
+        // Refresh again, because this node may have adopted a cluster and changed its tags.
         self.refresh();
     }
 

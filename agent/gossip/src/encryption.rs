@@ -46,8 +46,8 @@ const TAG_BYTES: usize = 16;
 pub(super) const DATAGRAM_OVERHEAD: usize = HEAD_BYTES + TAG_BYTES;
 /// Largest datagram that is decrypted.
 const DATAGRAM_BYTES_MAX: usize = 2048;
-/// Most senders whose numbers are remembered. Beyond that, the quarter that was silent for longest is forgotten, and their
-/// old datagrams would be accepted again. A member at rest hears from so many in two hours.
+/// Maximum number of senders whose datagram numbers are remembered. Beyond that, the least recently heard quarter is forgotten,
+/// and their old datagrams would be accepted again. An idle member hears from this many senders in two hours.
 const SENDERS_MAX: usize = 16 * 1024;
 
 /// Encryption settings of a pool.
@@ -64,7 +64,7 @@ pub struct Encryption {
 }
 
 impl Encryption {
-    /// The keyring file, if there is one that is unreadable or lacks the configured key. Without a configured key, any file.
+    /// Returns the keyring file if it exists and is unreadable, lacks the configured key, or no key is configured.
     pub fn conflicting_file(&self, env: &Env) -> Option<&PathBuf> {
         let file = self.file.as_ref().filter(|file| env.disk.exists(file))?;
         let bytes = env.disk.read(file).ok();
@@ -77,21 +77,21 @@ impl Encryption {
 /// Why a message was not accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum OpenError {
-    /// It is not encrypted.
+    /// The message is not encrypted.
     #[error("it is not encrypted, but encrypt_verify_incoming requires it")]
     Plain,
-    /// It has the form of Consul's gossip.
+    /// The message looks like HashiCorp Consul's gossip.
     #[error(
         "it looks like an agent of Consul, which cannot be in one cluster with this one: see docs/start/migration.md"
     )]
     Consul,
-    /// No installed key decrypts it.
+    /// No installed key decrypts the message.
     #[error("No installed keys could decrypt the message")]
     NoKey,
-    /// Its number was received before.
+    /// A message with this number was received before.
     #[error("it is a replay of an earlier message")]
     Replayed,
-    /// It is too short.
+    /// The message is too short.
     #[error("truncated")]
     Truncated,
 }
@@ -100,7 +100,7 @@ pub(super) enum OpenError {
 pub(super) struct Sealer {
     pool: String,
     ring: RwLock<Ring>,
-    /// Held while the keyring is changed and saved. `ring` is not, because every datagram needs it.
+    /// Held while the keyring is changed and saved. `ring` is not locked during the save, because every datagram needs it.
     changing: Mutex<()>,
     file: Option<PathBuf>,
     verify_incoming: bool,
@@ -132,7 +132,7 @@ struct Senders {
 #[derive(Default)]
 struct Sender {
     window: ReplayWindow,
-    /// When it last sent a datagram, as the number of datagrams received until then.
+    /// Value of `Senders::received` at this sender's last datagram.
     at: u64,
 }
 
@@ -215,7 +215,7 @@ impl Sealer {
                 sealing_key,
             }),
         };
-        // Not written again, so that a restart needs no room on the disk.
+        // An existing file is not rewritten, so that a restart needs no free disk space.
         if stored.is_none() {
             sealer.save_keys(&keys).map_err(|error| {
                 let file = settings.file.as_deref().unwrap_or("".as_ref()).display();
@@ -268,7 +268,7 @@ impl Sealer {
     /// Changes the keyring and saves it.
     ///
     /// # Errors
-    /// Why the change is not allowed, in Consul's words. The keyring is unchanged then.
+    /// The change is not allowed; the text is Consul's. The keyring is then unchanged.
     pub(super) fn change(&self, op: &KeyringOp) -> Result<(), String> {
         let _one = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
@@ -330,7 +330,7 @@ impl Sealer {
         head: &[u8],
         body: &'a mut [u8],
     ) -> Result<&'a [u8], OpenError> {
-        // A key is derived in microseconds. Kept for each sender, it would take 10 MB in a large pool.
+        // Derive the key for each datagram: that takes microseconds, while a cache per sender would take 10 MB in a large pool.
         let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
         let keys = ring.keys.keys().iter();
         let mut keys = keys.map(|key| derive(key, &name, &purpose(&self.pool)));
@@ -354,7 +354,7 @@ impl Sealer {
     }
 }
 
-/// Whether a datagram or a stream begins like those of Consul: with a message type of memberlist, or its label.
+/// Whether a datagram or a stream starts like one from HashiCorp Consul: with a memberlist message type or label.
 pub(super) fn is_of_consul(bytes: &[u8]) -> bool {
     matches!(bytes.first(), Some(0..=13 | 244))
 }

@@ -13,7 +13,7 @@ use super::metadata::MemberMetadata;
 use super::record::Intent;
 use super::{Event, Member, Status};
 
-/// SWIM's state of a member, and since when.
+/// SWIM's state of a member, and the time at which it entered that state.
 ///
 /// Times count from long before the start, so that earlier events have a time too.
 struct SwimState {
@@ -24,9 +24,9 @@ struct SwimState {
 
 /// The member list as it is published.
 ///
-/// A member is listed once its record is known, until it is removed or turns out to be of another cluster.
-/// Among living members, a name belongs to whoever
-/// had it first; a second one is not listed while the first is alive.
+/// A member is listed once its record is known, until it is removed or turns out to belong to another cluster. Among live
+/// members, a name belongs to the member that had it first; a second member with that name is not listed while the first is
+/// alive.
 pub(crate) struct MemberView {
     swim: BTreeMap<Uuid, SwimState>,
     listed: MemberList,
@@ -62,7 +62,8 @@ impl MemberView {
         })
     }
 
-    /// Records that another member has known this one as dead for `down_for`, unless it is known already.
+    /// Records that another member has known this member as dead for `down_for`. Does nothing if this node knows the member
+    /// already.
     pub(crate) fn learn_down(&mut self, identity: &Identity, down_for: Duration, now: Duration) {
         let since = now.saturating_sub(down_for);
         self.swim.entry(identity.id).or_insert_with(|| SwimState {
@@ -93,7 +94,7 @@ impl MemberView {
         self.swim.get(&id).map(|state| (&state.identity, state.up))
     }
 
-    /// The members that SWIM considers alive, in the order of their node ids, beginning behind `id` and ending before it.
+    /// The members that SWIM considers alive, in node id order, starting after `id` and wrapping around.
     pub(crate) fn alive_after(&self, id: Uuid) -> impl Iterator<Item = &Identity> {
         let all = self.swim.range(id..).chain(self.swim.range(..id));
         let others = all.filter(move |(other, state)| state.up && **other != id);
@@ -129,7 +130,7 @@ impl MemberView {
         self.listed.get(id)
     }
 
-    /// The member with this name, ignoring case; a living one first.
+    /// The member with this name, ignoring case. A live member is preferred.
     pub(crate) fn by_name(&self, name: &str) -> Option<&Arc<Member>> {
         self.listed
             .named(name)
@@ -231,7 +232,7 @@ impl MemberView {
             return;
         }
         if newcomer.addr == holder.addr {
-            // A node has returned with a new disk. The death of its old node ID is reported later than its new one.
+            // A node has returned with a new disk. Its new node ID is announced before its old one is declared dead.
             tracing::info!(
                 target: "serf",
                 "'{}' at {} has the node IDs {} and {}; waiting until one of them has failed",
@@ -299,8 +300,7 @@ fn changes(old: Option<Arc<Member>>, new: Option<Arc<Member>>) -> Vec<Event> {
 
 /// Returns why two pools cannot merge: a living member of one has the name of a living member of the other.
 ///
-/// A member whose address `newcomer`, which asks to join, now has
-/// does not count: it cannot be running any more.
+/// A member does not count if the joining member has the same address, because it cannot be running any more.
 pub(crate) fn collision<'a>(
     living_named: impl Fn(&str) -> Option<&'a Identity>,
     newcomer: &Identity,

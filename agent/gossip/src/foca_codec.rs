@@ -77,7 +77,7 @@ impl foca::Codec<Identity> for Codec {
 
     fn decode_member(&mut self, buf: impl Buf) -> Result<Member<Identity>, DecodeError> {
         let member = read_from(buf, |reader| reader.member())?;
-        // foca cannot skip an update, so a refused one is replaced by one that changes nothing.
+        // foca cannot skip an update, so a refused update is replaced by a no-op.
         if !self.settings.allows(member.id().addr) {
             return self
                 .sender

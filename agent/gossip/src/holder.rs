@@ -1,7 +1,7 @@
 //! Asks an address whether a node still runs there (safety rule 8).
 //!
-//! The request names the node itself as its sender, so every release refuses it at once and merges nothing. The reason
-//! for the refusal is the answer.
+//! The request names the node itself as its sender, so every release refuses it at once and merges nothing. The reason for the
+//! refusal shows whether the node is there.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,41 +20,42 @@ use super::snapshot::{self, Snapshot};
 use super::{JoinError, RefusalKind, Settings, StartError, Status, sync};
 use agent_env::{Env, Shortage};
 
-/// Time for an answer after the connection was accepted.
+/// Time limit for a response after the connection was accepted.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// How long a starting agent waits for a connection to its former address. Every restart of a pod takes this time,
 /// because that address is silent. The other members check again, and wait longer.
 pub(crate) const CONNECT_TIME_MIN: Duration = Duration::from_millis(200);
 
-/// How long a starting agent waits for a process at its former address that accepts connections and answers none.
+/// How long a starting agent waits for a process at its former address that accepts connections but does not respond.
 const FROZEN_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Members that are asked for the former address, if the snapshot is of a release that does not store it.
+/// Maximum number of members that are asked for the former address, if the snapshot was written by a release that does not store
+/// it.
 const WITNESSES_MAX: usize = 3;
 
-/// What is at the address of a node.
+/// The result of probing a node's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Presence {
     /// The node answers.
     Alive,
-    /// Something accepts connections and answers none, as a frozen process does.
+    /// A process accepts connections but does not respond, as a frozen process does.
     Frozen,
-    /// Nothing, or another node.
+    /// Nothing listens at the address, or another node does.
     Gone,
 }
 
-/// Who is at an address.
+/// The process found at an address.
 pub(crate) enum Occupant {
     /// A node of a pool with this name, as it describes itself.
     Node(super::Member),
-    /// Something accepts connections and answers none, or this machine could not ask.
+    /// A process accepts connections but does not respond, or this machine could not send the request.
     Unresponsive,
     /// Nothing that could be a member.
     Nothing,
 }
 
-/// Sends single requests, apart from the driver.
+/// Sends single requests without going through the driver.
 pub(crate) struct Prober<'a> {
     pub(crate) env: &'a Env,
     pub(crate) sealer: Option<&'a Sealer>,
@@ -84,7 +85,7 @@ impl Prober<'_> {
         }
     }
 
-    /// Asks who is at `address`, on behalf of the node `own`. Every release answers, and merges nothing.
+    /// Asks which node is at `address`, on behalf of the node `own`. Every release answers, and merges nothing.
     pub(crate) async fn occupant(&self, own: &Identity, address: SocketAddr) -> Occupant {
         let request = Exchange::new(self.env.random.next_u64(), nobody(own), None, self.pool);
         match self.ask(address, FrameKind::Fetch, &request).await {
@@ -127,7 +128,7 @@ impl Prober<'_> {
         Exchange::new(instance, sender.clone(), Some(to), self.pool)
     }
 
-    /// Where the members of `snapshot` know the node `own`.
+    /// The address at which the members of `snapshot` list the node `own`.
     async fn address_known_to_others(
         &self,
         own: &Identity,
@@ -151,12 +152,13 @@ impl Prober<'_> {
 /// anything else is started: a copy must do no harm, also to agents of earlier releases.
 ///
 /// # Errors
-/// [`StartError::Duplicate`] if it does.
+/// [`StartError::Duplicate`] if this node is already running there.
 pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), StartError> {
-    // What cannot be read is reported by the start itself.
+    // An unreadable snapshot is reported later, when gossip starts.
     let Some(snapshot) = snapshot::peek(env, &settings.snapshot) else {
         return Ok(());
     };
+
     let sealer = Sealer::of(env, settings)?;
     let prober = Prober {
         env,
@@ -172,7 +174,8 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
     let Some(address) = address else {
         return Ok(());
     };
-    // With this entry the original can say where its copy is.
+
+    // This entry lets the original report the address of its duplicate.
     let mut request = prober.request(&own, own.id);
     request.entries.push(Entry {
         record: Some(Record {
@@ -182,6 +185,7 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
         }),
         ..Entry::of(Member::new(own.clone(), 0, State::Alive))
     });
+
     let deadline = Instant::now() + FROZEN_TIME_MAX;
     let mut has_warned = false;
     loop {
@@ -190,7 +194,7 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
                 let name = settings.name.clone();
                 return Err(StartError::Duplicate { name, address });
             }
-            // At its own address, that may be a proxy that waits for this agent.
+            // Do not wait at this node's own address, where the listener may be a proxy that waits for this agent.
             Presence::Frozen if address != own.addr && Instant::now() < deadline => {
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(
@@ -205,7 +209,7 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
     }
 }
 
-/// The sender of a request that only asks. Without entries, such a request changes nothing.
+/// An anonymous sender for a read-only request. Without entries, such a request changes nothing.
 fn nobody(own: &Identity) -> Identity {
     Identity::new(Uuid::nil(), &own.name, own.addr, own.generation)
 }

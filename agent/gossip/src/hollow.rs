@@ -1,8 +1,8 @@
 //! Thousands of members in one process, for benchmarks. No agent uses this.
 //!
-//! Hollow members share one driver, the *hub*, and so one member list. Each has an address of its own, and all have the
-//! hub's port, by which they are told from real members. A real member gets what it would get from as many real ones: a
-//! probe in each interval, a member's share of the gossip, and as many comparisons as it starts.
+//! Hollow members share one driver, the *hub*, and so one member list. Each has its own address, and all use the hub's port,
+//! which distinguishes them from real members. A real member receives the same load as from that many real members: a probe in
+//! each interval, one member's share of the gossip, and as many comparisons as it starts.
 
 mod datagrams;
 
@@ -30,10 +30,11 @@ use super::sync::DEADLINE;
 use super::{Gossip, Settings, StartError, Status};
 use agent_env::Env;
 
-/// Most streams that all hollow members serve at the same time. Those to a dead member stay open, as if unanswered.
+/// Maximum number of streams that all hollow members serve at the same time. Streams to a dead member stay open, as if
+/// unanswered.
 const STREAMS_MAX: usize = 4096;
 
-/// Multiplied by the probe interval: the usual time from a death to the end of the first failed probe.
+/// The usual time from a death to the end of the first failed probe, as a multiple of the probe interval.
 const FIRST_PROBE_MULT: u32 = 2;
 
 /// A pool of hollow members.
@@ -48,9 +49,9 @@ struct Inner {
 
 #[derive(Default)]
 struct Members {
-    /// The own entry of each one that runs.
+    /// The entry of each running hollow member.
     running: BTreeMap<Uuid, Entry>,
-    /// How often one of those was declared dead.
+    /// How often a running hollow member was declared dead.
     false_failures: u64,
 }
 
@@ -61,7 +62,7 @@ impl HollowPool {
     /// # Errors
     /// As [`start`](super::start).
     pub async fn start(env: Env, mut settings: Settings) -> Result<Self, StartError> {
-        // The search for real members reads all events.
+        // A large buffer, because the tracking of real members must not miss an event.
         settings.events = 1 << 16;
         let (streams, requests) = mpsc::channel(STREAMS_MAX);
         let (relay, relayed) = datagrams::relay();
@@ -122,7 +123,7 @@ impl HollowPool {
         }
     }
 
-    /// Takes the place of a member's driver.
+    /// Stands in for the driver of a hollow member.
     async fn run_member(self, id: Uuid, mut commands: mpsc::Receiver<Command>) {
         while let Some(command) = commands.recv().await {
             let Some(own) = self.entry(id) else { return };
@@ -157,7 +158,7 @@ impl HollowPool {
         Some(entry.clone())
     }
 
-    /// Does what the member does whose probe is the first to fail.
+    /// Simulates the member that first detects the death: reports a suspicion, and then the death.
     async fn detect_death(&self, last: Entry) {
         let first_probe = self.hub().settings.probe_interval * FIRST_PROBE_MULT;
         for (pause, state) in [
@@ -176,7 +177,7 @@ impl HollowPool {
         config(self.hub().settings(), size).suspect_to_down_after
     }
 
-    /// Tells the hub about a member, which spreads that.
+    /// Sends a member's entry to the hub, which gossips it.
     fn report(&self, entry: Entry) {
         let kind = FrameKind::Push;
         let request = self.message(entry, None);
@@ -301,7 +302,7 @@ impl HollowPool {
     }
 
     fn members(&self) -> MutexGuard<'_, Members> {
-        // A panic leaves no change half done.
+        // Ignore poisoning: a panic cannot leave a change half done.
         (self.0.members.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct Identity {
 pub(crate) struct Details {
     /// Node name.
     pub(crate) name: Arc<str>,
-    /// Address of its gossip port.
+    /// Address of the node's gossip port.
     pub(crate) addr: SocketAddr,
     /// Generation; a higher one replaces a lower one.
     pub(crate) generation: u64,

@@ -6,7 +6,7 @@ use agent_env::text_file;
 use agent_types::{GossipKey, KeyError};
 use serde::{Deserialize, Serialize};
 
-/// Most keys of a member. Each one is tried on messages that the ones before cannot decrypt.
+/// Maximum number of keys of a member. Incoming messages are tried with each key in turn.
 const KEYS_MAX: usize = 32;
 
 /// A key as the user wrote it, valid or not. Hidden in `Debug` output.
@@ -19,7 +19,7 @@ impl fmt::Debug for KeyText {
     }
 }
 
-/// An operation on the keyring. Append only: it is sent between servers.
+/// An operation on the keyring. This type is sent between servers, so only append variants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyringOp {
     /// List the keys.
@@ -71,7 +71,7 @@ impl Keyring {
         self.keys.contains(key)
     }
 
-    /// The keyring after `op`, or why it is not allowed, in Consul's words.
+    /// Returns the keyring after `op`, or Consul's error text if `op` is not allowed.
     pub(crate) fn after(&self, op: &KeyringOp) -> Result<Self, &'static str> {
         let Some(text) = op.key() else {
             return Ok(self.clone());
@@ -107,7 +107,7 @@ impl Keyring {
         let text = text_file::decode(bytes.to_vec()).map_err(|e| e.to_string())?;
         let keys: Vec<String> = serde_json::from_str(&text).map_err(|e| {
             if e.is_data() {
-                // The error would repeat a key.
+                // Do not use serde's message, which would quote a key.
                 "it is not a list of keys".to_owned()
             } else {
                 e.to_string()

@@ -1,7 +1,7 @@
 //! The servers that a node remembers. Pure.
 //!
-//! A server is forgotten when it leaves or is replaced, never because time has passed. So a node finds its cluster after
-//! an outage of any length, and knows whom to try before it concludes that the cluster is lost.
+//! A server is forgotten when it leaves or is replaced, never because time has passed. So a node finds its cluster after an
+//! outage of any length, and knows which servers to try before it concludes that the cluster is lost.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,24 +14,24 @@ use super::events::is_active;
 use super::identity::fold;
 use super::{Member, Status};
 
-/// Most servers of one datacenter that are remembered although they are not in the member list. More than a cluster has
-/// voters.
+/// Maximum number of servers per datacenter that are remembered although they are not in the member list. This exceeds the number
+/// of voters in a cluster.
 const UNLISTED_MAX: usize = 8;
 
 /// A server that has been in the member list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownServer {
-    /// Its name in the pool.
+    /// The server's name in the pool.
     pub name: String,
-    /// Address of its gossip port.
+    /// Address of the server's gossip port.
     pub addr: SocketAddr,
-    /// Its datacenter.
+    /// The server's datacenter.
     pub datacenter: String,
-    /// Its cluster.
+    /// ID of the server's cluster.
     pub cluster: Option<Uuid>,
-    /// The cluster whose snapshot its cluster has restored.
+    /// ID of the cluster whose snapshot the server's cluster has restored.
     pub restored_from: Option<Uuid>,
-    /// When its status last changed, in Unix milliseconds.
+    /// When the server's status last changed, in Unix milliseconds.
     changed: u64,
 }
 
@@ -41,7 +41,7 @@ pub struct KnownServer {
 pub(crate) struct KnownServers(BTreeMap<Uuid, KnownServer>);
 
 impl KnownServer {
-    /// What is remembered of `member`, whose status has changed at `unix_ms`.
+    /// Creates the record of `member`, whose status changed at `unix_ms`.
     pub fn of(member: &Member, unix_ms: u64) -> Self {
         Self {
             name: member.name.clone(),
@@ -87,12 +87,12 @@ impl KnownServers {
         self.0.remove(&id);
     }
 
-    /// All of them.
+    /// Iterates over all remembered servers.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Uuid, &KnownServer)> {
         self.0.iter().map(|(id, server)| (*id, server))
     }
 
-    /// Whether there is none.
+    /// Whether no server is remembered.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

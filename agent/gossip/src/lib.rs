@@ -1,15 +1,15 @@
 //! Membership by gossip: SWIM (foca) over UDP, and a TCP path for joins and state exchange.
 //!
-//! This crate knows members and their tags, but nothing of Raft or the catalog. It keeps copies of members and agents of
-//! other clusters out of the pool (`driver::moves`, `driver::clusters`).
+//! This crate knows members and their tags, but nothing of Raft or the catalog. It keeps duplicates of members, and agents of
+//! other clusters, out of the pool (`driver::moves`, `driver::clusters`).
 //! - SWIM decides who is alive. Its identity is small: node id, name, address, generation.
-//! - Tags and intents to leave travel beside it: in the same datagrams if they fit, and in the TCP exchanges for joins,
+//! - Tags and leave intents are sent alongside SWIM: in the same datagrams if they fit, and in the TCP exchanges for joins,
 //!   checks of suspects and periodic comparisons.
 //! - One task owns all state; [`Gossip`] is the handle.
 //!
 //! Design decisions and their costs:
-//! - A generation is stored before it is used, so that a restart is recognized at once. On a full disk it is stored later:
-//!   a node that then uses one twice learns that from the others, and takes the next.
+//! - A generation is stored before it is used, so that a restart is recognized at once. On a full disk it is stored later: a node
+//!   that then reuses a generation learns of that from the other members, and takes the next one.
 //! - A death that another member reports is checked before it is believed. In large pools, a death without a refused
 //!   connection is therefore known everywhere some probe intervals later. In return, a member that returns from a
 //!   partition cannot make all others appear failed.
@@ -97,11 +97,11 @@ pub const FORMAT_VERSION: u8 = codec::VERSION;
 const REJOIN_LIMIT: Duration = Duration::from_secs(3);
 /// Known members that are contacted at the same time.
 const REJOIN_PARALLEL: usize = 16;
-/// Members of a large pool whose answer ends the search for it.
+/// In a large pool, a rejoin stops once this many members have responded.
 const REJOIN_ANSWERS: usize = 3;
-/// How long an agent of Consul counts as running after its last contact: three times its default `retry_interval`.
+/// How long a HashiCorp Consul agent counts as running after its last contact: three times its default `retry_interval`.
 const CONSUL_CONTACT_AGE_MAX: Duration = Duration::from_secs(90);
-/// Most addresses of one host name that are contacted.
+/// Maximum number of addresses of one host name that are contacted.
 const ADDRESSES_MAX: usize = 64;
 
 /// A member of the pool.
@@ -111,13 +111,13 @@ pub struct Member {
     pub name: String,
     /// Consul node id, which survives restarts.
     pub id: Uuid,
-    /// Address of its gossip port (UDP and TCP).
+    /// Address of the member's gossip port (UDP and TCP).
     pub addr: SocketAddr,
     /// Increases with every start of the node; a higher one replaces a lower one.
     pub generation: u64,
-    /// Its status.
+    /// The member's status.
     pub status: Status,
-    /// Its tags.
+    /// The member's tags.
     pub tags: Tags,
 }
 
@@ -176,7 +176,7 @@ pub enum StartError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The snapshot file cannot be read, or cannot be written for another reason than a full disk.
+    /// The snapshot file cannot be read, or cannot be written for a reason other than a full disk.
     #[error("gossip snapshot {}: {source}", path.display())]
     Snapshot {
         /// The file.
@@ -187,7 +187,7 @@ pub enum StartError {
     /// The keyring cannot be read or written.
     #[error("{0}")]
     Keyring(String),
-    /// This node runs already.
+    /// Another process already runs as this node.
     #[error(
         "refusing to start: node '{name}' is running at {address}, where this data directory was last used. {}",
         conflicts::DUPLICATE_REMEDY
@@ -195,7 +195,7 @@ pub enum StartError {
     Duplicate {
         /// The node name.
         name: String,
-        /// Gossip address of the process that runs.
+        /// Gossip address of the running process.
         address: SocketAddr,
     },
 }
@@ -208,7 +208,7 @@ pub struct NotFound(pub String);
 /// Why the keys of a member were not changed or listed.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyringError {
-    /// The change is not allowed, in Consul's words.
+    /// The change is not allowed. The text is Consul's.
     #[error("{0}")]
     Refused(String),
     /// The member cannot be reached.
@@ -243,7 +243,7 @@ pub enum JoinError {
         /// The violation.
         reason: String,
     },
-    /// The other side has accepted the connection, as the kernel does for a frozen process, too.
+    /// The other side accepted the connection but did not respond. The kernel accepts connections for a frozen process too.
     #[error("{address} sent no response within {} s", sync::DEADLINE.as_secs())]
     Timeout {
         /// The resolved address.
@@ -257,7 +257,7 @@ pub enum JoinError {
     OtherCluster {
         /// The resolved address.
         address: SocketAddr,
-        /// What the two clusters are, and what to do.
+        /// A description of the two clusters, and the remedy.
         reason: String,
         /// The other cluster, if it has restored a snapshot of one that this node belongs or has belonged to.
         successor: Option<Uuid>,
@@ -267,7 +267,7 @@ pub enum JoinError {
     Refused {
         /// The resolved address.
         address: SocketAddr,
-        /// The cause, as far as it matters to this node.
+        /// The category of the refusal, as far as this node needs to distinguish it.
         kind: RefusalKind,
         /// The reason.
         reason: String,
@@ -287,7 +287,7 @@ impl Event {
         }
     }
 
-    /// Logs the event in Serf's words, which people and scripts search for.
+    /// Logs the event with Serf's wording, which people and scripts search for.
     fn log(&self) {
         let name = &self.member().name;
         let ip = self.member().addr.ip();
@@ -320,12 +320,12 @@ impl Gossip {
         self.shared.members.load().to_vec()
     }
 
-    /// The same members, for counts and look-ups.
+    /// All known members, indexed for counts and lookups.
     pub fn member_list(&self) -> Arc<MemberList> {
         self.shared.members.load_full()
     }
 
-    /// The servers among them.
+    /// The members that are servers.
     pub fn servers(&self) -> Arc<[Arc<Member>]> {
         self.shared.members.load().servers().clone()
     }
@@ -335,13 +335,13 @@ impl Gossip {
         self.local.load_full()
     }
 
-    /// The copies of members and the agents of other clusters that were refused a short time ago. One with this node's
-    /// id and address means that others have refused this node.
+    /// The duplicate members and agents of other clusters that were refused recently. A conflict with this node's id and address
+    /// means that others have refused this node.
     pub fn conflicts(&self) -> Vec<Conflict> {
         self.shared.conflicts.list()
     }
 
-    /// The addresses from which agents of Consul have contacted this node a short time ago.
+    /// The addresses from which HashiCorp Consul agents have recently contacted this node.
     pub fn consul_agents(&self) -> Vec<IpAddr> {
         let members = self.member_list();
         self.shared
@@ -349,7 +349,7 @@ impl Gossip {
             .list(&members, CONSUL_CONTACT_AGE_MAX)
     }
 
-    /// The servers that this node has refused a short time ago, and whose name another live member still has.
+    /// The servers that this node has recently refused, and whose name another live member still has.
     pub fn refused_servers(&self) -> Vec<Arc<Member>> {
         let members = self.member_list();
         let mut servers = self.shared.conflicts.refused_servers();
@@ -361,7 +361,7 @@ impl Gossip {
         servers
     }
 
-    /// Sets what this node tells about its cluster when a join is refused. Only the first call has an effect.
+    /// Sets the function that summarizes this node's cluster when a join is refused. Only the first call has an effect.
     pub fn set_summary(
         &self,
         summarize: impl Fn() -> affiliation::Summary + Send + Sync + 'static,
@@ -374,7 +374,7 @@ impl Gossip {
         self.shared.changes.subscribe()
     }
 
-    /// Changes with [`Gossip::servers`], and with the generation of this node.
+    /// Notified when [`Gossip::servers`] or the generation of this node changes.
     pub fn watch_servers(&self) -> watch::Receiver<()> {
         self.shared.server_changes.subscribe()
     }
@@ -426,8 +426,8 @@ impl Gossip {
             .map_or(Ok(contacted), Err)
     }
 
-    /// Joins every address that `address` resolves to, and returns the id of the node there or the error. There is at
-    /// least one result. A client stays in its cluster.
+    /// Joins every address that `address` resolves to, and returns the id of the node there or the error. There is at least one
+    /// result. Unlike [`Gossip::join`], it never moves a client to another cluster.
     pub async fn join_each(
         &self,
         address: &str,
@@ -462,7 +462,7 @@ impl Gossip {
         Ok(addresses)
     }
 
-    /// Contacts the members that were alive when this node last ran; of a large pool the servers and a few others. Returns
+    /// Contacts the members that were alive when this node last ran; in a large pool, only the servers and a few others. Returns
     /// how many responded. Contacts none after a graceful leave, unless `rejoin_after_leave` is set.
     pub async fn rejoin(&self) -> usize {
         if !self.may_rejoin {
@@ -472,12 +472,14 @@ impl Gossip {
             .ask(|reply| Command::KnownMembers { reply })
             .await
             .unwrap_or_default();
+
         let is_large = known_members.len() >= self.settings.large_pool;
         let members = known_members.into_iter();
         let mut members: Vec<_> = members.map(|(id, one)| (id, one.name, one.addr)).collect();
         if !is_large {
             return self.rejoin_until(members, usize::MAX).await;
         }
+
         let servers = self.ask(|reply| Command::KnownServers { reply }).await;
         let servers = servers.into_iter().flatten();
         let servers: Vec<_> = servers.map(|(id, one)| (id, one.name, one.addr)).collect();
@@ -540,8 +542,8 @@ impl Gossip {
         self.ask(|reply| Command::Leave { reply }).await;
     }
 
-    /// Forces a failed member into the left state; with `prune`, removes it from all member lists. The failure may
-    /// be detected later. Has no effect on a member that runs.
+    /// Forces a failed member into the left state; with `prune`, removes it from all member lists. This also works if the failure
+    /// is only detected later. Has no effect on a running member.
     ///
     /// # Errors
     /// No member has this name, ignoring case.
@@ -618,10 +620,12 @@ impl Gossip {
             kind: RefusalKind::Other,
             reason,
         };
-        // The request would tell it about all members.
+
+        // Refuse before connecting, because the request would reveal all members to that address.
         if let Some(reason) = self.settings().refusal_of(address) {
             return Err(refused(reason));
         }
+
         let kind = FrameKind::Join;
         let request = self
             .ask(|reply| Command::Request { kind, to, reply })
@@ -668,7 +672,7 @@ impl Gossip {
     /// Changes or lists the keys of this node. Returns all keys in base64, the primary one first.
     ///
     /// # Errors
-    /// Why the change is not allowed, in Consul's words.
+    /// The change is not allowed. The text is Consul's.
     pub async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, KeyringError> {
         self.shared
             .change_keys(op)

@@ -10,7 +10,7 @@ use super::affiliation::{CLUSTER, is_server};
 use super::identity::fold;
 use super::{Member, Status};
 
-/// The members of a pool at one moment. A clone or a change takes the same time for any number of them.
+/// A snapshot of the members of a pool. Cloning and updating it is cheap for any number of members.
 #[derive(Clone, Default)]
 pub struct MemberList {
     by_id: OrdMap<Uuid, Arc<Member>>,

@@ -1,4 +1,4 @@
-//! Member metadata that travels beside SWIM's membership: tags, and intents to leave.
+//! Member metadata that is gossiped alongside SWIM's membership: tags and leave intents.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,7 +15,7 @@ use super::record::{Intent, Record};
 use super::tags::TagInterner;
 use super::user::UserEvents;
 
-/// Most members whose metadata is kept. Limits the memory that a broken or hostile sender can use.
+/// Maximum number of members whose metadata is kept. Limits the memory that a broken or hostile sender can use.
 const ENTRIES_MAX: usize = 1 << 16;
 /// How long the record of an unknown member is kept: it may arrive before SWIM's update.
 const ORPHAN_RETENTION: Duration = Duration::from_secs(60);
@@ -43,7 +43,7 @@ pub(crate) struct MemberMetadata {
     claimed_moves: Vec<Entry>,
     /// Living members whose address has just failed a probe.
     released: Vec<Identity>,
-    /// Highest generation in which others know statements about this node that it has not made.
+    /// Highest generation for which other members hold a record or intent of this node that this node did not publish.
     claimed: Option<u64>,
     /// User events.
     pub(crate) user: UserEvents,

@@ -10,12 +10,12 @@ use uuid::Uuid;
 /// A node id, and the hash of its entry.
 pub(crate) type Hashed = (Uuid, u64);
 
-/// What a message says about pages. Releases before 0.4.0 say nothing, and always get whole lists.
+/// The paging field of a message. Releases before 0.4.0 omit it, and always receive whole lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Paging {
     /// The sender can compare in pages.
     Offer,
-    /// It can, and has left out entries because its list is large.
+    /// The sender can compare in pages, and has left out entries because its list is large.
     Partial,
     /// A request for one page, or its response.
     Page(Page),

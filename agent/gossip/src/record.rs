@@ -5,7 +5,7 @@ use super::tags::Tags;
 /// The tags of a member. Only the member itself writes them; (generation, version) orders the versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// Generation of the member that wrote it.
+    /// Generation of the member when it wrote this record.
     pub(crate) generation: u64,
     /// Increases with every change within a generation.
     pub(crate) version: u64,
@@ -26,12 +26,12 @@ impl Record {
 pub(crate) enum Intent {
     /// The member has announced that it will leave.
     Leaving = 1,
-    /// An operator has forced it into the left state. Takes effect only if SWIM considers the member dead; a living
-    /// member refutes it.
+    /// An operator has forced the member into the left state. Takes effect only if SWIM considers the member dead; a live member
+    /// refutes it.
     Forced = 2,
     /// The member has left.
     Left = 3,
-    /// It is to be removed from the member list: by an operator, or after `reconnect_timeout`. Takes effect like
+    /// The member is to be removed from the member list: by an operator, or after `reconnect_timeout`. Takes effect like
     /// `Forced`.
     Forgotten = 4,
 }

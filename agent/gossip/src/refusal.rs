@@ -5,13 +5,13 @@ use uuid::Uuid;
 
 use super::identity::Identity;
 
-/// Start of the refusal of a node that is not the expected one.
+/// Prefix of the refusal that a node sends when a request is addressed to a different node.
 pub(crate) const OTHER_NODE: &str = "this is another node than the expected one";
 
-/// Refusal of a node that has left.
+/// The refusal that a node sends after it has left.
 pub(crate) const HAS_LEFT: &str = "this node has left the pool";
 
-/// End of a refusal for which the holder of a node id was probed.
+/// Suffix of a refusal that is sent after a probe confirmed that the holder of the node id is running.
 const VERIFIED: &str = ", which is running";
 
 /// Why a request was refused.

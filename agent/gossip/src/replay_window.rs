@@ -1,7 +1,7 @@
 //! Detects datagrams that were received before. Pure.
 //!
-//! A sender never uses a number twice in one run, and has a new id in each run. Datagrams may overtake each other by up
-//! to the size of the window; older numbers count as received.
+//! A sender never uses a number twice in one run, and has a new id in each run. Datagrams may be reordered by up to the size of
+//! the window; older numbers count as received.
 
 /// Size of the window. A member's datagrams to all others share one sequence of numbers, so this covers what it sends
 /// in several seconds, even in a large pool.

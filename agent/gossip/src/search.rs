@@ -1,4 +1,4 @@
-//! Looks for nodes outside the member list: who is at a join address, and whether a client's servers are all lost.
+//! Looks for nodes outside the member list: which node is at a join address, and whether a client's servers are all lost.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,11 +14,11 @@ use super::events::is_active;
 use super::holder::{Occupant, Prober};
 use super::{Gossip, JoinError, KnownServer, Member, REJOIN_LIMIT, REJOIN_PARALLEL};
 
-/// Most remembered clients that are asked for servers which have moved.
+/// Maximum number of remembered clients that are asked about servers that have moved.
 const WITNESSES_MAX: usize = 16;
 
 impl Gossip {
-    /// The servers that this node remembers, also those that are no longer in the member list.
+    /// The servers that this node remembers, including those that are no longer in the member list.
     pub async fn known_servers(&self) -> Vec<KnownServer> {
         let known = self.ask(|reply| Command::KnownServers { reply }).await;
         known.into_iter().flatten().map(|(_, one)| one).collect()
@@ -39,7 +39,7 @@ impl Gossip {
     ) -> Vec<(SocketAddr, Member)> {
         let members = &self.member_list();
         let is_listed = |address: SocketAddr| {
-            // Join addresses are mostly those of servers.
+            // Check the servers first, because join addresses mostly belong to servers.
             let mut all = members.servers().iter().chain(members.iter());
             all.any(|member| member.addr == address && is_active(member.status))
         };
@@ -58,9 +58,9 @@ impl Gossip {
 
     /// Repeats a client's join that has ended with [`JoinError::OtherCluster`]; any other result is returned as it is.
     ///
-    /// The client first tries every server that it remembers. If all have failed, and the other cluster has restored a
-    /// snapshot of its own, it moves there. Otherwise the second refusal tells both sides whether it has servers. Call
-    /// this only after all other joins have ended, because they may find a server that has moved.
+    /// The client first tries every server that it remembers. If all have failed, and the other cluster has restored a snapshot
+    /// of the client's cluster, the client moves there. Otherwise the second refusal tells both sides whether the client has
+    /// servers. Call this only after all other joins have ended, because they may find a server that has moved.
     ///
     /// # Errors
     /// The join has failed again.

@@ -49,13 +49,14 @@ pub struct Settings {
     pub push_pull_interval: Duration,
     /// How long a failed or left member stays in the member list. 72 h.
     pub reconnect_timeout: Duration,
-    /// Number of members above which a pool is large: nothing sends or stores its whole list in one piece then.
+    /// Number of members above which a pool counts as large. A large pool never sends or stores its whole member list in one
+    /// piece.
     pub large_pool: usize,
     /// Whether network coordinates are computed from round-trip times and sent with responses to probes.
     pub coordinates: bool,
     /// Whether the coordinates of other members are kept.
     pub track_coordinates: bool,
-    /// Events that a slow reader may lag behind before it loses some and must read the member list again. Memory for
+    /// Number of events that a slow reader may lag behind before it loses some and must read the member list again. Memory for
     /// them is allocated in advance.
     pub events: usize,
     /// Encryption settings; `None` disables encryption.
@@ -91,7 +92,7 @@ impl Settings {
         }
     }
 
-    /// Most entries in one page of a comparison: 1,024, or a quarter of a megabyte.
+    /// Maximum number of entries in one page of a comparison: 1,024 by default, or a quarter of a megabyte.
     pub(crate) fn page_size(&self) -> usize {
         self.large_pool * 4
     }
@@ -101,7 +102,7 @@ impl Settings {
         self.large_pool.div_ceil(8)
     }
 
-    /// Fewest dead members that are remembered beyond the largest size of the pool: 4,096.
+    /// Minimum number of dead members that are remembered in addition to the pool's peak size: 4,096 by default.
     pub(crate) fn spare_entries(&self) -> usize {
         self.large_pool * 16
     }
@@ -156,7 +157,7 @@ impl Settings {
             suspicion_mult: 6,
             gossip_interval: Duration::from_millis(500),
             track_coordinates: true,
-            // Nobody reads the events of this pool.
+            // The events of the WAN pool have no reader.
             events: 1,
             ..Self::lan(name, id, bind, snapshot)
         }

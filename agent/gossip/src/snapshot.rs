@@ -34,7 +34,7 @@ pub(crate) struct Snapshot {
     /// Address at which this node last ran. Release 0.2.0 does not write it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) address: Option<SocketAddr>,
-    /// The node id with which it ran. Since release 0.6.0.
+    /// The node id with which this node last ran. Since release 0.6.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<Uuid>,
     /// The cluster that this node belongs to, until it leaves.
@@ -43,7 +43,7 @@ pub(crate) struct Snapshot {
     /// The clusters that this client has left to follow a restore, the oldest first. Since release 0.4.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former_clusters: Vec<Uuid>,
-    /// The servers, however long ago they failed. Since release 0.4.0.
+    /// The known servers, no matter how long ago they failed. Since release 0.4.0.
     #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
     pub(crate) servers: KnownServers,
     /// The servers that this node knew when it left, until it meets a server again. They are never contacted, and only
@@ -58,11 +58,11 @@ pub(crate) struct Snapshot {
 /// A member to contact after a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownMember {
-    /// Its name.
+    /// The member's name.
     pub(crate) name: String,
-    /// Address of its gossip port.
+    /// Address of the member's gossip port.
     pub(crate) addr: SocketAddr,
-    /// When it was last known to be alive, in Unix milliseconds.
+    /// When the member was last known to be alive, in Unix milliseconds.
     pub(crate) seen: u64,
 }
 
@@ -104,8 +104,8 @@ impl Snapshot {
 
     /// Removes the members that had been down for longer than `max_age` when the snapshot was written.
     ///
-    /// The time since then does not count. Only changes of the pool write a snapshot, so after a quiet week, or a week
-    /// without power, all members in it are old, and without them the node would stay alone.
+    /// The time since the snapshot was written does not count. A snapshot is only written when the pool changes, so after a quiet
+    /// week, or a week without power, all its members look old, and without them the node could not rejoin.
     pub(crate) fn forget_dead_members(&mut self, max_age: Duration) {
         let max_age = u64::try_from(max_age.as_millis()).unwrap_or(u64::MAX);
         let seen = self.members.values().map(|member| member.seen);
@@ -130,9 +130,9 @@ pub fn address_of_lone_node(env: &Env, path: &Path, id: Uuid) -> Option<SocketAd
 /// What a stopped node remembers of its pool.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RememberedPool {
-    /// The cluster that it belongs to. None after a leave.
+    /// The cluster that the node belongs to. `None` after a leave.
     pub cluster: Option<Uuid>,
-    /// Whether it knows a member to contact.
+    /// Whether the node knows a member to contact.
     pub has_members: bool,
 }
 
@@ -190,7 +190,7 @@ impl Writer {
         }
     }
 
-    /// Makes a snapshot durable, unless one with a higher number is already.
+    /// Makes a snapshot durable, unless one with the same or a higher number has been written.
     pub(crate) async fn write(&self, number: u64, snapshot: &Snapshot) -> io::Result<()> {
         let mut written = self.written.lock().await;
         if *written >= number {
@@ -234,7 +234,7 @@ mod tests {
     fn only_members_that_others_have_outlived_are_forgotten() {
         let mut snapshot = snapshot(7);
         let hour = Duration::from_secs(3600);
-        // Long ago, but nobody was seen later.
+        // The member was seen long ago, but no other member was seen later.
         snapshot.forget_dead_members(hour);
         assert_eq!(snapshot.members.len(), 1);
         let mut other = snapshot.members[&Uuid::from_u128(2)].clone();

@@ -14,7 +14,7 @@ use super::snapshot::{self, Snapshot, Writer};
 use super::{Gossip, Settings, Shared, StartError, codec, sync};
 use agent_env::{Datagrams, Env, Listener, Shortage, write_atomic};
 
-/// Most commands that wait for the driver. It handles one within microseconds, so a longer queue would only hide an
+/// Maximum number of commands queued for the driver. It handles one within microseconds, so a longer queue would only hide an
 /// error.
 const QUEUE: usize = 256;
 /// Attempts to find a port that is free for both TCP and UDP, if any port will do.
@@ -24,17 +24,17 @@ const BIND_TRIES: u32 = 16;
 /// node knows no other member until [`Gossip::join`] or [`Gossip::rejoin`].
 ///
 /// # Errors
-/// Nothing runs after an error.
+/// The settings are invalid, or a socket, the snapshot or the keyring cannot be opened. No task is left running.
 pub async fn start(env: Env, settings: Settings) -> Result<Gossip, StartError> {
     start_through(env, settings, |links| links).await
 }
 
-/// What connects a driver with the network.
+/// The socket and channels that connect a driver to the network.
 pub(crate) struct Links {
     pub(crate) socket: Arc<dyn Datagrams>,
     /// Takes the requests that arrive on streams.
     pub(crate) requests: mpsc::Sender<Command>,
-    /// Most streams that are served at the same time.
+    /// Maximum number of streams that are served at the same time.
     pub(crate) streams_max: usize,
 }
 
@@ -54,16 +54,19 @@ pub(crate) async fn start_through(
     if let (Some(sealer), Some(encryption)) = (&sealer, &settings.encryption) {
         sealer.warn_about_ignored_key(encryption);
     }
+
     let (listener, socket, bound) = bind(&env, settings.bind).await?;
     settings.bind = bound;
     if settings.advertise.port() == 0 {
         settings.advertise.set_port(bound.port());
     }
+
     let (snapshot, may_rejoin) = open_snapshot(&env, &settings).map_err(in_snapshot)?;
-    // A server's cluster is that of its Raft data.
+    // Only clients take their cluster from the snapshot. A server's cluster is that of its Raft data.
     if let Some(cluster) = snapshot.cluster.filter(|_| !is_server(&settings.tags)) {
         settings.tags.insert(MEMBER_OF, cluster.to_string());
     }
+
     let settings = Arc::new(settings);
     let identity = settings.identity(snapshot.generation);
     let local = settings.member(identity.generation);
@@ -80,6 +83,7 @@ pub(crate) async fn start_through(
             })
         }
     };
+
     let (commands, commands_out) = mpsc::channel(QUEUE);
     let (requests_in, requests) = mpsc::channel(QUEUE);
     let links = relay(Links {
@@ -102,6 +106,7 @@ pub(crate) async fn start_through(
         served: Box::pin(served),
     });
     tokio::spawn(driver.run());
+
     Ok(Gossip {
         commands,
         local: shared.local.clone(),

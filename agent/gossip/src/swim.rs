@@ -24,33 +24,33 @@ pub(crate) type Swim = foca::Foca<Identity, Codec, StdRng, SharedMetadata>;
 
 /// Number of members that receive each gossip round, and that are asked for an indirect probe.
 const FANOUT: usize = 3;
-/// Multiplied by the digits of the number of members: how often an update is sent. memberlist's default.
+/// An update is sent this many times for each decimal digit of the member count. memberlist's default.
 const RETRANSMIT_MULT: u32 = 4;
 /// Time between announcements to a random member, which responds with other members that it knows.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(30);
 /// Time between announcements to dead members. Exchanges over TCP try them more often.
 const ANNOUNCE_DOWN_INTERVAL: Duration = Duration::from_secs(65);
-/// How often an update is sent however many wait.
+/// Minimum number of transmissions of an update, no matter how many updates are queued.
 const TRANSMISSIONS_MIN: u32 = 2;
 
-/// How many times longer than in a `small` pool the interval between two comparisons is: once more after each doubling, so that
-/// the load does not grow with the pool. Consul and memberlist do the same.
+/// The factor by which the interval between two comparisons is longer than in a pool of `small` members. It grows by one with
+/// each doubling of the pool, to limit the load. Consul and memberlist do the same.
 pub fn interval_factor(members: usize, small: usize) -> u32 {
     let doublings = members.div_ceil(small).next_power_of_two().ilog2();
     doublings + 1
 }
 
-/// What foca's parameters depend on.
+/// The pool size and load from which foca's parameters are computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Size {
     /// Number of living members.
     pub(crate) members: usize,
-    /// Number of waiting updates, in multiples of [`Settings::large_pool`]. Above 0, datagrams cannot carry all news.
+    /// Number of queued updates, in multiples of [`Settings::large_pool`]. Above 0, datagrams cannot carry all updates.
     pub(crate) overload: u32,
 }
 
 impl Size {
-    /// Of a pool with so many members, and few waiting updates.
+    /// The size of a pool with this many members and no overload.
     pub(crate) const fn of(members: usize) -> Self {
         Self {
             members,
@@ -63,7 +63,7 @@ impl Size {
 pub(crate) fn config(settings: &Settings, size: Size) -> Config {
     let members = size.members.max(1);
     let digits = members.ilog10() + 1;
-    // Each datagram costs a pass over the queue, which would grow for as long as the overload lasts.
+    // Retransmit less under overload: each datagram costs a pass over the queue, which would otherwise keep growing.
     let transmissions = RETRANSMIT_MULT * digits / size.overload.saturating_add(1);
     let transmissions = u8::try_from(transmissions.max(TRANSMISSIONS_MIN)).ok();
     let suspicion = f64::from(settings.suspicion_mult.max(1)) * log10(members as f64).max(1.0);
@@ -81,7 +81,7 @@ pub(crate) fn config(settings: &Settings, size: Size) -> Config {
             .and_then(NonZeroU8::new)
             .unwrap_or(NonZeroU8::MAX),
         suspect_to_down_after: settings.probe_interval.mul_f64(suspicion),
-        // The driver removes them.
+        // The driver removes dead members itself.
         remove_down_after: None,
         max_packet_size: nonzero(PAYLOAD_MAX),
         notify_down_members: true,
@@ -154,7 +154,7 @@ pub(crate) enum Due {
     Swim(Timer<Identity>),
     /// Compare the state with a random living member.
     PushPull,
-    /// The same outside the regular interval, if it is still due at this time.
+    /// Run an extra comparison, if it is still scheduled for this time.
     Compare(Instant),
     /// Exchange the full state once, outside the regular interval.
     Sync,
@@ -180,7 +180,7 @@ pub(crate) enum Due {
 pub(crate) struct SuspectCheck {
     /// The suspected member.
     pub(crate) who: Identity,
-    /// Its incarnation when it was suspected; a higher one refutes the suspicion.
+    /// The member's incarnation when it was suspected; a higher one refutes the suspicion.
     pub(crate) incarnation: Incarnation,
     /// foca's timer token at that time.
     pub(crate) token: TimerToken,

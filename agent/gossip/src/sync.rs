@@ -21,7 +21,8 @@ use agent_env::{BoxStream, Env, Listener};
 
 /// Time limit of an exchange, on both sides.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
-/// Most streams served at the same time, which limits memory to as many frames. More wait in the kernel's queue.
+/// Maximum number of streams served at the same time, which also limits the frames in memory. More wait in the kernel's accept
+/// queue.
 pub(crate) const STREAMS_MAX: usize = 32;
 /// Pause after an error of the listener, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The tag with the node id. It is stored apart, because all others are the same for most members.
+/// The tag with the node id. It is stored separately, because all other tags are the same for most members.
 const ID: &str = "id";
 
 /// Tags of a member, by name: role, dc, id, port, bootstrap, expect, cluster and so on.
@@ -14,7 +14,7 @@ const ID: &str = "id";
 /// Clones share their memory. Tags are stored in several places and rarely change.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Tags {
-    /// With an empty value for [`ID`].
+    /// All tags, with an empty value for [`ID`].
     packed: Arc<Packed>,
     id: Option<Arc<str>>,
 }
@@ -23,7 +23,7 @@ pub struct Tags {
 struct Packed {
     /// Name, value, name, value and so on, sorted by name.
     text: Box<str>,
-    /// End offset of each of these in `text`.
+    /// End offset of each name and value in `text`.
     ends: Box<[u32]>,
 }
 
@@ -40,7 +40,7 @@ impl TagInterner {
         }
     }
 
-    /// Frees what no tags use.
+    /// Frees the interned tags that are no longer in use.
     pub(crate) fn prune(&mut self) {
         self.0.retain(|packed| Arc::strong_count(packed) > 1);
     }
@@ -89,7 +89,8 @@ impl Tags {
         })
     }
 
-    /// Whether both are known to differ in the node id at most. Takes no time, unlike a comparison.
+    /// Whether both share their interned memory, and so differ at most in the node id. This is a pointer comparison, and much
+    /// cheaper than `==`.
     pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.packed, &other.packed)
     }

@@ -21,7 +21,7 @@ mod user;
 /// Timeout of every wait. Only reached if a test hangs.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A member under test, with its data folder.
+/// A member under test, with its data directory.
 struct Peer {
     gossip: Gossip,
     settings: Settings,

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 /// Range of Lamport times whose events are remembered; older events are ignored. Serf's buffer size.
 const TIME_WINDOW: u64 = 512;
-/// Most events that are remembered.
+/// Maximum number of events that are remembered.
 const EVENTS_MAX: usize = 2048;
 /// Largest accepted Lamport time. Normal counting never reaches it.
 const TIME_MAX: u64 = u64::MAX / 2;
@@ -28,7 +28,7 @@ pub struct UserEvent {
     pub name: String,
     /// Payload.
     pub payload: Bytes,
-    /// Regular expression for the node names that it is for. Empty for all.
+    /// Regular expression that selects the target nodes by name. Empty for all.
     pub node: String,
     /// Regular expression for services: only nodes that run one of them. Empty for all.
     pub service: String,
@@ -51,7 +51,7 @@ pub(crate) struct UserEvents {
 }
 
 impl Default for UserEvents {
-    /// No events. The clock starts at 1, as Serf's.
+    /// No events. The clock starts at 1, as in Serf.
     fn default() -> Self {
         Self {
             clock: 1,

@@ -239,7 +239,7 @@ proptest! {
     }
 }
 
-/// Members of that release send and expect these bytes.
+/// Members of release 0.1.0 send and expect these bytes.
 #[test]
 fn messages_have_the_form_of_release_0_1_0() {
     let tags = Tags::from([("dc", "dc1"), ("port", "8300")]);
@@ -301,7 +301,7 @@ fn an_announced_count_does_not_allocate() {
         digest: None,
     };
     let bytes = exchange.encode();
-    // The count of events, then that of entries.
+    // Corrupt the event count first, then the entry count.
     for end in [bytes.len(), bytes.len() - 12] {
         let mut cut = bytes[..end].to_vec();
         cut[end - 4..].copy_from_slice(&u32::MAX.to_be_bytes());

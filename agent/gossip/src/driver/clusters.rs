@@ -16,14 +16,14 @@ use super::super::{Event, Status, Tags};
 use super::{Driver, ExchangePurpose};
 use agent_types::alarm::{Alarm, AlarmKind};
 
-/// Most former clusters that a client remembers. Each restore that it follows adds one.
+/// Maximum number of former clusters that a client remembers. Each restore that it follows adds one.
 const FORMER_CLUSTERS_MAX: usize = 16;
 
 impl Driver {
-    /// Checks that the pool of the sender of `theirs` has no other cluster in the place of one of this pool.
+    /// Checks that the sender's pool and this pool do not have different clusters for the same datacenter.
     ///
     /// # Errors
-    /// It has. The conflict has been recorded.
+    /// The clusters differ. The conflict has been recorded.
     pub(super) fn check_cluster(
         &mut self,
         kind: FrameKind,
@@ -60,7 +60,7 @@ impl Driver {
         let Some(conflict) = conflict else {
             return Ok(());
         };
-        // It was let in while it belonged to no cluster. All members must learn that it is gone.
+        // The sender was admitted while it belonged to no cluster. Broadcast its new tags, so that all members drop it.
         if is_foreign
             && self.view.swim_state(sender.id).is_some()
             && self.metadata.lock().learn_record(sender.id, record.clone())
@@ -75,8 +75,8 @@ impl Driver {
         Err(reason)
     }
 
-    /// Keeps away the pool that has answered a join. It may have let this node in, if that belonged to no cluster when
-    /// it asked.
+    /// Blocks the members of a foreign pool that has answered a join. That pool may have admitted this node, if this node
+    /// belonged to no cluster when it asked.
     pub(super) fn shun(&mut self, theirs: &Exchange) {
         let own = self.own_tags();
         for entry in &theirs.entries {
@@ -97,7 +97,8 @@ impl Driver {
         pool_of(theirs)?.successor_of(&[&self.former_clusters[..], &[own]].concat())
     }
 
-    /// Moves this client to a cluster that has restored its own, unless a server has turned up since the search.
+    /// Moves this client to a cluster that has restored a snapshot of the client's cluster, unless a live server has appeared
+    /// since the search.
     pub(super) fn move_to(&mut self, successor: Uuid) {
         let own = cluster_of(&self.own_tags());
         let Some(own) = own.filter(|own| *own != successor && !self.has_living_server()) else {
@@ -113,7 +114,7 @@ impl Driver {
         self.belong_to(successor);
     }
 
-    /// Makes a node without a cluster a member of the one that it is about to merge with.
+    /// If this node has no cluster, adopts the cluster of the pool that it is about to merge with.
     pub(super) fn adopt_cluster_of(&mut self, theirs: &Exchange) {
         if self.needs_cluster()
             && let Some(cluster) = pool_of(theirs).and_then(|pool| pool.cluster())
@@ -122,7 +123,7 @@ impl Driver {
         }
     }
 
-    /// Follows changes of the member list: a cluster may have been formed, and a foreign member may have come over.
+    /// Handles changes of the member list: a cluster may have been formed, and a foreign member may have moved to this cluster.
     pub(super) fn follow_clusters(&mut self, events: &[Event]) {
         for member in events.iter().filter_map(|event| match event {
             Event::Joined(member) | Event::Updated(member) => Some(member),
@@ -138,7 +139,8 @@ impl Driver {
         }
     }
 
-    /// Asks a living member that has turned out to be of another cluster to join. Both refuse, and so both report it.
+    /// Sends a join to a live server that turned out to belong to another cluster. The join is refused, which makes both sides
+    /// report the conflict.
     pub(super) fn confront(&mut self, id: Uuid) {
         let is_server = |id| {
             let metadata = self.metadata.lock();
@@ -187,7 +189,7 @@ impl Driver {
         self.set_tags(tags);
     }
 
-    /// Calls `describe` with the two clusters that keep this pool and that of `theirs` apart, if there are such.
+    /// Calls `describe` with the conflict between the clusters of this pool and the pool of `theirs`, if there is one.
     fn clash<T>(&self, theirs: &Exchange, describe: impl FnOnce(Clash<'_>) -> T) -> Option<T> {
         let servers = self.view.list().servers().iter();
         let alive = servers.filter(|member| is_active(member.status));

@@ -21,29 +21,29 @@ use super::{Driver, ExchangePurpose};
 /// Pools larger than this exchange state less often, to limit the load. memberlist's threshold.
 const SMALL_PUSH_PULL: usize = 32;
 
-/// With each round of comparisons, a change reaches about so many times as many members.
+/// Approximate factor by which each round of comparisons multiplies the number of members that know of a change.
 const SPREAD_PER_ROUND: usize = 3;
 
-/// With more than one death for so many living members, datagrams no longer reach all.
+/// With more than one death per this many live members, datagrams no longer reach all members.
 const LIVING_PER_DEATH: usize = 8;
 
-/// Most pages of one comparison: several times as many as the largest pool needs.
+/// Maximum number of pages in one comparison: several times as many as the largest pool needs.
 const PAGES_MAX: u32 = 1024;
 
-/// The comparisons beyond the periodic ones.
+/// State of the extra comparisons, which run in addition to the periodic ones.
 #[derive(Default)]
 pub(super) struct Comparisons {
-    /// When one is due, apart from the periodic ones.
+    /// When the next extra comparison is due.
     due: Option<Instant>,
-    /// Whether one is in progress in pages.
+    /// Whether a paged comparison is in progress.
     is_paging: bool,
-    /// Whether this node has got a part of a large list, and has completed no comparison since.
+    /// Whether this node has received only part of a large member list, and has completed no comparison since.
     pub(super) has_partial_list: bool,
-    /// Changes that exchanges have brought since the last one began.
+    /// Number of changes learnt from exchanges since the last comparison began.
     changes: usize,
-    /// Members that have failed or left since the last one began.
+    /// Number of members that have failed or left since the last comparison began.
     deaths: usize,
-    /// How many more follow the one that is due, whatever they bring.
+    /// Number of comparisons that follow the one that is due, even if they find no changes.
     rounds_left: u32,
 }
 
@@ -75,7 +75,7 @@ impl Driver {
         self.compare_after(Duration::ZERO);
     }
 
-    /// Counts the changes that an exchange has brought. After many, there are probably more.
+    /// Counts the changes learnt from an exchange. Many changes suggest that more are missing, and trigger further comparisons.
     pub(super) fn count_changes(&mut self, changes: usize) {
         self.comparisons.changes += changes;
         if self.is_large() && self.comparisons.changes > self.settings.sample_size() {
@@ -83,8 +83,8 @@ impl Driver {
         }
     }
 
-    /// Schedules comparisons if this node may have missed updates. Under overload each is sent less often, and when many
-    /// members die at once, many of its transmissions go to the dead.
+    /// Schedules comparisons if this node may have missed updates. Under overload each update is retransmitted less often, and
+    /// when many members die at once, many transmissions go to dead members.
     pub(super) fn compare_if_news_is_lost(&mut self, size: Size) {
         self.comparisons.deaths += self.sized_for.members.saturating_sub(size.members);
         let tolerated = (size.members / LIVING_PER_DEATH).max(self.settings.sample_size());
@@ -94,8 +94,8 @@ impl Driver {
         }
     }
 
-    /// Schedules as many comparisons as one change needs to reach all. The last changes may be known to few members, so
-    /// that a round without changes proves nothing.
+    /// Schedules as many comparisons as one change needs to reach all members. The last changes may be known to only a few
+    /// members, so a round without changes does not prove convergence.
     fn compare_in_rounds(&mut self) {
         let members = self.swim.iter_membership_state().len();
         self.comparisons.rounds_left = members.max(1).ilog(SPREAD_PER_ROUND);
@@ -125,8 +125,8 @@ impl Driver {
             self.comparisons.rounds_left = left;
             self.compare_soon();
         }
-        // Whole lists come from clients, or a mass start would cost the servers the square of its size. Servers also
-        // ask each other, because each knows best who has joined through it.
+        // Fetch whole lists from clients, or the load on the servers in a mass start would grow quadratically. Servers also
+        // compare with each other, because each knows best which members have joined through it.
         let wants_server = is_server(&self.settings.tags)
             && !self.comparisons.has_partial_list
             && self.env.random.below(2) == 0;
@@ -175,6 +175,7 @@ impl Driver {
             let response = self.exchange_with(to, self.entries_of(members, ids));
             return response.with_paging(Paging::Page(page));
         }
+
         let own = self.digest();
         let states = theirs.states != own.states;
         let events = theirs.events != own.events;
@@ -190,8 +191,8 @@ impl Driver {
         }
     }
 
-    /// Handles the response to a comparison, after it has been merged. If the digests still differ, `with` lacks
-    /// something and is sent it; so is a member of an older version, which sends no digest.
+    /// Handles the response to a comparison, after it has been merged. If the digests still differ, `with` lacks something, so
+    /// this node pushes its state. It also pushes to members of an older version, which send no digest.
     pub(super) fn compared(&mut self, with: Identity, sent: Digest, response: &Exchange) {
         let theirs = response.digest;
         let differs = theirs.is_none_or(|theirs| theirs.states != sent.states);
@@ -204,12 +205,14 @@ impl Driver {
             && !needs_pages
             && theirs.is_none_or(|theirs| theirs.states != self.digest().states);
         let events = theirs.is_none_or(|theirs| theirs.events != self.event_digest());
+
         if states || events {
             let rest = self.known_state(Some(with.id), states, events);
             self.send_request(rest, with.addr, FrameKind::Push, ExchangePurpose::Routine);
         }
+
         if !needs_pages {
-            // A member that is still fetching the list itself cannot complete it.
+            // A member that is still fetching the list itself cannot complete this node's list, so try again.
             if self.comparisons.has_partial_list && !self.has_large_list() && differs {
                 self.compare_soon();
             } else {
@@ -263,7 +266,7 @@ impl Driver {
         members
     }
 
-    /// The hashes of those members that are of this cluster.
+    /// The hashes of the given members, except those of other clusters.
     fn hashes(&self, members: &[&Member<Identity>]) -> impl Iterator<Item = Hashed> {
         // Most members share their tags, and reading the cluster from them costs more than the hash.
         let mut checked: Option<Tags> = None;
@@ -293,7 +296,7 @@ impl Driver {
 
     /// Digest of everything that this node knows.
     fn digest(&self) -> Digest {
-        // In the order of the ids, because their metadata is stored in that order.
+        // Sorted by id for locality, because the metadata is stored in that order.
         let others = self.members_between(Uuid::nil(), Uuid::max());
         let own = self.own_hash();
         Digest {

@@ -23,8 +23,8 @@ use super::super::{JoinError, sync};
 use super::{Command, Driver, ExchangePurpose, Phase, log_failure};
 use agent_env::with_jitter;
 
-/// Most new items of one exchange that are broadcast in datagrams. If there are more, as after a merge of two pools,
-/// none is broadcast, and they spread by exchanges.
+/// Maximum number of new items of one exchange that are broadcast in datagrams. If there are more, as after a merge of two pools,
+/// none is broadcast, and they spread through exchanges instead.
 const NEW_ITEMS_MAX: usize = 16;
 
 /// Why a message is not merged.
@@ -32,7 +32,7 @@ pub(crate) enum Refusal {
     /// The sender's pool has another cluster.
     Foreign {
         reason: String,
-        /// That cluster, if this node could follow a restore to it.
+        /// The sender's cluster, if it has restored a snapshot of this node's cluster, so that this node could move to it.
         successor: Option<Uuid>,
     },
     /// Any other reason.
@@ -78,13 +78,13 @@ impl Driver {
         self.with_summary(self.full_state(to))
     }
 
-    /// As [`Self::introduction`]. Of a large pool it has only the servers and a sample of the other members, from one of
-    /// which the receiver then fetches the rest.
+    /// Like [`Self::introduction`], but in a large pool it carries only the servers and a sample of the other members. The
+    /// receiver then fetches the rest from one of those members.
     fn short_introduction(&self, to: Option<Uuid>) -> Exchange {
         if !self.is_large() {
             return self.introduction(to).with_paging(Paging::Offer);
         }
-        // The receiver must learn what is known about itself, such as that it is dead.
+        // Include the receiver's own entry, so that it learns, for example, that it was declared dead.
         let servers = self.view.list().servers().iter().map(|server| server.id);
         let ids: Vec<Uuid> = servers.chain(to).collect();
         let is_named = |member: &&Member<Identity>| ids.contains(&member.id().id);
@@ -105,7 +105,7 @@ impl Driver {
 
     fn with_summary(&self, message: Exchange) -> Exchange {
         Exchange {
-            // No release compares it in a join.
+            // A placeholder that the summary needs on the wire. No release compares the digest in a join.
             digest: Some(Default::default()),
             summary: Some(self.summary()),
             ..message
@@ -213,6 +213,7 @@ impl Driver {
         if let Some(reason) = self.settings.refusal_of(hello.identity.addr) {
             return Err(Refusal::Other(reason));
         }
+
         if hello.datacenter != self.settings.pool {
             let describe = |pool: &str| match pool {
                 ALL_DATACENTERS => "in the WAN pool".to_owned(),
@@ -228,24 +229,27 @@ impl Driver {
                 describe(&self.settings.pool),
             )));
         }
+
         if hello.identity.id == own.id {
-            // Another member's probe of an address that this node has given up, and that still leads here.
+            // This is another member probing this node's former address, which still reaches this node.
             if theirs.entries.is_empty() && hello.identity.addr != own.addr {
                 let reason = format!("{OTHER_NODE}: '{}' has moved to {}", own.name, own.addr);
                 return Err(Refusal::Other(reason));
             }
             let reason = in_use(&hello.identity, own);
-            // Without an entry it is another member's probe.
+            // A request without the sender's entry is another member's probe, not a duplicate.
             if let Some(copy) = theirs.sender_entry() {
                 let conflict = Conflict::duplicate(&hello.identity, copy.tags(), &reason);
                 self.shared.conflicts.record(conflict);
             }
             return Err(Refusal::Other(reason));
         }
+
         if let Err(reason) = self.check_cluster(kind, theirs) {
             let successor = self.successor_in(theirs);
             return Err(Refusal::Foreign { reason, successor });
         }
+
         if kind == FrameKind::Join {
             let tags = theirs.sender_entry().map(Entry::tags).unwrap_or_default();
             let living_named = |name: &str| self.view.living_named(name);
@@ -280,7 +284,8 @@ impl Driver {
         match self.admit(kind, &request) {
             Ok(true) => self.merge(kind, &request),
             Ok(false) => {}
-            // A sender that has a summary finds out the same from the answer, and so can report it, too.
+            // Answer anyway: a sender that supports summaries detects the same conflict from the answer, and can then report it
+            // too.
             Err(Refusal::Foreign { .. })
                 if kind == FrameKind::Join && request.summary.is_some() =>
             {
@@ -332,11 +337,12 @@ impl Driver {
 
     /// Merges the state of another member, as far as it is newer.
     pub(super) fn merge(&mut self, kind: FrameKind, theirs: &Exchange) {
-        // A node that has met nobody since its start is a new member, whichever side has made the contact.
+        // A node that has met no other member since its start is new and ignores older events, whichever side made the contact.
         if self.swim.iter_membership_state().next().is_none() {
             self.metadata.lock().user.ignore_before(theirs.event_clock);
         }
         self.adopt_cluster_of(theirs);
+
         let entries = theirs.entries.iter();
         let entries = entries.filter(|entry| self.settings.allows(entry.member.id().addr));
         let is_full = self.is_full();
@@ -346,6 +352,7 @@ impl Driver {
         });
         let entries = entries.filter(|entry| self.metadata.lock().hold_move(entry).is_none());
         let entries: Vec<&Entry> = entries.collect();
+
         let sender = &theirs.hello.identity;
         // A node that knew no other member learns the whole pool here. Broadcasting that would cause a flood.
         let was_alone = self.swim.num_members() == 0;
@@ -353,10 +360,11 @@ impl Driver {
             self.complete_list();
         }
         let is_large = self.is_large();
-        // Neither do datagrams carry what is more than they can keep up with. Comparisons spread that.
+        // Do not broadcast more than datagrams can keep up with either. Comparisons spread those changes.
         let is_flood = is_large && (entries.len() > NEW_ITEMS_MAX || self.overload() > 0);
         let is_news = !was_alone && !is_flood;
         let mut new_items: Vec<Item> = Vec::new();
+
         {
             let mut metadata = self.metadata.lock();
             for entry in &entries {
@@ -377,6 +385,7 @@ impl Driver {
                 }
             }
         }
+
         let mut updates = self.updates_in(&entries);
         if kind == FrameKind::Join {
             // Same name and address with another node id: the old node cannot be running.
@@ -385,12 +394,14 @@ impl Driver {
             });
             updates.extend(replaced.cloned().map(Member::down));
         }
+
         let applied = (self.swim).apply_many(updates.into_iter(), is_news, &mut self.outbox);
         log_failure("merge", applied);
         self.count_changes(new_items.len().max(self.outbox.notifications.len()));
         self.apply_notifications();
         self.merge_dead_members(&entries);
         self.revive(&theirs.entries);
+
         let anything_new = !new_items.is_empty() || self.swim.updates_backlog() > 0;
         if new_items.len() <= NEW_ITEMS_MAX && is_news {
             for item in new_items {
@@ -447,7 +458,7 @@ impl Driver {
         self.send_request(request, with.addr, kind, purpose);
     }
 
-    /// Starts an exchange of the full state with a member. In a large pool, the two only tell each other about themselves.
+    /// Starts an exchange of the full state with a member. In a large pool, the two exchange only their own entries.
     pub(super) fn start_sync(&mut self, id: Uuid, addr: SocketAddr, purpose: ExchangePurpose) {
         let (kind, request) = if self.is_large() {
             (FrameKind::Fetch, self.mutual_state(id))
@@ -485,9 +496,9 @@ impl Driver {
         }
         let result = match result {
             Ok(answer) if matches!(purpose, ExchangePurpose::Confront) => {
-                // The conflict is recorded, and nothing else is wanted.
+                // The exchange only serves to record the conflict, so nothing is merged.
                 if self.check_cluster(FrameKind::Join, &answer).is_err() {
-                    // Looking for it again would renew the alarm, and no setting could end that.
+                    // Forget the server. Reconnecting to it would renew the alarm, and no setting could stop that.
                     self.known_servers.forget(answer.hello.identity.id);
                     self.known_members.remove(&answer.hello.identity.id);
                     self.schedule_snapshot();
@@ -510,6 +521,7 @@ impl Driver {
                 Err(e)
             }
         };
+
         match (purpose, result) {
             (ExchangePurpose::Routine | ExchangePurpose::Confront, _) => {}
             (ExchangePurpose::Compare { with, sent }, Ok(answer)) => {
@@ -550,7 +562,7 @@ impl Driver {
         others.find(|other| Some(other.id) != except).cloned()
     }
 
-    /// The other living members, beginning at a random one of foca's shuffled list. None after this node has left.
+    /// The other live members, starting at a random position of foca's shuffled list. Empty after this node has left.
     pub(super) fn shuffled_members(&self) -> impl Iterator<Item = &Identity> {
         self.shuffled_states().map(Member::id)
     }
@@ -563,7 +575,7 @@ impl Driver {
         living.filter(|one| self.phase != Phase::Left && self.is_other_active(one.id().id))
     }
 
-    /// Whether a member that SWIM considers alive is another one than this node, and has not left.
+    /// Whether a member that SWIM considers alive is not this node, and has not left.
     pub(super) fn is_other_active(&self, id: Uuid) -> bool {
         let listed = self.view.member(id);
         id != self.settings.id && listed.is_none_or(|member| is_active(member.status))

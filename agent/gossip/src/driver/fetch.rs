@@ -8,10 +8,10 @@ use super::super::codec::FrameKind;
 use super::super::swim::Due;
 use super::{Driver, ExchangePurpose, Phase};
 
-/// Longest time between attempts to fetch a missing record.
+/// Maximum time between attempts to fetch a missing record.
 const FETCH_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// In a large pool: most records that are fetched from their members, and how many times longer a fetch waits. Otherwise
-/// everybody would connect to each new member.
+/// For large pools: the maximum number of concurrent record fetches, and the factor by which a fetch is delayed. Without these
+/// limits, all members would connect to each new member.
 const LARGE_FETCHES_MAX: usize = 4;
 const LARGE_DELAY_MULT: u32 = 20;
 

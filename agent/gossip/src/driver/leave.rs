@@ -18,9 +18,9 @@ use super::{Command, Driver, Phase, SNAPSHOT_DELAY, log_failure};
 
 /// Number of members that are notified over TCP, with a confirmation.
 const NOTIFIED_MEMBERS: usize = 3;
-/// Longest wait for confirmations of the announcement.
+/// Maximum wait for confirmations of the announcement.
 const ANNOUNCE_LIMIT: Duration = Duration::from_millis(300);
-/// Longest wait for confirmations of the leave.
+/// Maximum wait for confirmations of the leave.
 const LEAVE_LIMIT: Duration = Duration::from_millis(800);
 /// How long to wait for more confirmations after the first: one member is enough to inform the others.
 const MORE_RECEIPTS: Duration = Duration::from_millis(150);
@@ -185,8 +185,8 @@ impl Driver {
         snapshot
     }
 
-    /// Remembers the living members. Of a large pool, those are the ones whose node ids follow this node's: so all
-    /// members find each other if they restart together.
+    /// Remembers the live members. In a large pool, it keeps only those whose node ids follow this node's, so that all members
+    /// still find each other if they restart together.
     fn update_known_members(&mut self) {
         let own = self.settings.id;
         let most = self.settings.large_pool;

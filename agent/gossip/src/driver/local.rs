@@ -69,7 +69,7 @@ impl Driver {
         self.write_own_record(tags);
         self.gossip();
         self.schedule_snapshot();
-        // These datagrams may be lost, and foca waits until another member uses the new identity.
+        // Also sync over TCP: these datagrams may be lost, and foca waits until another member uses the new identity.
         self.set_timer(Duration::ZERO, Due::Sync);
     }
 

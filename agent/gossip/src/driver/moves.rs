@@ -15,13 +15,13 @@ use super::super::identity::Identity;
 use super::super::refusal::in_use;
 use super::{Command, Driver, Phase, Refusal};
 
-/// Most members of a joining pool that are probed before the answer. One copy is enough to refuse it.
+/// Maximum number of members of a joining pool that are probed before the answer. One duplicate is enough to refuse the join.
 const JOIN_PROBES_MAX: usize = 4;
 
-/// Most moves that are being probed. Others are noticed when their old address fails in SWIM.
+/// Maximum number of moves that are probed at once. Other moves are noticed when their old address fails in SWIM.
 const HELD_MAX: usize = 256;
 
-/// Longest time for a connection to an old address, so that a probe fits into an exchange.
+/// Connect timeout for an old address, so that a probe fits into an exchange.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A claim to the node id of a living member, from another address.
@@ -31,14 +31,14 @@ pub(crate) struct Move {
     outcome: Outcome,
 }
 
-/// What the probes of a move have shown.
+/// The result of probing a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     /// The old address is free.
     Moved,
     /// The old address accepts connections and does not answer, or was not asked yet.
     Undecided,
-    /// The member is still at the old address, and nobody is at the new one.
+    /// The member is still at the old address, and does not respond at the new one.
     Outdated,
     /// Both processes run.
     Duplicate,
@@ -48,8 +48,8 @@ impl Driver {
     /// The moves that must be probed before `theirs` is merged: the sender's, and in a join those of its pool.
     pub(super) fn moves_in(&self, kind: FrameKind, theirs: &Exchange) -> Vec<Move> {
         let sender = &theirs.hello.identity;
-        // These are refused at once: a probe, which names the receiver as its sender, and another pool, in which a
-        // server rightly has a second address.
+        // Two cases are refused without probing: a probe, which names the receiver as its sender, and a message from another
+        // pool, in which a server legitimately has a second address.
         if sender.id == self.settings.id || theirs.hello.datacenter != self.settings.pool {
             return Vec::new();
         }
@@ -72,7 +72,7 @@ impl Driver {
         })
     }
 
-    /// Probes `moves`, and then goes on with `waiting`, the command that brought them.
+    /// Probes `moves`, and then resumes `waiting`, the command that contained them.
     pub(super) fn probe_moves(&mut self, mut moves: Vec<Move>, waiting: Option<Command>) {
         let env = self.env.clone();
         let settings = Arc::clone(&self.settings);
@@ -86,7 +86,7 @@ impl Driver {
                 connect_time: (settings.probe_timeout).clamp(CONNECT_TIME_MIN, CONNECT_TIME_MAX),
             };
             join_all(moves.iter_mut().map(|one| one.probe(prober))).await;
-            // A copy sends many datagrams. They are not probed while this one is held.
+            // Hold the claim a while longer, so that the many datagrams of a duplicate do not each trigger a probe.
             if waiting.is_none() && moves.iter().all(|one| one.outcome != Outcome::Moved) {
                 sleep(settings.probe_interval).await;
             }
@@ -142,7 +142,7 @@ impl Driver {
 
     /// Answers or merges an exchange whose moves have been probed.
     fn resume(&mut self, command: Command, moves: &[Move], refusal: Option<String>) {
-        // The sender has spoken, so it runs, even if nobody answers at its address.
+        // The sender has sent this exchange, so it runs even if the probe of its address failed.
         let refusal = |theirs: &Exchange| {
             let sender = &theirs.hello.identity;
             let own = moves.iter().find(|one| one.claim.member.id() == sender);
@@ -169,7 +169,7 @@ impl Driver {
 
     fn end_hold(&mut self, one: &Move) {
         let claim = self.held.remove(&one.holder.id);
-        // An undecided one is held again, until its old address answers or fails in SWIM.
+        // Merging an undecided move holds it again, until its old address answers or fails in SWIM.
         let is_open = matches!(one.outcome, Outcome::Moved | Outcome::Undecided);
         if let Some(claim) = claim.filter(|_| is_open && self.phase != Phase::Left) {
             let update = self.exchange_with(None, vec![claim]);

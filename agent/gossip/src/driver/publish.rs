@@ -12,7 +12,7 @@ use super::super::snapshot::KnownMember;
 use super::Driver;
 
 impl Driver {
-    /// Publishes `events` and the member list after them.
+    /// Publishes `events` and the resulting member list.
     pub(super) fn publish(&mut self, events: Vec<Event>) {
         let seen = self.env.clock.unix_ms();
         let mut is_remembered = false;
@@ -37,7 +37,7 @@ impl Driver {
         }
     }
 
-    /// Remembers a listed member for the next start, if it is another one and alive.
+    /// Remembers a listed member for the next start, if it is alive and is not this node.
     pub(super) fn remember_member(&mut self, id: Uuid, seen: u64) {
         if let Some(member) = self.view.member(id).filter(|_| self.is_other_active(id)) {
             let name = member.name.clone();
@@ -51,7 +51,8 @@ impl Driver {
         let view = &self.view;
         match event {
             _ if member.id == self.settings.id => {}
-            // Only `reconnect_timeout` has passed. A member that was pruned, replaced or is foreign keeps its state.
+            // Keep a server that was reaped only because of `reconnect_timeout`. A pruned, replaced or foreign member still has
+            // its SWIM state.
             Event::Reaped(_) if view.swim_state(member.id).is_none() => {}
             Event::Reaped(_) => self.known_servers.forget(member.id),
             _ => {

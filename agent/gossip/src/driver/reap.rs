@@ -13,18 +13,18 @@ use super::{Driver, log_failure};
 
 /// Fraction of `reconnect_timeout` between two searches for expired members.
 const REAP_SHARE: u32 = 10;
-/// Shortest and longest time between these searches.
+/// Minimum and maximum time between these searches.
 const REAP_INTERVAL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(30));
-/// Multiplied by `reconnect_timeout`: how long a death is remembered. Longer than the member is listed, so that no other
-/// node revives it.
+/// How long a death is remembered, as a multiple of `reconnect_timeout`. This is longer than the member is listed, so that no
+/// other node revives it.
 const DEAD_RETENTION_MULT: u32 = 2;
-/// Multiplied by the interval of comparisons: how long a dead member is kept in any case, so that all learn of its death.
+/// Minimum time that a dead member is kept, as a multiple of the push/pull interval, so that all members learn of its death.
 const DEAD_TIME_MIN_MULT: u32 = 10;
 
-/// What decides when dead members are forgotten.
+/// State that decides when dead members are forgotten.
 #[derive(Default)]
 pub(super) struct Retention {
-    /// Most members that were alive at one time.
+    /// Highest number of members that were alive at the same time.
     pub(super) living_max: usize,
     /// Since when SWIM remembers each dead member that is not in the member list.
     unlisted: BTreeMap<Uuid, Duration>,
@@ -40,7 +40,7 @@ impl Driver {
         self.swim.iter_membership_state().len() >= self.capacity()
     }
 
-    /// How many members are remembered. An outage does not reach that, however many die: only replacements do.
+    /// Maximum number of remembered members. An outage of any size stays below this limit; only replaced machines can reach it.
     fn capacity(&self) -> usize {
         let living = self.retention.living_max;
         living + (living / 4).max(self.settings.spare_entries())
@@ -55,12 +55,14 @@ impl Driver {
             self.view.forget(who.id);
             self.touched.insert(who.id);
         }
+
         let dead = self.swim.iter_membership_state();
         let dead = dead.filter(|member| member.state() == State::Down);
         let mut dead: Vec<(Duration, Identity)> = dead
             .map(|member| (self.view.down_for(member.id().id, now), member.id().clone()))
             .collect();
         dead.sort_by_key(|(down_for, who)| (Reverse(*down_for), who.id));
+
         let known = self.swim.iter_membership_state().len();
         let surplus = known.saturating_sub(self.capacity());
         let time_min = self.settings.push_pull_interval * DEAD_TIME_MIN_MULT;
@@ -82,6 +84,7 @@ impl Driver {
             let removed = (self.swim).handle_timer(Timer::RemoveDown(who), &mut self.outbox);
             log_failure("removal", removed);
         }
+
         let view = &self.view;
         self.metadata
             .lock()

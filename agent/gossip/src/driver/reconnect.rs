@@ -1,7 +1,7 @@
 //! Contacts members that have failed, and remembered servers that are missing. This heals a partition of any length,
 //! even when foca knows no living member.
 //!
-//! Each request names its receiver, so another node that has got the address is left alone.
+//! Each request names its receiver, so a different node that now has the address is not affected.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use super::super::swim::Due;
 use super::super::{JoinError, Status};
 use super::{Driver, ExchangePurpose, Phase};
 
-/// Multiplied by the probe interval: time between attempts.
+/// Time between attempts, as a multiple of the probe interval.
 const RECONNECT_MULT: u32 = 10;
-/// Most missing servers that are contacted in one attempt.
+/// Maximum number of missing servers that are contacted in one attempt.
 const SERVERS_MAX: usize = 3;
 /// How many members of a large pool try each missing one in an interval. All of them would overwhelm it when it returns.
 const LARGE_ATTEMPTS: usize = 32;
@@ -63,7 +63,7 @@ impl Driver {
         }
     }
 
-    /// Whether this node tries one of so many missing members now.
+    /// Whether this node should try to contact one of the `missing` members in this interval.
     fn takes_turn(&self, missing: usize) -> bool {
         let living = self.sized_for.members;
         let is_drawn = || self.random_index(living) < Some(LARGE_ATTEMPTS * missing);
@@ -77,7 +77,7 @@ impl Driver {
         }
     }
 
-    /// Handles a failed attempt. A node that runs and refuses is asked to join, so that both sides report the reason.
+    /// Handles a failed attempt. If a running node refused, sends it a join, so that both sides report the reason.
     pub(super) fn reconnect_failed(&mut self, target: Target, error: &JoinError) {
         if matches!(error, JoinError::Refused { kind, .. } if *kind != RefusalKind::Gone) {
             let request = self.request(FrameKind::Join, Some(target.id));
@@ -96,7 +96,8 @@ impl Driver {
         servers.any(|member| is_active(member.status) && member.tags.contains_key(CLUSTER))
     }
 
-    /// The remembered servers that are not alive. A client that has a server leaves the search to that one.
+    /// The remembered servers that are not alive. Empty on a client that knows a live server, because that server does the
+    /// search.
     fn missing_servers(&self) -> Vec<Target> {
         if !is_server(&self.settings.tags) && self.has_living_server() {
             return Vec::new();

@@ -16,16 +16,16 @@ use super::super::refusal::RefusalKind;
 use super::super::swim::{Due, SuspectCheck};
 use super::{Driver, ExchangePurpose, Phase, log_failure};
 
-/// Multiplied by the probe interval: time that a member has to refute a death that another member has reported.
+/// Time that a member has to refute a death that another member has reported, as a multiple of the probe interval.
 const REPORTED_DEATH_MULT: u32 = 2;
 /// How many refused connections, one probe interval apart, prove that a process is gone. One is not enough: a process
 /// that is restarting also refuses for a moment.
 const REFUSALS: u32 = 2;
-/// Most dead members that are contacted at once because another member knows them as alive. The others are tried with
-/// the failed members.
+/// Maximum number of dead members that are contacted at once because another member lists them as alive. The rest are retried
+/// along with the failed members.
 const REVIVED_MAX: usize = 8;
-/// Checks of reported deaths that run at the same time: one for so many open files of the process, within this range. A
-/// lost rack must not use up its descriptors.
+/// Limits concurrent checks of reported deaths to one per this many file descriptors of the process, clamped to `CHECKS_MAX`. The
+/// loss of a rack must not use up the descriptors.
 const DESCRIPTORS_PER_CHECK: u64 = 32;
 const CHECKS_MAX: (u64, u64) = (16, 512);
 

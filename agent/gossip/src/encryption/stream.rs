@@ -50,7 +50,8 @@ io::Error::other(
 error
 })?;
         let response = self.exchange(stream, &own, &theirs, frame).await;
-        // Consul's error message, encrypted or compressed. Random bytes may look the same, so it only explains a failure.
+        // These bytes start Consul's encrypted or compressed error message. Random bytes may look the same, so they are only used
+        // to explain a failure.
         if response.is_err() && matches!(theirs, [10, 0, 0, ..] | [9, 0x82, 0xA4, ..]) {
             return Err(io::Error::other(OpenError::Consul));
         }
@@ -123,7 +124,7 @@ pub(crate) async fn answer(
     write_sealed(stream, key, Direction::Answer, frame).await
 }
 
-/// Direction of a frame; it is the nonce.
+/// Direction of a frame. It is used as the nonce.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Direction {
     Request = 1,

@@ -1,4 +1,4 @@
-//! The datagrams of hollow members: answers probes, probes the real members, and passes news to and from the hub.
+//! Handles the datagrams of hollow members: answers probes, probes the real members, and relays updates to and from the hub.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,7 @@ use super::super::{Event, Member as Listed};
 use super::{HollowPool, stopped};
 use agent_env::Datagrams;
 
-/// Most datagrams that wait in each direction. More are lost, as in a socket.
+/// Maximum number of queued datagrams in each direction. More are dropped, as in a socket.
 const QUEUE: usize = 1024;
 
 /// Probes of a member between two announcements to it.
@@ -30,7 +30,7 @@ const PROBES_PER_ANNOUNCEMENT: u8 = 30;
 
 type Addressed = (Vec<u8>, SocketAddr);
 
-/// The socket of the hub, or its other end.
+/// One end of the in-memory channel that serves as the hub's socket.
 pub(super) struct Relay {
     outgoing: mpsc::Sender<Addressed>,
     incoming: Mutex<mpsc::Receiver<Addressed>>,
@@ -61,7 +61,7 @@ struct Switch {
     probe_number: u8,
 }
 
-/// Two connected ends.
+/// Creates the two connected ends of a relay.
 pub(super) fn relay() -> (Relay, Relay) {
     let one = mpsc::channel(QUEUE);
     let other = mpsc::channel(QUEUE);
@@ -145,7 +145,7 @@ impl Switch {
         }
     }
 
-    /// Sends a datagram of the hub. Its gossip is what each member would get from all others.
+    /// Sends a datagram of the hub. Gossip for a hollow member goes to every real member instead, as their share of the gossip.
     async fn forward(&self, datagram: Datagram) {
         if datagram.message != Message::Gossip || self.pool.is_real(&datagram.receiver) {
             return self.send(&datagram).await;
@@ -257,7 +257,7 @@ impl Switch {
 }
 
 impl Datagram {
-    /// One without news.
+    /// A datagram without updates or items.
     fn new(sender: Member<Identity>, receiver: Identity, message: Message<Identity>) -> Self {
         // The count of updates, which an announcement lacks.
         let news = vec![0; if message == Message::Announce { 0 } else { 2 }];

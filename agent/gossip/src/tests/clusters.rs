@@ -26,7 +26,7 @@ async fn restored(name: &str, cluster: u128, source: u128) -> Peer {
     Peer::with(name, |settings| settings.tags = tags).await
 }
 
-/// Kills a client and starts it again. It has contacted nobody yet.
+/// Kills a client and starts it again. The restarted client has not contacted any member yet.
 async fn restart_client(client: &Peer) -> Peer {
     client.gossip.shutdown().await;
     let as_client = |settings: &mut Settings| settings.tags = Tags::from([("role", "node")]);

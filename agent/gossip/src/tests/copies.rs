@@ -81,7 +81,7 @@ async fn third_member_does_not_bring_a_copy_into_the_pool() {
 
 #[tokio::test]
 async fn member_moves_although_its_old_address_still_leads_to_it() {
-    // No probe of SWIM declares the old address dead.
+    // Probe rarely, so that SWIM does not declare the old address dead.
     let slow = |s: &mut Settings| s.probe_interval = Duration::from_secs(600);
     let a = Peer::with("A", slow).await;
     let b = Peer::with("B", slow).await;

@@ -24,7 +24,7 @@ async fn joining_node_knows_the_members_when_join_returns() {
     let a = Peer::new("A").await;
     let b = Peer::new("B").await;
     assert_eq!(a.join(&b).await.unwrap(), 1);
-    // Not a wait: the exchange has already updated A.
+    // No wait is needed: the exchange has already updated A.
     assert_eq!(a.status_of(&b), Some(Status::Alive));
     b.wait_for_status(&a, Status::Alive).await;
 }

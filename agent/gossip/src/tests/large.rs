@@ -11,10 +11,10 @@ use crate::record::{Intent, Record};
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
-/// More than one page.
+/// Enough members to fill more than one page.
 const NAMES: [&str; 10] = ["A", "B", "C", "D", "E", "F", "G", "H", "I", "J"];
 
-/// With samples of 1 member, pages of 8, and 32 spare entries. Only A is a server.
+/// Makes the pool count as large, with samples of 1 member, pages of 8, and 32 spare entries. Only A is a server.
 fn large(settings: &mut Settings) {
     settings.large_pool = 2;
     settings.push_pull_interval = Duration::from_millis(120);
@@ -123,7 +123,7 @@ async fn a_new_member_fetches_the_whole_list_without_the_periodic_comparison() {
     new.wait_until("it lists all", knows_all).await;
 }
 
-/// Nothing gossips about dead members that arrive in such numbers at a member of a large pool.
+/// Entries of `count` dead members. A member of a large pool does not gossip such a large batch.
 fn dead(count: u128) -> Vec<Entry> {
     Vec::from_iter((1..=count).map(|number| entry(number, State::Down)))
 }
@@ -139,7 +139,7 @@ async fn passive_and_active(large_pool_of_active: usize) -> (Peer, Peer) {
     };
     let passive = Peer::with("A", comparing_every(HOUR * 1000, 8)).await;
     let active = Peer::with("B", comparing_every(HOUR * 6, large_pool_of_active)).await;
-    // The second periodic comparison is later than the tests.
+    // Skip the first periodic comparison. The second is due only after the test has ended.
     skip(HOUR * 6).await;
     (passive, active)
 }
@@ -164,7 +164,7 @@ async fn comparisons_go_on_after_a_round_that_brought_nothing() {
 
 #[tokio::test]
 async fn a_member_that_sees_many_go_finds_the_deaths_that_it_has_missed() {
-    // Its pool is small, so that no exchange starts a round.
+    // The active member's pool counts as small, so that no exchange starts a round.
     let (passive, active) = passive_and_active(64).await;
     active.join(&passive).await.unwrap();
     for (state, intent) in [(State::Alive, None), (State::Down, Some((1, Intent::Left)))] {

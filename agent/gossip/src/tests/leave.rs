@@ -108,7 +108,7 @@ async fn force_leave_and_prune_apply_to_all_members() {
         peer.wait_until("C is removed", |me| me.member(&peers[2]).is_none())
             .await;
     }
-    // No other member brings it back. It returns only by joining again.
+    // The pruned member does not reappear through gossip. It returns only by joining again.
     let d = Peer::new("D").await;
     d.join(&peers[0]).await.unwrap();
     assert_eq!(d.member(&peers[2]), None);

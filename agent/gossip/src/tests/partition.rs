@@ -233,7 +233,7 @@ async fn member_reachable_only_by_tcp_is_not_declared_dead() {
         .unwrap()
         .streams_only
         .insert(peers[0].settings.advertise.ip());
-    // Each time that C has failed and returned, A has failed many probes.
+    // Each failure and return of C takes long enough for A to miss many probes.
     for _ in 0..3 {
         isolate(&faults, &peers[2]);
         peers[1].wait_for_status(&peers[2], Status::Failed).await;
