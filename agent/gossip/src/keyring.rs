@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_keyring_operation_succeeds_and_an_impossible_one_fails() {
+    fn keyring_operations_are_idempotent_and_invalid_ones_fail() {
         let ring = Keyring::new(key(1));
         let repeated = KeyringOp::Install(text(1));
         assert_eq!(ring.after(&repeated), Ok(ring.clone()));

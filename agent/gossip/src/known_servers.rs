@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_oldest_unlisted_servers_make_room() {
+    fn only_the_oldest_unlisted_servers_are_evicted() {
         let mut known = KnownServers::default();
         for n in 1..=12 {
             let member = server(n.into(), &format!("s{n}"), Status::Alive);

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn only_members_that_others_have_outlived_are_forgotten() {
+    fn member_age_is_relative_to_the_most_recently_seen_member() {
         let mut snapshot = snapshot(7);
         let hour = Duration::from_secs(3600);
         // The member was seen long ago, but no other member was seen later.

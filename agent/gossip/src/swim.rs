@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn updates_are_sent_less_often_while_many_wait() {
+    fn updates_are_sent_less_often_under_overload() {
         let members = 20_000;
         let times = |overload| config(&settings(), Size { members, overload }).max_transmissions;
         assert_eq!([0, 1, 4, 99].map(|n| times(n).get()), [20, 10, 4, 2]);

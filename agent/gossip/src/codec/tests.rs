@@ -241,7 +241,7 @@ proptest! {
 
 /// Members of release 0.1.0 send and expect these bytes.
 #[test]
-fn messages_have_the_form_of_release_0_1_0() {
+fn messages_have_the_format_of_release_0_1_0() {
     let tags = Tags::from([("dc", "dc1"), ("port", "8300")]);
     let record = Record {
         generation: 1,

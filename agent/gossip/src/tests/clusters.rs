@@ -127,7 +127,7 @@ async fn restarted_client_tries_its_servers_before_it_follows_a_restore() {
 }
 
 #[tokio::test]
-async fn client_follows_no_restore_while_its_server_may_be_frozen() {
+async fn client_does_not_follow_a_restore_while_its_server_may_be_frozen() {
     let production = server("A", 1).await;
     let drill = restored("B", 2, 1).await;
     let client = client("C").await;
@@ -142,7 +142,7 @@ async fn client_follows_no_restore_while_its_server_may_be_frozen() {
 }
 
 #[tokio::test]
-async fn client_follows_a_second_restore_of_the_same_snapshot_and_no_other() {
+async fn client_follows_only_restores_of_its_current_or_former_cluster() {
     let mut own = server("A", 1).await;
     let mut client = client("C").await;
     client.join(&own).await.unwrap();

@@ -171,7 +171,7 @@ async fn join_to_an_http_server_is_a_protocol_error() {
 }
 
 #[tokio::test]
-async fn join_to_an_agent_of_consul_says_so() {
+async fn join_error_identifies_a_hashicorp_consul_agent() {
     let a = Peer::new("A").await;
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = server.local_addr().unwrap().to_string();
@@ -187,7 +187,7 @@ async fn join_to_an_agent_of_consul_says_so() {
 }
 
 #[tokio::test]
-async fn statistics_name_agents_of_consul_unless_their_host_is_a_member() {
+async fn stats_list_consul_agents_unless_their_host_is_a_member() {
     let a = Peer::new("A").await;
     let other = "127.0.0.9:8301".parse().unwrap();
     for (from, expected) in [(a.settings.advertise, None), (other, Some("127.0.0.9"))] {
@@ -202,7 +202,7 @@ async fn statistics_name_agents_of_consul_unless_their_host_is_a_member() {
 }
 
 #[tokio::test]
-async fn silent_agent_of_consul_remains_only_in_the_statistics() {
+async fn silent_consul_agent_expires_from_the_recent_list_but_stays_in_stats() {
     let a = Peer::new("A").await;
     let other = std::net::IpAddr::from([127, 0, 0, 9]);
     tokio::time::pause();

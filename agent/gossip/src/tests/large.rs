@@ -72,7 +72,7 @@ async fn skip(time: Duration) {
 }
 
 #[tokio::test]
-async fn a_join_brings_a_sample_unless_the_other_side_cannot_fetch_the_rest() {
+async fn join_returns_a_sample_unless_the_joiner_does_not_support_paging() {
     let (peers, _) = faulty_pool(&NAMES, large).await;
     let new = request(&peers[1], FrameKind::Join, Vec::new(), Some(Paging::Offer)).await;
     let names = Vec::from_iter(new.entries.iter().map(|one| &*one.member.id().name));
@@ -83,7 +83,7 @@ async fn a_join_brings_a_sample_unless_the_other_side_cannot_fetch_the_rest() {
 }
 
 #[tokio::test]
-async fn the_response_to_a_page_does_not_ask_for_the_own_entry() {
+async fn page_response_does_not_request_the_responders_own_entry() {
     let peer = Peer::with("A", large).await;
     let states = 0;
     let events = 0;
@@ -152,7 +152,7 @@ async fn one_round_spreads(from: &Peer, to: &Peer, count: u128) {
 }
 
 #[tokio::test]
-async fn comparisons_go_on_after_a_round_that_brought_nothing() {
+async fn comparisons_continue_after_a_round_without_changes() {
     let (passive, active) = passive_and_active(8).await;
     for peer in [&passive, &active] {
         request(peer, FrameKind::Push, dead(10), None).await;
@@ -163,7 +163,7 @@ async fn comparisons_go_on_after_a_round_that_brought_nothing() {
 }
 
 #[tokio::test]
-async fn a_member_that_sees_many_go_finds_the_deaths_that_it_has_missed() {
+async fn mass_departure_triggers_comparisons_that_find_missed_deaths() {
     // The active member's pool counts as small, so that no exchange starts a round.
     let (passive, active) = passive_and_active(64).await;
     active.join(&passive).await.unwrap();
@@ -206,7 +206,7 @@ async fn both_sides_of_a_partition_merge_and_find_each_other_after_a_restart_of_
 }
 
 #[tokio::test]
-async fn the_oldest_dead_members_make_room_and_are_not_learnt_again() {
+async fn oldest_dead_members_are_evicted_and_not_learnt_again() {
     let peer = Peer::with("A", large).await;
     let dead = |number: u128| Entry {
         down_for: Duration::from_secs(number as u64 + 60),

@@ -164,7 +164,7 @@ async fn both_sides_of_a_partition_merge_after_it() {
 }
 
 #[tokio::test]
-async fn both_sides_merge_after_a_partition_that_has_outlasted_the_member_list() {
+async fn both_sides_merge_after_a_partition_longer_than_the_reconnect_timeout() {
     let (peers, faults) = faulty_pool(&["A", "B", "C"], |settings| {
         settings.reconnect_timeout = Duration::from_millis(200);
         if settings.name == "C" {
