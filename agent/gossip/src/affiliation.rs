@@ -147,7 +147,9 @@ impl<'a> Pool<'a> {
         let servers = self.servers.iter().map(|(_, tags)| *tags);
         let servers = servers.filter(|tags| cluster_of(tags) == Some(own));
         let mut sources = servers.filter_map(restored_from);
-        sources.any(|one| clusters.contains(&one)).then_some(own)
+        sources
+            .any(|source| clusters.contains(&source))
+            .then_some(own)
     }
 
     /// The clusters of each datacenter, each with one member. The speaker's own cluster is the only one in its datacenter.
@@ -346,16 +348,18 @@ mod tests {
 
     #[test]
     fn wan_pools_merge_unless_one_datacenter_would_have_two_clusters() {
-        let one = server("a", "dc1", 1);
-        let two = server("b", "dc2", 2);
-        let three = server("c", "dc3", 3);
-        let other_two = server("d", "dc2", 4);
-        let ours = pool(&[&one, &two], 1, 1);
-        assert!(ours.clash_with(&pool(&[&three, &two], 1, 1)).is_none());
-        let clash = ours.clash_with(&pool(&[&three, &other_two], 1, 1)).unwrap();
+        let in_dc1 = server("a", "dc1", 1);
+        let in_dc2 = server("b", "dc2", 2);
+        let in_dc3 = server("c", "dc3", 3);
+        let other_in_dc2 = server("d", "dc2", 4);
+        let ours = pool(&[&in_dc1, &in_dc2], 1, 1);
+        assert!(ours.clash_with(&pool(&[&in_dc3, &in_dc2], 1, 1)).is_none());
+        let clash = ours
+            .clash_with(&pool(&[&in_dc3, &other_in_dc2], 1, 1))
+            .unwrap();
         assert_eq!(
             (clash.ours.member.0, clash.theirs.member.0),
-            (&two.0, &other_two.0)
+            (&in_dc2.0, &other_in_dc2.0)
         );
     }
 }

@@ -452,7 +452,10 @@ impl Driver {
                 let _ = reply.send(servers.map(|(id, server)| (id, server.addr)).collect());
             }
             Command::KnownServers { reply } => {
-                let servers = self.known_servers.iter().map(|(id, one)| (id, one.clone()));
+                let servers = self
+                    .known_servers
+                    .iter()
+                    .map(|(id, server)| (id, server.clone()));
                 let _ = reply.send(servers.collect());
             }
             Command::Exchanged { purpose, result } => self.exchanged(purpose, result),
@@ -726,7 +729,11 @@ impl Driver {
 
     /// Whether a member is listed as a server.
     fn is_server(&self, id: Uuid) -> bool {
-        self.view.list().servers().iter().any(|one| one.id == id)
+        self.view
+            .list()
+            .servers()
+            .iter()
+            .any(|server| server.id == id)
     }
 
     fn set_timer(&mut self, after: Duration, due: Due) {

@@ -270,7 +270,7 @@ impl Sealer {
     /// # Errors
     /// The change is not allowed; the text is Consul's. The keyring is then unchanged.
     pub(super) fn change(&self, op: &KeyringOp) -> Result<(), String> {
-        let _one = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
         let keys = ring.keys.after(op)?;
         if keys == ring.keys {
@@ -306,11 +306,14 @@ impl Sealer {
     /// Decrypts a datagram in place.
     pub(super) fn open_in_place<'a>(&self, bytes: &'a mut [u8]) -> Result<&'a [u8], OpenError> {
         if !bytes.starts_with(&DATAGRAM_MAGIC) {
-            return match self.verify_incoming {
-                true if is_of_consul(bytes) => Err(OpenError::Consul),
-                true => Err(OpenError::Plain),
-                false => Ok(bytes),
-            };
+            if !self.verify_incoming {
+                return Ok(bytes);
+            }
+            return Err(if is_of_consul(bytes) {
+                OpenError::Consul
+            } else {
+                OpenError::Plain
+            });
         }
         if bytes.len() < DATAGRAM_OVERHEAD {
             return Err(OpenError::Truncated);

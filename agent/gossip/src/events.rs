@@ -139,7 +139,9 @@ impl MemberView {
 
     /// The listed member with this name that is alive.
     pub(crate) fn living_named(&self, name: &str) -> Option<&Identity> {
-        let member = self.by_name(name).filter(|one| is_active(one.status))?;
+        let member = self
+            .by_name(name)
+            .filter(|member| is_active(member.status))?;
         let (who, up) = self.swim_state(member.id)?;
         up.then_some(who)
     }

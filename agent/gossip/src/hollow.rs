@@ -225,7 +225,10 @@ impl HollowPool {
         let sender = request.hello.identity.clone();
         let receiver = request.hello.to.take().filter(|id| *id != hub.settings.id);
         if let Some(id) = receiver {
-            let rumour = request.entries.iter().find(|one| one.member.id().id == id);
+            let rumour = request
+                .entries
+                .iter()
+                .find(|entry| entry.member.id().id == id);
             if let Some(rumour) = rumour {
                 self.refute(&rumour.member);
             }
@@ -233,7 +236,9 @@ impl HollowPool {
                 return sleep(DEADLINE).await;
             };
             if kind == FrameKind::Fetch {
-                if let Some(theirs) = request.sender_entry().filter(|_| self.is_real(&sender)) {
+                if let Some(theirs) = request.sender_entry()
+                    && self.is_real(&sender)
+                {
                     self.report(theirs.clone());
                 }
                 let _ = reply.send(Ok(self.message(own, Some(sender.id))));

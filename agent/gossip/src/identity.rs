@@ -108,9 +108,12 @@ mod tests {
 
     #[test]
     fn conflict_at_equal_generation_has_the_same_winner_on_both_sides() {
-        let one = identity(7);
-        let other = Identity::new(one.id, "A", "127.0.0.2:8301".parse().unwrap(), 7);
-        assert_ne!(one.win_addr_conflict(&other), other.win_addr_conflict(&one));
+        let first = identity(7);
+        let second = Identity::new(first.id, "A", "127.0.0.2:8301".parse().unwrap(), 7);
+        assert_ne!(
+            first.win_addr_conflict(&second),
+            second.win_addr_conflict(&first)
+        );
     }
 
     #[test]

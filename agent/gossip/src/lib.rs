@@ -421,9 +421,10 @@ impl Gossip {
                 Err(error) => failure = Some(error),
             }
         }
-        failure
-            .filter(|_| contacted == 0)
-            .map_or(Ok(contacted), Err)
+        match failure {
+            Some(error) if contacted == 0 => Err(error),
+            _ => Ok(contacted),
+        }
     }
 
     /// Joins every address that `address` resolves to, and returns the id of the node there or the error. There is at least one
@@ -475,14 +476,18 @@ impl Gossip {
 
         let is_large = known_members.len() >= self.settings.large_pool;
         let members = known_members.into_iter();
-        let mut members: Vec<_> = members.map(|(id, one)| (id, one.name, one.addr)).collect();
+        let mut members: Vec<_> = members
+            .map(|(id, member)| (id, member.name, member.addr))
+            .collect();
         if !is_large {
             return self.rejoin_until(members, usize::MAX).await;
         }
 
         let servers = self.ask(|reply| Command::KnownServers { reply }).await;
         let servers = servers.into_iter().flatten();
-        let servers: Vec<_> = servers.map(|(id, one)| (id, one.name, one.addr)).collect();
+        let servers: Vec<_> = servers
+            .map(|(id, server)| (id, server.name, server.addr))
+            .collect();
         members.retain(|member| !servers.contains(member));
         let (servers, others) = tokio::join!(
             biased;

@@ -33,7 +33,7 @@ impl Page {
     /// The request for the page that begins at `first`. `own` are the entries from there on, ascending.
     pub(crate) fn request(first: Uuid, own: impl Iterator<Item = Hashed>, size: usize) -> Self {
         let own: Vec<Hashed> = own.take(size).collect();
-        let last = own.last().filter(|_| own.len() == size);
+        let last = if own.len() == size { own.last() } else { None };
         Self {
             first,
             last: last.map_or(Uuid::max(), |(id, _)| *id),
@@ -51,7 +51,7 @@ impl Page {
         let mut lacking: BTreeSet<u64> = self.hashes.iter().copied().collect();
         let differing = own.filter(|(_, hash)| !lacking.remove(hash));
         let ids: Vec<Uuid> = differing.map(|(id, _)| id).take(size).collect();
-        let last = ids.last().filter(|_| ids.len() == size);
+        let last = if ids.len() == size { ids.last() } else { None };
         let response = Self {
             first: self.first,
             last: last.copied().unwrap_or(self.last),

@@ -78,7 +78,9 @@ mod tests {
         /// Compares the window with a set of all numbers.
         #[test]
         fn window_behaves_like_a_set_of_recent_numbers(steps in proptest::collection::vec(1_u64..1500, 1..400)) {
-            let (mut window, mut all, mut highest) = (ReplayWindow::default(), BTreeSet::new(), 0);
+            let mut window = ReplayWindow::default();
+            let mut all = BTreeSet::new();
+            let mut highest = 0;
             for number in steps {
                 let is_behind = highest >= WINDOW && number <= highest - WINDOW;
                 let is_new = !is_behind && all.insert(number);

@@ -21,7 +21,11 @@ impl Gossip {
     /// The servers that this node remembers, including those that are no longer in the member list.
     pub async fn known_servers(&self) -> Vec<KnownServer> {
         let known = self.ask(|reply| Command::KnownServers { reply }).await;
-        known.into_iter().flatten().map(|(_, one)| one).collect()
+        known
+            .into_iter()
+            .flatten()
+            .map(|(_, server)| server)
+            .collect()
     }
 
     /// The gossip addresses of the remembered servers by node ID, including the servers that this node knew before it left.
@@ -47,7 +51,11 @@ impl Gossip {
         let others = addresses.into_iter().flatten();
         let others = others.filter(|address| !is_listed(*address));
         let found = others.map(|address| async move {
-            let is_living = |id| members.get(id).is_some_and(|one| is_active(one.status));
+            let is_living = |id| {
+                members
+                    .get(id)
+                    .is_some_and(|member| is_active(member.status))
+            };
             match self.occupant(address).await {
                 Occupant::Node(node) if !is_living(node.id) => Some((address, node)),
                 _ => None,
@@ -100,7 +108,9 @@ impl Gossip {
             members.truncate(WITNESSES_MAX);
         }
         let servers = servers.iter().map(|server| (server.addr, true));
-        let members = members.iter().map(|(_, one)| (one.addr, !are_roles_known));
+        let members = members
+            .iter()
+            .map(|(_, member)| (member.addr, !are_roles_known));
         let addresses: Vec<_> = servers.chain(members).collect();
         futures::stream::iter(addresses)
             .map(|(address, may_be_server)| self.finds_server(address, may_be_server))

@@ -112,7 +112,9 @@ impl Settings {
         let networks = &self.allowed_cidrs;
         networks.is_empty()
             || address == self.advertise
-            || networks.iter().any(|one| one.contains(address.ip()))
+            || networks
+                .iter()
+                .any(|network| network.contains(address.ip()))
     }
 
     /// Why a member may not have this address.

@@ -124,7 +124,7 @@ pub(crate) fn peek(env: &Env, path: &Path) -> Option<Snapshot> {
 pub fn address_of_lone_node(env: &Env, path: &Path, id: Uuid) -> Option<SocketAddr> {
     let snapshot = peek(env, path).filter(|snapshot| snapshot.id.is_none_or(|own| own == id))?;
     let is_alone = snapshot.members.is_empty() && snapshot.cluster.is_none();
-    snapshot.address.filter(|_| is_alone)
+    if is_alone { snapshot.address } else { None }
 }
 
 /// What a stopped node remembers of its pool.

@@ -63,7 +63,9 @@ pub(crate) async fn start_through(
 
     let (snapshot, may_rejoin) = open_snapshot(&env, &settings).map_err(in_snapshot)?;
     // Only clients take their cluster from the snapshot. A server's cluster is that of its Raft data.
-    if let Some(cluster) = snapshot.cluster.filter(|_| !is_server(&settings.tags)) {
+    if let Some(cluster) = snapshot.cluster
+        && !is_server(&settings.tags)
+    {
         settings.tags.insert(MEMBER_OF, cluster.to_string());
     }
 

@@ -84,7 +84,7 @@ impl Tags {
             let name = &text[begin..middle];
             let value = &text[middle..end];
             begin = end;
-            let id = self.id.as_deref().filter(|_| name == ID);
+            let id = if name == ID { self.id.as_deref() } else { None };
             (name, id.unwrap_or(value))
         })
     }
@@ -206,7 +206,8 @@ mod tests {
             let bytes = postcard::to_stdvec(&tags).expect("bytes");
             prop_assert_eq!(&bytes, &postcard::to_stdvec(&map).expect("bytes"));
 
-            let (mut changed, mut expected) = (tags.clone(), map);
+            let mut changed = tags.clone();
+            let mut expected = map;
             changed.insert(name.clone(), "new");
             expected.insert(name, "new".to_owned());
             prop_assert_eq!(changed.to_map(), expected);

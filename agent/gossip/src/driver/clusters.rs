@@ -193,7 +193,8 @@ impl Driver {
     fn clash<T>(&self, theirs: &Exchange, describe: impl FnOnce(Clash<'_>) -> T) -> Option<T> {
         let servers = self.view.list().servers().iter();
         let alive = servers.filter(|member| is_active(member.status));
-        let alive = alive.filter_map(|one| Some((self.view.swim_state(one.id)?.0, &one.tags)));
+        let alive =
+            alive.filter_map(|server| Some((self.view.swim_state(server.id)?.0, &server.tags)));
         let tags = self.own_tags();
         let ours = Pool {
             speaker: (&self.identity, &tags),

@@ -143,7 +143,8 @@ impl Driver {
 
     /// Compares the state with that of `with`. If it differs, both send the differing part.
     pub(super) fn compare(&mut self, with: Identity) {
-        (self.comparisons.changes, self.comparisons.deaths) = (0, 0);
+        self.comparisons.changes = 0;
+        self.comparisons.deaths = 0;
         let sent = self.digest();
         let addr = with.addr;
         let request = self.request_with(sent, with.id);
@@ -246,13 +247,11 @@ impl Driver {
             let rest = self.exchange_with(Some(with.id), self.entries_of(members, lacking));
             self.send_request(rest, with.addr, FrameKind::Push, ExchangePurpose::Routine);
         }
-        match page.next().filter(|_| number < PAGES_MAX) {
-            Some(first) => self.request_page(with, first, number + 1),
-            None => {
-                (
-                    self.comparisons.is_paging,
-                    self.comparisons.has_partial_list,
-                ) = (false, false)
+        match page.next() {
+            Some(first) if number < PAGES_MAX => self.request_page(with, first, number + 1),
+            _ => {
+                self.comparisons.is_paging = false;
+                self.comparisons.has_partial_list = false;
             }
         }
     }
@@ -261,7 +260,7 @@ impl Driver {
     fn members_between(&self, first: Uuid, last: Uuid) -> Vec<&Member<Identity>> {
         let is_meant = |id: Uuid| id != self.settings.id && (first..=last).contains(&id);
         let members = self.swim.iter_membership_state();
-        let mut members: Vec<_> = members.filter(|one| is_meant(one.id().id)).collect();
+        let mut members: Vec<_> = members.filter(|member| is_meant(member.id().id)).collect();
         members.sort_by_cached_key(|member| member.id().id.as_u128());
         members
     }
@@ -274,8 +273,11 @@ impl Driver {
             let who = member.id();
             let metadata = self.metadata.lock();
             let record = metadata.record(who.id);
-            if let Some(Record { tags, .. }) = record.filter(|one| one.generation >= who.generation)
-                && !checked.as_ref().is_some_and(|one| one.is_shared_with(tags))
+            if let Some(Record { tags, .. }) =
+                record.filter(|record| record.generation >= who.generation)
+                && !checked
+                    .as_ref()
+                    .is_some_and(|checked| checked.is_shared_with(tags))
             {
                 if metadata.is_foreign(who) {
                     return None;
@@ -289,7 +291,9 @@ impl Driver {
     /// This node's entry, and those of the members with these ids.
     fn entries_of(&self, members: Vec<&Member<Identity>>, ids: Vec<Uuid>) -> Vec<Entry> {
         let ids = BTreeSet::from_iter(ids);
-        let members = members.into_iter().filter(|one| ids.contains(&one.id().id));
+        let members = members
+            .into_iter()
+            .filter(|member| ids.contains(&member.id().id));
         let entries = members.map(|member| self.entry(member.clone()));
         std::iter::once(self.own_entry()).chain(entries).collect()
     }

@@ -572,7 +572,7 @@ impl Driver {
         let first = self.random_index(all().len()).unwrap_or(0);
         let members = all().skip(first).chain(all().take(first));
         let living = members.filter(|member| member.state() != State::Down);
-        living.filter(|one| self.phase != Phase::Left && self.is_other_active(one.id().id))
+        living.filter(|member| self.phase != Phase::Left && self.is_other_active(member.id().id))
     }
 
     /// Whether a member that SWIM considers alive is not this node, and has not left.

@@ -172,8 +172,8 @@ impl Driver {
         snapshot.left = self.phase >= Phase::Departing;
         snapshot.id = Some(self.identity.id);
         snapshot.address = Some(self.identity.addr);
-        snapshot.cluster = cluster_of(&self.own_tags()).filter(|_| !snapshot.left);
         if !snapshot.left {
+            snapshot.cluster = cluster_of(&self.own_tags());
             snapshot.former_clusters.clone_from(&self.former_clusters);
         }
         snapshot.members = self.known_members.clone();

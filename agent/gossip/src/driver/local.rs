@@ -76,7 +76,9 @@ impl Driver {
     pub(super) fn set_tags(&mut self, mut tags: Tags) {
         let before = self.own_tags();
         let cluster = cluster_of(&before);
-        if let Some(cluster) = cluster.filter(|_| cluster_of(&tags).is_none()) {
+        if let Some(cluster) = cluster
+            && cluster_of(&tags).is_none()
+        {
             tags.insert(MEMBER_OF, cluster.to_string());
         }
         if tags == before {

@@ -85,9 +85,13 @@ impl Driver {
                 pool: &settings.pool,
                 connect_time: (settings.probe_timeout).clamp(CONNECT_TIME_MIN, CONNECT_TIME_MAX),
             };
-            join_all(moves.iter_mut().map(|one| one.probe(prober))).await;
+            join_all(moves.iter_mut().map(|claimed| claimed.probe(prober))).await;
             // Hold the claim a while longer, so that the many datagrams of a duplicate do not each trigger a probe.
-            if waiting.is_none() && moves.iter().all(|one| one.outcome != Outcome::Moved) {
+            if waiting.is_none()
+                && moves
+                    .iter()
+                    .all(|claimed| claimed.outcome != Outcome::Moved)
+            {
                 sleep(settings.probe_interval).await;
             }
             let waiting = waiting.map(Box::new);
@@ -105,10 +109,10 @@ impl Driver {
                     *held = claim;
                 }
             } else if self.held.len() < HELD_MAX
-                && let Some(one) = self.move_of(&claim)
+                && let Some(claimed) = self.move_of(&claim)
             {
                 self.held.insert(id, claim);
-                self.probe_moves(vec![one], None);
+                self.probe_moves(vec![claimed], None);
             }
         }
     }
@@ -117,14 +121,14 @@ impl Driver {
     pub(super) fn probed(&mut self, moves: Vec<Move>, waiting: Option<Command>) {
         let mut released = Vec::new();
         let mut refusal = None;
-        for one in &moves {
-            let holder = &one.holder;
-            let claimant = one.claim.member.id();
-            match one.outcome {
+        for claimed in &moves {
+            let holder = &claimed.holder;
+            let claimant = claimed.claim.member.id();
+            match claimed.outcome {
                 Outcome::Moved => released.push(holder.clone()),
                 Outcome::Duplicate => {
                     let reason = in_use(claimant, holder);
-                    let conflict = Conflict::duplicate(claimant, one.claim.tags(), &reason);
+                    let conflict = Conflict::duplicate(claimant, claimed.claim.tags(), &reason);
                     self.shared.conflicts.record(conflict);
                     refusal = Some(reason);
                 }
@@ -134,7 +138,7 @@ impl Driver {
         self.metadata.lock().set_released(released);
         match waiting {
             Some(command) => self.resume(command, &moves, refusal),
-            None => moves.iter().for_each(|one| self.end_hold(one)),
+            None => moves.iter().for_each(|claimed| self.end_hold(claimed)),
         }
         self.refresh();
         self.metadata.lock().set_released(Vec::new());
@@ -145,9 +149,11 @@ impl Driver {
         // The sender has sent this exchange, so it runs even if the probe of its address failed.
         let refusal = |theirs: &Exchange| {
             let sender = &theirs.hello.identity;
-            let own = moves.iter().find(|one| one.claim.member.id() == sender);
-            let own = own.filter(|one| one.outcome == Outcome::Outdated);
-            refusal.or(own.map(|one| in_use(sender, &one.holder)))
+            let own = moves
+                .iter()
+                .find(|claimed| claimed.claim.member.id() == sender);
+            let own = own.filter(|claimed| claimed.outcome == Outcome::Outdated);
+            refusal.or(own.map(|claimed| in_use(sender, &claimed.holder)))
         };
         match command {
             Command::Answer {
@@ -167,11 +173,14 @@ impl Driver {
         }
     }
 
-    fn end_hold(&mut self, one: &Move) {
-        let claim = self.held.remove(&one.holder.id);
+    fn end_hold(&mut self, claimed: &Move) {
+        let claim = self.held.remove(&claimed.holder.id);
         // Merging an undecided move holds it again, until its old address answers or fails in SWIM.
-        let is_open = matches!(one.outcome, Outcome::Moved | Outcome::Undecided);
-        if let Some(claim) = claim.filter(|_| is_open && self.phase != Phase::Left) {
+        let is_open = matches!(claimed.outcome, Outcome::Moved | Outcome::Undecided);
+        if let Some(claim) = claim
+            && is_open
+            && self.phase != Phase::Left
+        {
             let update = self.exchange_with(None, vec![claim]);
             self.merge(FrameKind::Sync, &update);
         }

@@ -39,7 +39,9 @@ impl Driver {
 
     /// Remembers a listed member for the next start, if it is alive and is not this node.
     pub(super) fn remember_member(&mut self, id: Uuid, seen: u64) {
-        if let Some(member) = self.view.member(id).filter(|_| self.is_other_active(id)) {
+        if let Some(member) = self.view.member(id)
+            && self.is_other_active(id)
+        {
             let name = member.name.clone();
             let addr = member.addr;
             (self.known_members).insert(id, KnownMember { name, addr, seen });

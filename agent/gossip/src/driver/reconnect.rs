@@ -54,7 +54,7 @@ impl Driver {
                 id: member.id,
                 addr: member.addr,
             });
-            let failed = failed.filter(|one| !targets.contains(one)).collect();
+            let failed = failed.filter(|target| !targets.contains(target)).collect();
             targets.extend(self.draw(failed, 1));
         }
         targets.retain(|target| self.settings.allows(target.addr));
@@ -113,7 +113,7 @@ impl Driver {
         };
         let known = known.into_iter().map(|(id, addr)| Target { id, addr });
         known
-            .filter(|one| !matches!(self.view.swim_state(one.id), Some((_, true))))
+            .filter(|target| !matches!(self.view.swim_state(target.id), Some((_, true))))
             .collect()
     }
 

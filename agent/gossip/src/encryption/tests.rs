@@ -42,14 +42,14 @@ fn open(by: &Sealer, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
 fn datagram_is_encrypted_and_accepted_only_once() {
     let a = sealer(1, "dc1", 7);
     let b = sealer(2, "dc1", 7);
-    let one = a.seal(b"node-name");
-    let other = a.seal(b"node-name");
-    assert!(one.len() == b"node-name".len() + DATAGRAM_OVERHEAD);
-    assert!(!one.windows(9).any(|part| part == b"node-name"));
-    assert_eq!(open(&b, &other), Ok(b"node-name".to_vec()));
-    assert_eq!(open(&b, &one), Ok(b"node-name".to_vec()));
-    assert_eq!(open(&b, &one), Err(OpenError::Replayed));
-    assert_eq!(open(&b, &other), Err(OpenError::Replayed));
+    let first = a.seal(b"node-name");
+    let second = a.seal(b"node-name");
+    assert!(first.len() == b"node-name".len() + DATAGRAM_OVERHEAD);
+    assert!(!first.windows(9).any(|part| part == b"node-name"));
+    assert_eq!(open(&b, &second), Ok(b"node-name".to_vec()));
+    assert_eq!(open(&b, &first), Ok(b"node-name".to_vec()));
+    assert_eq!(open(&b, &first), Err(OpenError::Replayed));
+    assert_eq!(open(&b, &second), Err(OpenError::Replayed));
 }
 
 #[test]

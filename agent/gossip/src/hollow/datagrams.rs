@@ -63,13 +63,13 @@ struct Switch {
 
 /// Creates the two connected ends of a relay.
 pub(super) fn relay() -> (Relay, Relay) {
-    let one = mpsc::channel(QUEUE);
-    let other = mpsc::channel(QUEUE);
+    let forward = mpsc::channel(QUEUE);
+    let backward = mpsc::channel(QUEUE);
     let end = |outgoing, incoming| Relay {
         outgoing,
         incoming: Mutex::new(incoming),
     };
-    (end(one.0, other.1), end(other.0, one.1))
+    (end(forward.0, backward.1), end(backward.0, forward.1))
 }
 
 impl Datagrams for Relay {

@@ -69,7 +69,8 @@ async fn joining_oneself_succeeds() {
 
 #[tokio::test]
 async fn join_with_a_name_in_use_is_refused_and_names_the_holder() {
-    let (a, b) = (Peer::new("A").await, Peer::new("a").await);
+    let a = Peer::new("A").await;
+    let b = Peer::new("a").await;
     for (joiner, other) in [(&a, &b), (&b, &a)] {
         let error = joiner.join(other).await.unwrap_err();
         assert!(matches!(error, JoinError::Refused { .. }), "{error}");
@@ -277,8 +278,8 @@ async fn wan_pool_and_lan_pool_refuse_each_other() {
     let a = Peer::new("A").await;
     let wan = crate::settings::ALL_DATACENTERS;
     let b = Peer::with("A.dc1", |s| s.pool = wan.to_owned()).await;
-    for (one, other) in [(&a, &b), (&b, &a)] {
-        let error = one.join(other).await.unwrap_err();
+    for (joiner, other) in [(&a, &b), (&b, &a)] {
+        let error = joiner.join(other).await.unwrap_err();
         assert!(matches!(error, JoinError::Refused { .. }), "{error}");
         let text = error.to_string();
         assert!(text.contains("in the WAN pool"), "{text}");

@@ -75,7 +75,7 @@ async fn skip(time: Duration) {
 async fn join_returns_a_sample_unless_the_joiner_does_not_support_paging() {
     let (peers, _) = faulty_pool(&NAMES, large).await;
     let new = request(&peers[1], FrameKind::Join, Vec::new(), Some(Paging::Offer)).await;
-    let names = Vec::from_iter(new.entries.iter().map(|one| &*one.member.id().name));
+    let names = Vec::from_iter(new.entries.iter().map(|entry| &*entry.member.id().name));
     assert!(names.len() <= 3 && names.contains(&"A"), "{names:?}");
     assert_eq!(new.paging, Some(Paging::Partial));
     let old = request(&peers[1], FrameKind::Join, Vec::new(), None).await;

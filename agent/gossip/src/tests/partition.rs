@@ -175,9 +175,9 @@ async fn both_sides_merge_after_a_partition_longer_than_the_reconnect_timeout() 
     for cut_off in [&peers[0], &peers[2]] {
         isolate(&faults, cut_off);
         for peer in peers.iter().filter(|peer| !std::ptr::eq(*peer, cut_off)) {
-            for (one, other) in [(peer, cut_off), (cut_off, peer)] {
+            for (observer, other) in [(peer, cut_off), (cut_off, peer)] {
                 let is_reaped = |me: &Peer| me.member(other).is_none();
-                one.wait_until("the other is reaped", is_reaped).await;
+                observer.wait_until("the other is reaped", is_reaped).await;
             }
         }
         faults.lock().unwrap().isolated.clear();
