@@ -22,7 +22,7 @@ use agent_client::tls::trust::{self, Trusted};
 use agent_client::tls::{ChainVerifier, Error, files};
 use agent_config::TlsInterface;
 
-/// Verifies the other side of a connection with the authorities of an interface.
+/// Verifies the other side of a connection against the CAs of an interface.
 #[derive(Debug)]
 pub(super) struct Verifier {
     authorities: Vec<Trusted>,
@@ -37,7 +37,7 @@ fn load(tls: &TlsInterface) -> Result<Vec<Trusted>, Error> {
     trust::load(tls.ca_file.as_deref(), tls.ca_path.as_deref())
 }
 
-/// The best trusted certificate that has signed a part of the interface's own chain: a CA, and then the one that expires last.
+/// The trusted certificate that signed part of the interface's own chain. Among several, prefers a CA, then the latest expiry.
 pub(super) fn own_issuer(tls: &TlsInterface) -> Option<Trusted> {
     let chain = files::certificates(tls.cert_file.as_ref()?).ok()?;
     let is_issuer = |trusted: &Trusted| {
@@ -55,7 +55,8 @@ pub(super) fn own_issuer(tls: &TlsInterface) -> Option<Trusted> {
     best.filter(|one| !is_own(one))
 }
 
-/// The earliest end among the certificates of a chain up to the first one with a trusted issuer; `None` without such an issuer.
+/// The earliest expiry among the certificates of a chain, up to the first certificate with a trusted issuer. `None` if no issuer
+/// is trusted.
 pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Option<i64> {
     let trusted = load(tls).ok()?;
     let chain: Vec<_> = chain
@@ -63,6 +64,7 @@ pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Op
         .flat_map(|one| parse_x509_certificate(one))
         .map(|(_, parsed)| parsed)
         .collect();
+
     let (mut current, intermediates) = chain.split_first()?;
     let mut ends = i64::MAX;
     for _ in &chain {
@@ -73,7 +75,7 @@ pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Op
         if issuers.any(|(_, issuer)| is_issued_by(current, &issuer)) {
             return Some(ends);
         }
-        // A file may have an expired intermediate beside its renewal.
+        // A file may contain both an expired intermediate and its replacement.
         current = intermediates
             .iter()
             .filter(|one| is_issued_by(current, one))
@@ -102,12 +104,13 @@ impl Verifier {
         })
     }
 
-    /// Whether the settings name no authority.
+    /// Whether the settings specify no CA.
     pub(super) fn is_empty(&self) -> bool {
         self.authorities.is_empty()
     }
 
-    /// Whether a certificate is itself a trusted CA, as one of `openssl req -x509` is. Go accepts that, and webpki does not.
+    /// Whether the presented certificate is itself a valid trusted CA, like one from `openssl req -x509`. Go accepts such a
+    /// certificate, but webpki does not.
     fn is_valid_ca(&self, shown: &CertificateDer<'_>, now: UnixTime) -> bool {
         self.authorities.iter().any(|one| {
             let period = one.validity.begins..=one.validity.ends;
@@ -116,7 +119,7 @@ impl Verifier {
     }
 }
 
-/// The methods for handshake signatures, which both traits have.
+/// Implements the handshake signature methods that the client and server verifier traits share.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -169,7 +172,7 @@ impl ClientCertVerifier for Verifier {
             self.provider.clone(),
         )
         .build()
-        // No root is valid.
+        // Building fails if none of the roots is valid.
         .map_err(|_| CertificateError::UnknownIssuer)?
         .verify_client_cert(shown, intermediates, now)
     }

@@ -1,5 +1,5 @@
 //! `auto_encrypt`: certificates of the service mesh's CA, in addition to those from files. Clients present them, and
-//! servers accept them. Both sides use new certificates and roots without new rustls configurations.
+//! servers accept them. On both sides, new certificates and roots take effect without rebuilding the rustls configuration.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,8 +24,7 @@ use agent_ca::spiffe;
 use agent_client::tls::Error;
 use agent_client::tls::pem::{self, Validity};
 
-/// The certificate that a client agent received from the servers, if any. It presents it to servers and on the HTTPS
-/// API.
+/// The certificate that a client agent received from the servers, if any. The agent presents it to servers and on the HTTPS API.
 #[derive(Debug, Default)]
 pub(super) struct OwnCertificate(ArcSwapOption<CertifiedKey>);
 
@@ -122,7 +121,7 @@ impl ClientVerifier {
         }
     }
 
-    /// Whether a certificate is signed by the configured CA files. Only these identify servers.
+    /// Whether a certificate is signed by a CA from the configured files. Only such certificates can identify servers.
     pub(super) fn is_signed_by_files(&self, certs: &[CertificateDer<'_>]) -> bool {
         let (Some(files), [own, intermediates @ ..]) = (&self.files, certs) else {
             return false;

@@ -1,4 +1,4 @@
-//! Defects of the agent's own certificate, with which connections between agents fail.
+//! Detects defects in the agent's own certificate that make connections between agents fail.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::expiry::{ROTATE_CA, date};
 use agent_client::tls::{crypto_provider, files};
 use agent_config as config;
 
-/// How far the clock of an issuer may be ahead, in seconds. Other agents refuse a new certificate for that long.
+/// How far the issuer's clock may be ahead, in seconds. Other agents reject a new certificate for up to that long.
 const CLOCK_SKEW_MAX_SECONDS: i64 = 60;
 
 /// Why agents refuse a certificate, with the remedy.
@@ -22,30 +22,32 @@ pub enum Defect {
     /// The certificate in this file lacks an extended key usage.
     #[error("agents that verify the certificate {} refuse it: issue it with the extended key usages clientAuth and serverAuth", .0.display())]
     Usage(PathBuf),
-    /// Its issuer in this file is no CA.
+    /// The issuer certificate in this file is not a CA.
     #[error("agents refuse each other, because the issuer of their certificates in {} lacks CA:TRUE: {}", .0.display(), ROTATE_CA)]
     NoCa(PathBuf),
-    /// Its CA in this file has expired.
+    /// The CA in this file has expired.
     #[error("agents refuse each other, because their CA in {} has expired: {}", .0.display(), ROTATE_CA)]
     ExpiredCa(PathBuf),
-    /// The certificate in this file has expired, or an intermediate one that it needs.
+    /// The certificate in this file, or an intermediate that it needs, has expired.
     #[error("agents refuse the certificate {}, because it or its intermediate has expired: renew it", .0.display())]
     Expired(PathBuf),
     /// The certificate in this file is not valid before this date.
     #[error("agents refuse the certificate {} before {}: install it then, or correct the clock of this machine or of the issuer", .0.display(), .1)]
     NotYetValid(PathBuf, String),
-    /// The server's certificate in this file fails the verification that this server applies to others, for this reason.
+    /// The server's certificate in this file fails the verification that this server applies to other servers. The string is the
+    /// reason.
     #[error("agents with these settings refuse the certificate {} ({}): a server needs one of a CA in ca_file, followed by its intermediate certificates, and with verify_server_hostname for the name server.DATACENTER.DOMAIN", .0.display(), .1)]
     Unverified(PathBuf, String),
 }
 
-/// The defect of the certificate for connections between agents, if these use TLS. `server_name` is `None` on a client.
+/// Finds a defect in the certificate for connections between agents, if they use TLS. `server_name` is `None` on a client.
 pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> Option<Defect> {
     let rpc = &tls.rpc;
     let is_server = server_name.is_some();
     let now = ASN1Time::now().timestamp();
     let uses_tls = rpc.verify_outgoing || (is_server && rpc.verify_incoming);
     let path = rpc.cert_file.as_ref().filter(|_| uses_tls)?;
+
     match own_issuer(rpc) {
         Some(issuer) if !issuer.is_ca => return Some(Defect::NoCa(issuer.path)),
         Some(ca) if ca.validity.ends < now => {
@@ -53,6 +55,7 @@ pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> O
         }
         _ => {}
     }
+
     let chain = files::certificates(path).ok()?;
     let (leaf, intermediates) = chain.split_first()?;
     let (_, own) = parse_x509_certificate(leaf).ok()?;
@@ -63,6 +66,7 @@ pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> O
     if begins > now + CLOCK_SKEW_MAX_SECONDS {
         return Some(Defect::NotYetValid(path.clone(), date(begins)));
     }
+
     // Without the extension, a certificate has all usages.
     if let Ok(Some(usage)) = own.extended_key_usage()
         && ((rpc.verify_outgoing && !usage.value.client_auth)
@@ -70,7 +74,8 @@ pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> O
     {
         return Some(Defect::Usage(path.clone()));
     }
-    // Clients may have a CA that only the servers trust.
+
+    // Only servers verify their own chain, because a client's certificate may come from a CA that only servers trust.
     let name = server_name.filter(|_| rpc.verify_outgoing)?;
     let mut verifier = Verifier::load(rpc, crypto_provider().into()).ok()?;
     verifier.verifies_name = tls.verify_server_hostname;

@@ -1,4 +1,4 @@
-//! Expired certificates, and own ones that expire soon. Pure.
+//! Detects expired certificates, and warns when the agent's own certificates expire soon. Pure.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,25 +13,26 @@ use agent_config as config;
 
 const DAY: i64 = 86_400;
 
-/// Time before the end of a certificate from which on the agent warns of it.
+/// How long before a certificate expires the agent starts to warn, in seconds.
 const WARNING_PERIOD: i64 = 30 * DAY;
 
-/// The remedy for a CA that expires.
+/// The remedy that messages suggest for an expiring CA.
 pub const ROTATE_CA: &str = "add a new CA to the trusted ones of all agents, and after their reload replace the certificates of the old one";
 
 /// A file with a certificate that this agent presents, or with its CA.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFile {
-    /// Its path.
+    /// Path of the file.
     pub path: PathBuf,
     /// Validity period of the certificate. It ends no later than the intermediate certificates that it needs.
     pub validity: Validity,
-    /// Whether it is the CA.
+    /// Whether the file contains the CA rather than the agent's certificate.
     pub is_ca: bool,
 }
 
-/// The own certificates that the settings name, that of connections between agents first. Skips files that cannot be
-/// read, which prevent the start of the agent. A CA that expires before the certificate that it has issued follows that one.
+/// Lists the agent's configured certificates, starting with the one for connections between agents. If a CA expires before the
+/// certificate that it issued, the CA is listed right after that certificate. Unreadable files are skipped, because they already
+/// prevent the agent from starting.
 pub fn certificate_files(tls: &config::Tls) -> Vec<CertificateFile> {
     let mut found: Vec<CertificateFile> = Vec::new();
     for interface in tls.interfaces() {
@@ -65,10 +66,10 @@ pub fn certificate_files(tls: &config::Tls) -> Vec<CertificateFile> {
     found
 }
 
-/// Whether a certificate has to be replaced: because it ends within 30 days, or has ended. `now` is in seconds since the
+/// Whether a certificate is due for replacement because it expires within 30 days or has expired. `now` is in seconds since the
 /// Unix epoch.
 pub fn is_due(validity: Validity, now: i64) -> bool {
-    // Certificates with a short lifetime are replaced often, and not 30 days before their end.
+    // Short-lived certificates are renewed often, so limit the warning period to 40% of their lifetime.
     let period = WARNING_PERIOD.min((validity.ends - validity.begins) / 10 * 4);
     validity.ends - now <= period
 }
@@ -89,8 +90,8 @@ pub(super) fn peer_expired_at(error: &io::Error) -> Option<i64> {
     }
 }
 
-/// Decides when to warn that own certificates expire: at the start and once a day, when one has just expired, and when
-/// one was replaced by another that ends soon.
+/// Decides when to warn about the agent's expiring certificates: at startup, once a day, when a certificate has just expired, and
+/// when its replacement also expires soon.
 #[derive(Default)]
 pub struct ExpiryWarnings {
     last: BTreeMap<PathBuf, LastWarning>,
@@ -123,6 +124,7 @@ impl ExpiryWarnings {
         if is_known {
             return None;
         }
+
         let warning = LastWarning {
             validity,
             is_expired,
@@ -175,7 +177,7 @@ mod tests {
         });
         let due: Vec<_> = due.collect();
         let at: Vec<_> = due.iter().map(|(now, _)| (now - ends) / DAY).collect();
-        // The end itself, and the first hour after it.
+        // Warnings are due both at the expiry time and in the first hour after it.
         let expected: Vec<_> = (-30..=0).chain([0, 1]).collect();
         assert_eq!(at, expected);
         assert_eq!(
@@ -205,7 +207,7 @@ mod tests {
         let certificate = file(0, 10 * DAY);
         assert_eq!(warnings.due(&certificate, 5 * DAY), [""; 0]);
         assert_eq!(warnings.due(&certificate, 6 * DAY).len(), 1);
-        // Replaced by one that ends soon, and then by a good one.
+        // The certificate is replaced by one that also expires soon, and then by a fresh one.
         assert_eq!(warnings.due(&file(0, 9 * DAY), 6 * DAY).len(), 1);
         assert_eq!(warnings.due(&file(6 * DAY, 16 * DAY), 6 * DAY), [""; 0]);
     }

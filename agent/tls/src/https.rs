@@ -71,6 +71,7 @@ impl Https {
             }
             TlsAcceptor::from(config).accept(stream).await
         };
+
         let tls = Arc::clone(&self.tls);
         let handshake_with_limit = async move {
             let result = timeout(limit, handshake).await;
@@ -83,6 +84,7 @@ impl Https {
                 }
             }
         };
+
         let threads = self.threads.clone();
         let spread = async move { threads.spread(handshake_with_limit).await };
         self.handshakes.push(spread.boxed());

@@ -1,11 +1,12 @@
-//! TLS of the servers' RPC, of the HTTPS API and of gRPC.
+//! TLS for server RPC, the HTTPS API and gRPC.
 //!
-//! Each handshake uses the active configuration. After a reload, connections that no longer meet it are replaced within a
-//! minute, and the requests on them end first. A new set of files is activated as a whole or not at all. The settings
-//! have Consul's meaning: with `verify_outgoing`, outgoing connections use TLS and verify the other side; a server with a
-//! certificate accepts connections with and without TLS until `verify_incoming` requires TLS and a certificate. So a
-//! running cluster can be migrated without downtime: first certificates everywhere, then `verify_outgoing`, then
-//! `verify_incoming`.
+//! Each handshake uses the active configuration. After a reload, connections that no longer satisfy it are drained and
+//! replaced within a minute. A new set of files is activated atomically.
+//!
+//! The settings have Consul's meaning. With `verify_outgoing`, outgoing connections use TLS and verify the other side. A
+//! server with a certificate accepts connections with and without TLS, unless `verify_incoming` requires TLS and a
+//! certificate. So a running cluster can be migrated without downtime: first install certificates everywhere, then enable
+//! `verify_outgoing`, then `verify_incoming`.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -51,18 +52,18 @@ pub struct Tls {
     server_name: ServerName<'static>,
     domain: String,
     is_server: bool,
-    /// Source addresses of connections to servers: in this datacenter, and in others.
+    /// Source addresses for connections to servers in this datacenter (LAN) and in other datacenters (WAN).
     sources: (IpAddr, IpAddr),
     /// Finds the datacenter of a server; set once the node knows other datacenters.
     datacenter_lookup: OnceLock<Box<DatacenterLookup>>,
     auto_encrypt: AutoEncrypt,
-    /// Expired certificates of others that were logged.
+    /// Expired peer certificates that have already been logged.
     reported: ReportedErrors,
-    /// Notified when other settings or files are in force. Counts how often an authority was removed.
+    /// Notified whenever a new configuration is activated. The value counts the activations that removed a CA.
     changes: watch::Sender<u64>,
-    /// Counts the changes of the HTTPS API after which clients have to connect again.
+    /// Counts the configuration changes that require HTTPS clients to reconnect.
     https_changes: AtomicU64,
-    /// The same for gRPC.
+    /// Notified on configuration changes that require gRPC clients to reconnect.
     grpc_changes: watch::Sender<()>,
 }
 
@@ -93,28 +94,28 @@ struct ActiveConfig {
     /// Verifier of client certificates on the server port, with `auto_encrypt.allow_tls`.
     verifier: Option<Arc<ClientVerifier>>,
     rpc_out: Option<Arc<ClientConfig>>,
-    /// For a client that requests its first certificate: presents none.
+    /// Configuration without a client certificate, for a client that requests its first certificate.
     without_certificate: Option<Arc<ClientConfig>>,
     https: Option<Arc<ServerConfig>>,
     grpc: Option<Arc<ServerConfig>>,
     for_checks: Option<CheckTls>,
     settings: config::Tls,
     digest: String,
-    /// Why other agents refuse the own certificate.
+    /// Why other agents would reject this agent's certificate, if they would.
     defect: Option<Defect>,
     certificate_files: Vec<CertificateFile>,
-    /// The authorities that are trusted on connections between agents, by the HTTPS API and by gRPC.
+    /// The trusted CAs for connections between agents. The next two fields hold those for the HTTPS API and gRPC.
     authorities: Vec<TrustAnchor<'static>>,
     https_authorities: Vec<TrustAnchor<'static>>,
     grpc_authorities: Vec<TrustAnchor<'static>>,
 }
 
-/// What health checks use with `enable_agent_tls_for_checks`.
+/// TLS settings for health checks with `enable_agent_tls_for_checks`.
 #[derive(Clone)]
 pub struct CheckTls {
     /// Trusts the agent's CAs, and presents its certificate.
     pub config: Arc<ClientConfig>,
-    /// Expected name in the certificate of a service, unless its check has one.
+    /// Expected name in a service's certificate, unless the check specifies its own.
     pub server_name: String,
 }
 
@@ -175,7 +176,8 @@ impl Tls {
         ActiveConfig::load(settings, &self.auto_encrypt, server_name).map(Prepared)
     }
 
-    /// Checks that a prepared configuration does not cut this agent off. `now` is in seconds since the Unix epoch.
+    /// Checks that a prepared configuration would not disconnect this agent from the cluster. `now` is in seconds since the Unix
+    /// epoch.
     ///
     /// # Errors
     /// If a working certificate would be replaced by one that other agents refuse.
@@ -193,7 +195,7 @@ impl Tls {
         }
     }
 
-    /// Why other agents refuse the active certificate, with the remedy.
+    /// Why other agents would reject the active certificate, if they would.
     pub fn defect(&self) -> Option<Defect> {
         self.active.load().defect.clone()
     }
@@ -204,7 +206,7 @@ impl Tls {
         &self,
         find: impl Fn(SocketAddr) -> Option<String> + Send + Sync + 'static,
     ) {
-        // There is one node a process; a second call changes nothing.
+        // Set only once per process, so ignore the error.
         let _ = self.datacenter_lookup.set(Box::new(find));
     }
 
@@ -240,7 +242,7 @@ impl Tls {
         !active.connects_like(&before)
     }
 
-    /// Number of changes so far after which clients of the HTTPS API have to connect again.
+    /// Number of configuration changes so far that required HTTPS clients to reconnect.
     pub fn https_changes(&self) -> u64 {
         self.https_changes.load(Ordering::Relaxed)
     }
@@ -250,7 +252,7 @@ impl Tls {
         self.grpc_changes.subscribe()
     }
 
-    /// Watches for other settings or files. The value changes when an authority is no longer trusted.
+    /// Watches for the activation of new settings or files. The value increases when a CA is no longer trusted.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
@@ -271,8 +273,8 @@ impl Tls {
         self.active.load().certificate_files.clone()
     }
 
-    /// End of the certificate that this agent presents to others, or the earlier end of its CA, in seconds since the Unix
-    /// epoch; `None` without one.
+    /// When the certificate that this agent presents expires, or its CA if that is earlier, in seconds since the Unix epoch.
+    /// `None` without a certificate.
     pub fn certificate_ends(&self) -> Option<i64> {
         let active = self.active.load();
         let files = &active.certificate_files;
@@ -324,7 +326,7 @@ impl Tls {
     /// Sets the automatic certificate with its intermediates, and its private key, in PEM. New handshakes use it.
     ///
     /// # Errors
-    /// When they are invalid; the previous ones stay.
+    /// When the certificate or key is invalid. The previous certificate then stays in use.
     pub fn set_own_certificate(&self, chain: &str, key: &str) -> Result<(), Error> {
         match &self.auto_encrypt.own {
             Some(own) => own.set(chain, key),
@@ -335,7 +337,7 @@ impl Tls {
     /// Sets the CA roots of the service mesh, in PEM. Agents of this trust domain may connect with their certificates.
     ///
     /// # Errors
-    /// When they are invalid; the previous ones stay.
+    /// When the roots are invalid. The previous roots then stay in use.
     pub fn set_mesh_roots(&self, roots: &str, trust_domain: &str) -> Result<(), Error> {
         match &self.auto_encrypt.mesh {
             Some(mesh) => mesh.set(roots, trust_domain),
@@ -357,6 +359,7 @@ impl Tls {
         let Some(config) = &active.rpc_in else {
             return Ok((stream, Peer::Unidentified));
         };
+
         let stream = PeekedStream::peek(stream).await?;
         if !is_handshake(stream.first()) {
             if active.settings.rpc.verify_incoming {
@@ -365,6 +368,7 @@ impl Tls {
             }
             return Ok((Box::new(stream), Peer::Unidentified));
         }
+
         let secured = TlsAcceptor::from(Arc::clone(config)).accept(stream).await?;
         let peer = match secured.get_ref().1.peer_certificates() {
             None | Some([]) if active.settings.rpc.verify_incoming => Peer::Applicant,
@@ -385,8 +389,8 @@ impl Tls {
         Ok((Box::new(secured), peer))
     }
 
-    /// SHA-256, in hexadecimal, of the active CA and certificate files of the servers' RPC, in this order. Empty if
-    /// there are none. It shows when an agent uses changed files.
+    /// The hexadecimal SHA-256 digest of the active CA file and certificate file for server RPC, in this order. Empty if there
+    /// are none. It lets callers detect when the agent has loaded changed files.
     pub fn digest(&self) -> String {
         self.active.load().digest.clone()
     }
@@ -421,6 +425,7 @@ impl ActiveConfig {
             .map_or(ClientCertificate::Files, ClientCertificate::Automatic);
         let to_servers =
             |verify_name, certificate| setup::outgoing(&settings.rpc, verify_name, certificate);
+
         Ok(Self {
             digest,
             defect: defect::find(settings, server_name),
@@ -455,7 +460,7 @@ impl ActiveConfig {
         })
     }
 
-    /// A defect is no error, because a single server works with it.
+    /// Logs a certificate defect. It is only a warning, because a single server still works.
     fn warn_of_defect(&self) {
         if let Some(defect) = &self.defect {
             tracing::warn!(target: "agent", "{defect}");
@@ -480,9 +485,9 @@ impl ActiveConfig {
     }
 }
 
-/// The authorities that the settings name.
+/// The CAs that the settings specify.
 fn trusted(tls: &config::TlsInterface) -> Vec<TrustAnchor<'static>> {
-    // Where they are needed, an error has been returned before.
+    // Ignore errors: if the CAs are needed, loading them has already failed earlier.
     let found = setup::authorities(tls).ok().flatten();
     found.map_or_else(Vec::new, |found| found.roots.clone())
 }
@@ -496,7 +501,7 @@ fn digest(tls: &config::TlsInterface) -> Result<String, Error> {
     let files = [&tls.ca_file, &tls.cert_file];
     let files = files.into_iter().flatten();
     let texts: Vec<_> = files
-        // As they are: the operator compares the digest with that of its Secret.
+        // Hash the unmodified bytes: the operator compares the digest with that of its Secret.
         .map(|path| agent_client::tls::files::read_unchanged("certificates", path))
         .collect::<Result<_, _>>()?;
     let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();

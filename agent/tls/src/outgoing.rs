@@ -38,7 +38,7 @@ impl Outgoing {
         }
     }
 
-    /// Connects from the address that this agent binds: firewalls may allow no other.
+    /// Connects from this agent's bind address, because firewalls may block other source addresses.
     fn connect_tcp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
         let (lan, wan) = self.tls.sources;
         let lookup = self.tls.datacenter_lookup.get().filter(|_| lan != wan);
@@ -72,12 +72,12 @@ impl Outgoing {
 }
 
 impl Tls {
-    /// Whether [`Tls::secure`] makes a handshake.
+    /// Whether [`Tls::secure`] performs a TLS handshake.
     pub fn verifies_servers(&self) -> bool {
         self.first_config().is_some()
     }
 
-    /// Makes the handshake with a server of this datacenter on an open connection, as an agent does at its start.
+    /// Performs the TLS handshake with a server of this datacenter on an open connection, as an agent does at startup.
     ///
     /// # Errors
     /// The handshake fails.

@@ -36,10 +36,12 @@ pub(super) fn incoming(
     if !tls.has_certificate() && own.is_none() {
         return Ok(None);
     }
+
     let provider = provider(tls)?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(versions(tls.min_version))
         .map_err(setup)?;
+
     let files = Verifier::load(tls, provider.clone())?;
     let files = (!files.is_empty()).then(|| Arc::new(files) as Arc<dyn ClientCertVerifier>);
     let verifier =
@@ -50,6 +52,7 @@ pub(super) fn incoming(
         (None, Some(files)) => builder.with_client_cert_verifier(files),
         (None, None) => builder.with_no_client_auth(),
     };
+
     let mut config = match (&tls.cert_file, &tls.key_file, own) {
         (Some(cert), Some(key), _) => builder
             .with_single_cert(files::certificates(cert)?, files::key(key)?)
@@ -57,6 +60,7 @@ pub(super) fn incoming(
         (_, _, Some(own)) => builder.with_cert_resolver(own.clone()),
         _ => return Ok(None),
     };
+
     if verifies_clients {
         // A resumed session is not verified, so it would outlive the client's certificate and its CA.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -65,8 +69,8 @@ pub(super) fn incoming(
     Ok(Some(Incoming { config, verifier }))
 }
 
-/// Like [`incoming`], for applications. Without `verify_incoming` it requests no certificate, because an invalid one would
-/// end the handshake.
+/// Like [`incoming`], for the APIs that applications use. Without `verify_incoming`, no client certificate is requested, because
+/// an invalid one would abort the handshake.
 pub(super) fn api(
     tls: &TlsInterface,
     own: Option<&Arc<OwnCertificate>>,
@@ -96,9 +100,9 @@ pub(super) fn grpc(
 
 /// The certificate to present to servers.
 pub(super) enum ClientCertificate<'a> {
-    /// The one from files, if configured.
+    /// The certificate from files, if configured.
     Files,
-    /// The one from files, otherwise the automatic one.
+    /// The certificate from files if configured, otherwise the automatic certificate.
     Automatic(&'a Arc<OwnCertificate>),
     /// No certificate.
     None,
@@ -119,6 +123,7 @@ pub(super) fn outgoing(
         .map_err(setup)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
+
     let mut config = match (&tls.cert_file, &tls.key_file, &certificate) {
         (Some(cert), Some(key), ClientCertificate::Files | ClientCertificate::Automatic(_)) => {
             builder
@@ -159,7 +164,7 @@ pub(super) fn for_checks(
     Ok(Arc::new(config))
 }
 
-/// The authorities that are trusted; `None` if the settings name none.
+/// The trusted CAs; `None` if the settings specify none.
 pub(super) fn authorities(tls: &TlsInterface) -> Result<Option<Arc<RootCertStore>>, Error> {
     files::authorities(tls.ca_file.as_deref(), tls.ca_path.as_deref())
 }

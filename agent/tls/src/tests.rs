@@ -229,6 +229,7 @@ async fn new_files_apply_to_new_connections_and_invalid_ones_are_rejected() {
     let a = files.tls("ca", "server", more);
     let b = files.tls("ca", "server", more);
     assert_eq!(connect(&a, &b).await, Ok(Peer::Server));
+
     // The CA is replaced: first both sides trust the old and the new one.
     let next = new_ca("next");
     files.write("both.pem", &format!("{}{}", files.own.cert, next.cert));
@@ -238,6 +239,7 @@ async fn new_files_apply_to_new_connections_and_invalid_ones_are_rejected() {
         tls.activate(tls.prepare(&settings).unwrap());
     }
     assert_eq!(connect(&a, &b).await, Ok(Peer::Server));
+
     let settings = files.config("both", "next", more).tls;
     let before = b.digest();
     assert_eq!((before.len(), &before), (64, &a.digest()));
@@ -283,6 +285,7 @@ fn unusable_files_are_reported_by_name() {
             path.display()
         )
     );
+
     let suites = "tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA\"";
     let unsafe_suite = error(&files.config("ca", "server", suites));
     assert!(
@@ -291,12 +294,13 @@ fn unusable_files_are_reported_by_name() {
         ),
         "{unsafe_suite}"
     );
+
     let folder = files.folder.path().display();
     let good = load(&format!(
         "data_dir = \"/d\" bind_addr = \"127.0.0.1\" tls {{ defaults {{ ca_path = \"{folder}\" verify_outgoing = true
          tls_cipher_suites = \"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256\" }} }}"
     ));
-    // The folder also contains keys, which are not CA certificates.
+    // The directory also contains keys, which are not CA certificates.
     assert!(error(&good).contains("does not contain certificates"));
     for entry in fs::read_dir(files.folder.path()).unwrap() {
         let path: PathBuf = entry.unwrap().path();
@@ -375,6 +379,7 @@ async fn https_api_accepts_only_clients_with_a_valid_certificate() {
             .unwrap_err();
         assert!(error.to_string().contains(wanted), "{error}");
     }
+
     // A client that does not verify the server is accepted if it presents a certificate.
     let unverified = ClientTls {
         ca_file: None,

@@ -16,7 +16,7 @@ fn issuing_server(files: &Files, more: &str) -> Arc<Tls> {
     Arc::new(Tls::load(&config).unwrap())
 }
 
-/// A client that requests one.
+/// A client that requests its certificate from the servers.
 fn requesting_client(files: &Files) -> Arc<Tls> {
     let config = files.config_with("ca", "", "", "auto_encrypt { tls = true }");
     Arc::new(Tls::load(&config).unwrap())
@@ -42,7 +42,7 @@ impl Mesh {
     }
 
     fn sign(&self, key_and_csr: &ca::KeyAndCsr) -> Signed {
-        // Another domain, so that the CA signs names that look like a server's here.
+        // Use a different domain, so that the CA agrees to sign names that look like this cluster's server names.
         let scope = SigningScope {
             is_ingress: false,
             datacenter: "dc1",
@@ -74,7 +74,7 @@ async fn agents_of_the_mesh_are_accepted_but_not_as_servers() {
     let server = issuing_server(&files, "verify_incoming = true");
     let mesh = Mesh::new(1);
     let client = requesting_client(&files);
-    // Without a certificate, it does not even connect.
+    // Without a certificate, the client does not even connect.
     let (_listener, address) = listen().await;
     let connected = client.outgoing(Arc::new(RealNet)).connect(address).await;
     let refused = connected.map(drop).unwrap_err().to_string();
@@ -82,6 +82,7 @@ async fn agents_of_the_mesh_are_accepted_but_not_as_servers() {
         refused.contains("no server has issued a certificate"),
         "{refused}"
     );
+
     assert!(client.waits_for_certificate());
     mesh.issue_to(&client, &mesh.agent(&["localhost"]));
     assert!(!client.waits_for_certificate());
@@ -91,6 +92,7 @@ async fn agents_of_the_mesh_are_accepted_but_not_as_servers() {
         .set_mesh_roots(&mesh.root.root_cert, &mesh.domain)
         .unwrap();
     assert_eq!(connect(&server, &client).await, Ok(Peer::Client));
+
     // A server's name in a mesh certificate does not identify a server; a certificate from the CA files does.
     mesh.issue_to(&client, &mesh.agent(&["server.dc1.consul"]));
     assert_eq!(connect(&server, &client).await, Ok(Peer::Client));
@@ -114,6 +116,7 @@ async fn agents_of_the_mesh_are_accepted_but_not_as_servers() {
         refused.contains("ApplicationVerificationFailure"),
         "{refused}"
     );
+
     // The roots have changed.
     server
         .set_mesh_roots(&Mesh::new(2).root.root_cert, &mesh.domain)
@@ -131,7 +134,7 @@ async fn client_without_a_certificate_is_an_applicant() {
     let stranger = files.tls("ca", "stranger", "verify_outgoing = true");
     let refused = connect(&server, &stranger).await.unwrap_err();
     assert!(refused.contains("UnknownIssuer"), "{refused}");
-    // Without verify_incoming, nobody is an applicant.
+    // Without verify_incoming, a client without a certificate is merely unidentified.
     let server = issuing_server(&files, "");
     assert_eq!(connect(&server, &nobody).await, Ok(Peer::Unidentified));
 }

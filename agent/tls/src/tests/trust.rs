@@ -1,4 +1,4 @@
-//! Which certificates vouch for others, and which an agent takes as its own.
+//! Tests of which certificates are trusted as issuers, and which ones an agent accepts as its own.
 
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
@@ -41,6 +41,7 @@ async fn only_a_valid_ca_vouches_for_others() {
     });
     files.issue(&expired, "server", "by-expired");
     files.issue(&leaf, "server", "by-leaf");
+
     let tls = |name| files.tls("ca", name, MUTUAL);
     for (name, is_trusted) in [
         ("client", true),
@@ -58,7 +59,7 @@ async fn only_a_valid_ca_vouches_for_others() {
                 "{client} to {server}: {result:?}"
             );
         }
-        // Commands and health checks.
+        // The HTTP client of CLI commands and health checks applies the same rules.
         let (listener, address) = listen().await;
         tokio::spawn(serve_https(Https::new(
             listener,
@@ -75,7 +76,8 @@ async fn only_a_valid_ca_vouches_for_others() {
         let response = client.get("/v1/status/leader").await;
         assert_eq!(response.is_ok(), is_trusted, "{name}");
     }
-    // The agents that are refused know why.
+
+    // Agents with a rejected certificate report the defect.
     assert_eq!(tls("leaf").defect(), None);
     assert!(matches!(tls("by-leaf").defect(), Some(Defect::NoCa(_))));
     assert!(matches!(
@@ -120,7 +122,7 @@ fn reload_refuses_a_certificate_without_a_usage_that_the_agent_needs() {
             is_refused,
             "{role} {settings}"
         );
-        // An agent that has started with it can still reload other settings.
+        // An agent that was started with the defective certificate can still reload other settings.
         let started = Tls::load(&new).unwrap();
         assert_eq!(started.defect().is_some(), is_refused);
         assert!(!refuses_reload(&new, &new, 0));
@@ -145,6 +147,7 @@ fn reload_keeps_a_working_certificate_instead_of_one_that_servers_refuse() {
     files.trust("early", |params| {
         params.not_before = rcgen::date_time_ymd(3001, 1, 1);
     });
+
     let by_name = "server = true verify_server_hostname = true";
     for (old, new, role, is_refused) in [
         ("server", "server", by_name, false),
@@ -165,7 +168,7 @@ fn reload_keeps_a_working_certificate_instead_of_one_that_servers_refuse() {
             is_refused,
             "{old} to {new}: {role}"
         );
-        // Once the old one has expired, each step of a repair is accepted.
+        // Once the old certificate has expired, any replacement is accepted, so that a repair can take several steps.
         assert!(!refuses_reload(&before, &after, i64::MAX));
     }
 }
@@ -228,6 +231,7 @@ fn a_certificate_ends_with_the_intermediate_that_it_needs() {
     files.issue(&intermediate, "server", "renewed");
     params.not_after = rcgen::date_time_ymd(3001, 1, 1);
     let renewal = params.signed_by(&key, &root).unwrap().pem();
+
     for (name, more, is_needed) in [
         ("chained", "", true),
         ("server", "", false),
