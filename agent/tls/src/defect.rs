@@ -36,7 +36,7 @@ pub enum Defect {
     NotYetValid(PathBuf, String),
     /// The server's certificate in this file fails the verification that this server applies to other servers. The string is the
     /// reason.
-    #[error("agents with these settings refuse the certificate {} ({}): a server needs one of a CA in ca_file, followed by its intermediate certificates, and with verify_server_hostname for the name server.DATACENTER.DOMAIN", .0.display(), .1)]
+    #[error("agents with these settings refuse the certificate {} ({}): a server's certificate must be issued by a CA in ca_file and be followed by its intermediate certificates; with verify_server_hostname, it must also be valid for the name server.DATACENTER.DOMAIN", .0.display(), .1)]
     Unverified(PathBuf, String),
 }
 

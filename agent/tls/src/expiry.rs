@@ -17,7 +17,7 @@ const DAY: i64 = 86_400;
 const WARNING_PERIOD: i64 = 30 * DAY;
 
 /// The remedy that messages suggest for an expiring CA.
-pub const ROTATE_CA: &str = "add a new CA to the trusted ones of all agents, and after their reload replace the certificates of the old one";
+pub const ROTATE_CA: &str = "add a new CA to the trusted CAs of all agents, reload them, and replace the certificates that the old CA issued";
 
 /// A file with a certificate that this agent presents, or with its CA.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -363,7 +363,7 @@ impl Tls {
         let stream = PeekedStream::peek(stream).await?;
         if !is_handshake(stream.first()) {
             if active.settings.rpc.verify_incoming {
-                let why = "it does not use TLS, which verify_incoming requires";
+                let why = "the connection does not use TLS, which verify_incoming requires";
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
             }
             return Ok((Box::new(stream), Peer::Unidentified));

@@ -121,7 +121,7 @@ async fn connect(server: &Arc<Tls>, client: &Arc<Tls>) -> Result<Peer, String> {
         stream.flush().await?;
         match stream.read_u8().await? {
             b'd' => Ok(()),
-            other => Err(io::Error::other(format!("an answer {other}"))),
+            other => Err(io::Error::other(format!("unexpected response {other}"))),
         }
     };
     let (served, asked) = tokio::join!(serve, ask);

@@ -126,7 +126,7 @@ async fn agents_of_the_mesh_are_accepted_but_not_as_servers() {
 }
 
 #[tokio::test]
-async fn client_without_a_certificate_is_an_applicant() {
+async fn client_without_a_certificate_may_only_request_one() {
     let files = Files::new();
     let server = issuing_server(&files, "verify_incoming = true");
     let nobody = files.tls("ca", "", "verify_outgoing = true");

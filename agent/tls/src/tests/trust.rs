@@ -29,7 +29,7 @@ impl Files {
 }
 
 #[tokio::test]
-async fn only_a_valid_ca_vouches_for_others() {
+async fn only_certificates_issued_by_a_valid_ca_are_trusted() {
     let files = Files::new();
     let expired = files.trust("expired", |params| {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -191,7 +191,7 @@ async fn https_without_verify_incoming_serves_a_client_with_a_foreign_certificat
 }
 
 #[test]
-fn a_new_ca_with_the_same_subject_does_not_hide_the_end_of_the_old_one() {
+fn new_ca_with_the_same_subject_does_not_hide_the_old_cas_expiry() {
     let files = Files::new();
     let [old, _] = [2001, 3001].map(|year| {
         files.trust("same", |params| {
@@ -215,7 +215,7 @@ fn only_sessions_without_a_client_certificate_are_resumed() {
 }
 
 #[test]
-fn a_certificate_ends_with_the_intermediate_that_it_needs() {
+fn certificate_expires_with_its_required_intermediate() {
     let files = Files::new();
     let root_key = KeyPair::from_pem(&files.own.key).unwrap();
     let root = rcgen::Issuer::from_ca_cert_pem(&files.own.cert, root_key).unwrap();
