@@ -41,18 +41,18 @@ fn load(tls: &TlsInterface) -> Result<Vec<Trusted>, Error> {
 pub(super) fn own_issuer(tls: &TlsInterface) -> Option<Trusted> {
     let chain = files::certificates(tls.cert_file.as_ref()?).ok()?;
     let is_issuer = |trusted: &Trusted| {
-        let mut parsed = chain.iter().flat_map(|one| parse_x509_certificate(one));
+        let mut parsed = chain.iter().flat_map(|der| parse_x509_certificate(der));
         parse_x509_certificate(&trusted.certificate)
-            .is_ok_and(|(_, issuer)| parsed.any(|(_, one)| is_issued_by(&one, &issuer)))
+            .is_ok_and(|(_, issuer)| parsed.any(|(_, cert)| is_issued_by(&cert, &issuer)))
     };
-    let is_own = |one: &Trusted| chain.first() == Some(&one.certificate);
+    let is_own = |trusted: &Trusted| chain.first() == Some(&trusted.certificate);
     let best = load(tls)
         .ok()?
         .into_iter()
         .filter(is_issuer)
-        .max_by_key(|one| (is_own(one), one.is_ca, one.validity.ends));
+        .max_by_key(|trusted| (is_own(trusted), trusted.is_ca, trusted.validity.ends));
     // A self-signed certificate needs no CA.
-    best.filter(|one| !is_own(one))
+    best.filter(|trusted| !is_own(trusted))
 }
 
 /// The earliest expiry among the certificates of a chain, up to the first certificate with a trusted issuer. `None` if no issuer
@@ -61,7 +61,7 @@ pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Op
     let trusted = load(tls).ok()?;
     let chain: Vec<_> = chain
         .iter()
-        .flat_map(|one| parse_x509_certificate(one))
+        .flat_map(|der| parse_x509_certificate(der))
         .map(|(_, parsed)| parsed)
         .collect();
 
@@ -71,15 +71,15 @@ pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Op
         ends = ends.min(current.validity().not_after.timestamp());
         let mut issuers = trusted
             .iter()
-            .flat_map(|one| parse_x509_certificate(&one.certificate));
+            .flat_map(|ca| parse_x509_certificate(&ca.certificate));
         if issuers.any(|(_, issuer)| is_issued_by(current, &issuer)) {
             return Some(ends);
         }
         // A file may contain both an expired intermediate and its replacement.
         current = intermediates
             .iter()
-            .filter(|one| is_issued_by(current, one))
-            .max_by_key(|one| one.validity().not_after.timestamp())?;
+            .filter(|candidate| is_issued_by(current, candidate))
+            .max_by_key(|candidate| candidate.validity().not_after.timestamp())?;
     }
     None
 }
@@ -112,9 +112,11 @@ impl Verifier {
     /// Whether the presented certificate is itself a valid trusted CA, like one from `openssl req -x509`. Go accepts such a
     /// certificate, but webpki does not.
     fn is_valid_ca(&self, shown: &CertificateDer<'_>, now: UnixTime) -> bool {
-        self.authorities.iter().any(|one| {
-            let period = one.validity.begins..=one.validity.ends;
-            one.is_ca && one.certificate == *shown && period.contains(&now.as_secs().cast_signed())
+        self.authorities.iter().any(|trusted| {
+            let period = trusted.validity.begins..=trusted.validity.ends;
+            trusted.is_ca
+                && trusted.certificate == *shown
+                && period.contains(&now.as_secs().cast_signed())
         })
     }
 }

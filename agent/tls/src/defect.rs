@@ -46,7 +46,10 @@ pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> O
     let is_server = server_name.is_some();
     let now = ASN1Time::now().timestamp();
     let uses_tls = rpc.verify_outgoing || (is_server && rpc.verify_incoming);
-    let path = rpc.cert_file.as_ref().filter(|_| uses_tls)?;
+    if !uses_tls {
+        return None;
+    }
+    let path = rpc.cert_file.as_ref()?;
 
     match own_issuer(rpc) {
         Some(issuer) if !issuer.is_ca => return Some(Defect::NoCa(issuer.path)),
@@ -76,7 +79,10 @@ pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> O
     }
 
     // Only servers verify their own chain, because a client's certificate may come from a CA that only servers trust.
-    let name = server_name.filter(|_| rpc.verify_outgoing)?;
+    if !rpc.verify_outgoing {
+        return None;
+    }
+    let name = server_name?;
     let mut verifier = Verifier::load(rpc, crypto_provider().into()).ok()?;
     verifier.verifies_name = tls.verify_server_hostname;
     let at = now.max(begins);

@@ -41,8 +41,9 @@ impl Outgoing {
     /// Connects from this agent's bind address, because firewalls may block other source addresses.
     fn connect_tcp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
         let (lan, wan) = self.tls.sources;
-        let lookup = self.tls.datacenter_lookup.get().filter(|_| lan != wan);
-        let source = lookup.and_then(|find| find(addr)).map_or(lan, |_| wan);
+        let lookup = self.tls.datacenter_lookup.get();
+        let uses_wan = lan != wan && lookup.is_some_and(|find| find(addr).is_some());
+        let source = if uses_wan { wan } else { lan };
         let is_routable = !source.is_loopback() || addr.ip().is_loopback();
         if !source.is_unspecified() && source.is_ipv4() == addr.is_ipv4() && is_routable {
             self.net.connect_from(source, addr)

@@ -78,7 +78,7 @@ impl AsyncWrite for PeekedStream {
     ) -> Poll<io::Result<usize>> {
         // Usually there is only one record, and a plain write is cheaper than a vectored one.
         match bytes {
-            [one] => Pin::new(&mut self.stream).poll_write(cx, one),
+            [record] => Pin::new(&mut self.stream).poll_write(cx, record),
             bytes => Pin::new(&mut self.stream).poll_write_vectored(cx, bytes),
         }
     }

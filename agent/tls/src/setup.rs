@@ -156,7 +156,9 @@ pub(super) fn for_checks(
         ..ClientTls::default()
     };
     let mut config = Arc::unwrap_or_clone(files.load()?);
-    if let Some(own) = own.filter(|_| !tls.has_certificate()) {
+    if let Some(own) = own
+        && !tls.has_certificate()
+    {
         config.client_auth_cert_resolver = Arc::clone(own) as _;
     }
     // Each run must see the service's current certificate.
