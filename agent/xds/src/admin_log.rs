@@ -2,12 +2,13 @@
 
 use serde_json::{Value, json};
 
-/// The logger: that of `AccessLogs` if they are enabled, or else one that writes to `path`.
-/// A log that Envoy may reject is left out, because it would not start.
+/// Builds the access logger from `AccessLogs` if they are enabled, and otherwise a logger that writes to `path`. Settings that
+/// Envoy may reject are ignored, because they would prevent Envoy from starting.
 pub fn logger(logs: &Value, path: Option<&str>) -> Result<Option<Value>, String> {
     if logs["Enabled"] != true || crate::access_log_problem(logs).is_some() {
         return Ok(path.map(|path| file(json!({"path": path}))));
     }
+
     let format = format(logs)?;
     let stream = |name: &str, message: &str| {
         let message = format!("envoy.extensions.access_loggers.stream.v3.{message}");

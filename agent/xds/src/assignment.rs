@@ -1,7 +1,7 @@
 //! The endpoints of a cluster (`ClusterLoadAssignment`).
 //!
-//! They change far more often than anything else, and can be many. So they are encoded directly, not from JSON, and once
-//! for all proxies.
+//! Endpoints change far more often than other resources, and can be numerous. So they are encoded directly rather than from JSON,
+//! and only once for all proxies.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,8 +12,8 @@ use crate::facts::{Fact, Facts, Need};
 use crate::instances::{Instance, Instances, Network, Selection};
 use agent_state::CheckStatus;
 
-/// Envoy moves traffic to a failover target as soon as fewer than 100 / this many percent of the endpoints are healthy.
-/// With this value, that is when none is.
+/// Envoy's overprovisioning factor. Envoy starts to fail over when the healthy fraction of the endpoints drops below 100 divided
+/// by this value. With this value, that only happens when no endpoint is healthy.
 const OVERPROVISIONING_PERCENT: u32 = 1_000_000;
 
 /// Values of Envoy's `HealthStatus`.
@@ -23,19 +23,20 @@ const UNHEALTHY: u32 = 2;
 /// Where the endpoints of a cluster come from.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Assignment {
-    /// [`Need::Instances`]; `None` if it is not known which.
+    /// The [`Need::Instances`] that supply the endpoints; `None` if they could not be determined.
     pub(crate) instances: Option<Vec<Need>>,
     pub(crate) network: Network,
     /// The worst status with which an instance of the service gets traffic.
     pub(crate) worst: CheckStatus,
-    /// If `instances` are mesh gateways: the service behind them. Without a healthy instance, they count as unhealthy.
+    /// If `instances` are mesh gateways, the service behind them. The gateways count as unhealthy while that service has no
+    /// healthy instance.
     pub(crate) behind: Option<Box<Need>>,
-    /// Whether the cluster resolves host names instead. A proxy may still wait for the endpoints of an earlier version of
-    /// it, and reads no further cluster until it has them.
+    /// Whether the cluster resolves host names instead of using EDS. A proxy may still wait for the endpoints of an earlier
+    /// version of the cluster, and processes no further clusters until it has them.
     pub(crate) is_superseded: bool,
 }
 
-/// The resources that were made from one version of [`Instances`].
+/// The endpoint resources that were encoded from one version of [`Instances`].
 #[derive(Debug, Default)]
 pub(crate) struct Cache(Mutex<Vec<(Network, CheckStatus, Arc<Resource>)>>);
 
@@ -46,7 +47,7 @@ impl PartialEq for Cache {
 }
 
 impl Assignment {
-    /// The instances of a selection, unless they are critical.
+    /// An assignment that sends traffic to all non-critical instances of a selection.
     pub(crate) fn of(selection: Selection, network: Network) -> Self {
         Self {
             instances: Some(vec![Need::Instances(selection)]),
@@ -63,7 +64,7 @@ impl Assignment {
         instances.chain(self.behind.as_deref())
     }
 
-    /// Whether its instances could be read.
+    /// Whether the instances of this assignment could be read.
     pub(crate) fn is_known(&self, facts: &dyn Facts) -> bool {
         let is_known = |need: &Need| instances(facts, need).is_some();
         self.instances
@@ -76,7 +77,7 @@ impl Assignment {
         let Some(behind) = &self.behind else {
             return Some(self.worst);
         };
-        // The gateways may reach a datacenter whose servers this one does not.
+        // Treat an unknown service as healthy: the gateways may reach a datacenter that the local servers cannot reach.
         let is_up = instances(facts, behind)
             .is_none_or(|found| found.all.iter().any(|one| one.is_healthy(self.worst)));
         is_up.then_some(CheckStatus::Warning)
@@ -94,7 +95,7 @@ impl Assignment {
                 is_placeholder: true,
                 ..self.encode(cluster, &[], None)
             }),
-            // Those with an IP address may be none, which must not replace what a proxy has.
+            // There may be no instances with an IP address, and an empty list must not replace the proxy's current endpoints.
             (Some(found), _) if self.is_superseded => Arc::new(Resource {
                 is_placeholder: true,
                 ..self.encode(cluster, found, worst)
@@ -105,7 +106,7 @@ impl Assignment {
     }
 
     fn shared(&self, cluster: &str, found: &Instances, worst: CheckStatus) -> Arc<Resource> {
-        // A panic leaves no change half done.
+        // The cache is consistent even after a panic.
         let mut cache = (found.encoded.0.lock()).unwrap_or_else(PoisonError::into_inner);
         let known = cache.iter().find(|(network, status, resource)| {
             (*network, *status, &*resource.name) == (self.network, worst, cluster)
@@ -121,7 +122,8 @@ impl Assignment {
     fn encode(&self, cluster: &str, found: &[&Instances], worst: Option<CheckStatus>) -> Resource {
         let instances = found.iter().flat_map(|found| &found.all);
         let instances = instances.filter(|one| one.has_ip(self.network));
-        // Envoy keeps only the first endpoint with an address, so a dead registration would hide a live one.
+        // List healthy endpoints first: Envoy keeps only the first endpoint per address, so a dead registration could hide a live
+        // one.
         let is_healthy = |one: &&Instance| worst.is_some_and(|worst| one.is_healthy(worst));
         let (healthy, unhealthy): (Vec<&Instance>, Vec<&Instance>) =
             instances.partition(is_healthy);

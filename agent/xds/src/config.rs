@@ -16,14 +16,14 @@ use crate::subsets::Subsets;
 use agent_state::entries::{central_config, chain};
 use agent_state::{Service, topology};
 
-/// What the configuration of a proxy takes from the agent that serves it.
+/// The settings of the serving agent that affect a proxy's configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Agent {
-    /// Its datacenter.
+    /// The agent's datacenter.
     pub datacenter: String,
-    /// Its DNS domains, without the final dot.
+    /// The agent's DNS domains, without the trailing dot.
     pub domains: Vec<String>,
-    /// The address from which it runs health checks.
+    /// The address from which the agent runs health checks.
     pub address: IpAddr,
     /// Whether a connection is allowed if no intention applies.
     pub allows_by_default: bool,
@@ -35,11 +35,11 @@ pub struct Agent {
 
 /// The result of [`Config::build`].
 pub struct Built {
-    /// The facts that were asked for. When one of them changes, the configuration must be built again.
+    /// The facts that the build requested. When one of them changes, the configuration must be rebuilt.
     pub needs: BTreeSet<Need>,
-    /// `None` while a fact is missing.
+    /// The configuration; `None` while a fact is missing.
     pub config: Option<Config>,
-    /// Settings that are not applied, and facts that cannot be had. Each is a sentence for the log.
+    /// Log messages about settings that are not applied and facts that are unavailable.
     pub warnings: BTreeSet<String>,
 }
 
@@ -62,21 +62,21 @@ pub(crate) struct Builder<'a> {
     pub(crate) agent: &'a Agent,
     /// The registration of the proxy.
     pub(crate) service: &'a Service,
-    /// Its `Proxy`, merged with central configuration.
+    /// The registration's `Proxy`, merged with central configuration.
     pub(crate) proxy: &'a Proxy,
     /// The `mesh` entry.
     pub(crate) mesh: &'a Mesh,
     pub(crate) trust_domain: &'a str,
     /// The trusted roots, in PEM.
     pub(crate) roots: &'a str,
-    /// Those of earlier configurations.
+    /// The subsets that earlier configurations served.
     pub(crate) recent_subsets: &'a Subsets,
     pub(crate) subsets: Subsets,
     pub(crate) drafts: BTreeMap<(Kind, String), Draft>,
     pub(crate) assignments: BTreeMap<String, Assignment>,
 }
 
-/// The service that a proxy acts as, and that its token must be able to write; `None` if the service is no proxy.
+/// The service whose identity a proxy has, and to which its token needs write access; `None` if the service is not a proxy.
 pub fn identity(service: &Service) -> Option<&str> {
     match service.kind.as_str() {
         "connect-proxy" => Some(&service.mesh.as_ref()?.destination),
@@ -121,6 +121,7 @@ impl Config {
         else {
             return None;
         };
+
         let mut builder = Builder {
             view,
             agent,
@@ -137,6 +138,7 @@ impl Config {
         builder.check_tls(&mesh.tls.incoming);
         builder.check_tls(&mesh.tls.outgoing);
         proxies::build(&mut builder).filter(|()| view.is_complete())?;
+
         let mut config = Self {
             exposes_checks: proxy.expose.checks,
             subsets: std::mem::take(&mut builder.subsets),
@@ -152,7 +154,8 @@ impl Config {
                         .as_ref()
                         .is_some_and(|(_, one)| !one.is_superseded && !one.is_known(view.facts))
                     {
-                        // The proxy may have this cluster with host names, and another version would lose its endpoints.
+                        // The proxy's current version of this cluster may contain host names, and replacing it would lose those
+                        // endpoints.
                         resource = Arc::new(Resource {
                             is_placeholder: true,
                             ..Resource::clone(&resource)
@@ -168,7 +171,7 @@ impl Config {
     }
 }
 
-/// The `Proxy` of a registration, merged with central configuration if the agent does that.
+/// The `Proxy` of a registration, merged with central configuration if the agent has that enabled.
 pub(crate) fn merged(service: &Service, proxy: &Value, agent: &Agent, view: &View<'_>) -> Proxy {
     match identity(service) {
         Some(name) if agent.uses_central_config => {
@@ -179,7 +182,7 @@ pub(crate) fn merged(service: &Service, proxy: &Value, agent: &Agent, view: &Vie
 }
 
 impl<'a> Builder<'a> {
-    /// `Proxy.Config`.
+    /// The settings in `Proxy.Config`.
     pub(crate) fn settings(&self) -> &'a Settings {
         &self.proxy.config
     }
@@ -193,7 +196,8 @@ impl<'a> Builder<'a> {
         &self.agent.datacenter
     }
 
-    /// Adds a resource, unless there is one with its name. If Envoy rejects a listener, it gets it without telemetry.
+    /// Adds a resource, unless one with the same name exists. A listener gets a fallback without telemetry, in case Envoy rejects
+    /// it.
     pub(crate) fn add(&mut self, kind: Kind, json: Value) {
         if kind == Kind::Listener
             && let Some(fallback) = self.without_telemetry(&json)
@@ -208,7 +212,7 @@ impl<'a> Builder<'a> {
         self.add_draft(kind, draft);
     }
 
-    /// Adds a resource with what to send if Envoy rejects it.
+    /// Adds a resource, with a fallback to send if Envoy rejects it.
     pub(crate) fn add_with_fallback(&mut self, kind: Kind, json: Value, fallback: Value) {
         let draft = Draft {
             fallback: (fallback != json).then_some(fallback),
@@ -218,7 +222,7 @@ impl<'a> Builder<'a> {
         self.add_draft(kind, draft);
     }
 
-    /// Adds a resource that enforces intentions, with what to send if Envoy rejects it.
+    /// Adds a resource that enforces intentions, with a fallback to send if Envoy rejects it.
     pub(crate) fn add_with_intentions(&mut self, kind: Kind, json: Value, fallback: Value) {
         let draft = Draft {
             fallback: (fallback != json).then_some(fallback),

@@ -13,7 +13,7 @@ pub const METHOD: &str =
 /// A change of subscriptions, or the reply to a response.
 #[derive(Clone, PartialEq, Message)]
 pub struct DeltaDiscoveryRequest {
-    /// The proxy. Only the first request of a stream must have it.
+    /// Identifies the proxy. Required only in the first request of a stream.
     #[prost(message, optional, boxed, tag = "1")]
     pub node: Option<Box<Node>>,
     /// The type of resources.
@@ -28,7 +28,7 @@ pub struct DeltaDiscoveryRequest {
     /// The versions that the proxy has from an earlier stream, by name.
     #[prost(btree_map = "string, string", tag = "5")]
     pub initial_resource_versions: BTreeMap<String, String>,
-    /// The response that this request accepts or rejects.
+    /// The nonce of the response that this request accepts or rejects.
     #[prost(string, tag = "6")]
     pub response_nonce: String,
     /// Why that response was rejected.
@@ -42,7 +42,7 @@ pub struct Node {
     /// The service ID of the proxy.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Has `node_name` if the proxy is registered in the catalog instead of with an agent.
+    /// Node metadata. Contains `node_name` if the proxy is registered in the catalog instead of with an agent.
     #[prost(message, optional, tag = "3")]
     pub metadata: Option<prost_types::Struct>,
     /// The version of Envoy.
@@ -69,7 +69,7 @@ impl Node {
 /// A build of Envoy.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct BuildVersion {
-    /// Its version.
+    /// The version of the build.
     #[prost(message, optional, tag = "1")]
     pub version: Option<SemanticVersion>,
 }
@@ -77,13 +77,13 @@ pub struct BuildVersion {
 /// A version of Envoy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub struct SemanticVersion {
-    /// The first number.
+    /// The major version.
     #[prost(uint32, tag = "1")]
     pub major: u32,
-    /// The second number.
+    /// The minor version.
     #[prost(uint32, tag = "2")]
     pub minor: u32,
-    /// The third number.
+    /// The patch version.
     #[prost(uint32, tag = "3")]
     pub patch: u32,
 }
@@ -95,7 +95,7 @@ impl fmt::Display for SemanticVersion {
 }
 
 impl SemanticVersion {
-    /// The first release of the minor version in a text such as `1.36.2`.
+    /// Parses the major and minor version from a string such as `1.36.2`, and sets the patch version to 0.
     pub fn minor_of(text: &str) -> Option<Self> {
         let mut numbers = text.split('.').map_while(|number| number.parse().ok());
         Some(Self {
@@ -105,7 +105,7 @@ impl SemanticVersion {
         })
     }
 
-    /// The same of the oldest of [`ENVOY_VERSIONS`](crate::ENVOY_VERSIONS).
+    /// The oldest of [`ENVOY_VERSIONS`](crate::ENVOY_VERSIONS), with patch version 0.
     pub fn oldest_supported() -> Self {
         let [.., oldest] = crate::ENVOY_VERSIONS;
         Self::minor_of(oldest).unwrap_or_default()
@@ -126,7 +126,7 @@ pub struct DeltaDiscoveryResponse {
     /// New and changed resources.
     #[prost(message, repeated, tag = "2")]
     pub resources: Vec<Resource>,
-    /// Their type.
+    /// The type of the resources.
     #[prost(string, tag = "4")]
     pub type_url: String,
     /// Identifies the response in its stream.
@@ -140,13 +140,13 @@ pub struct DeltaDiscoveryResponse {
 /// A resource in a response.
 #[derive(Clone, PartialEq, Message)]
 pub struct Resource {
-    /// A hash of its content.
+    /// A hash of the resource's content.
     #[prost(string, tag = "1")]
     pub version: String,
-    /// Its content.
+    /// The encoded resource.
     #[prost(message, optional, tag = "2")]
     pub resource: Option<Any>,
-    /// Its name.
+    /// The name of the resource.
     #[prost(string, tag = "3")]
     pub name: String,
 }

@@ -9,50 +9,50 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Serialize
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-/// What precedes the name of a message in a type URL.
+/// The prefix of a type URL, before the message name.
 pub(crate) const TYPE_PREFIX: &str = "type.googleapis.com/";
 
-/// Size of most resources as JSON, at most.
+/// Initial buffer size for a resource's JSON. Most resources fit.
 const USUAL_JSON_BYTES: usize = 2048;
 
-/// Decoded when the first proxy connects.
+/// Envoy's protobuf descriptors, decoded when the first proxy connects.
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let descriptors = include_bytes!("../descriptors/envoy.binpb");
     DescriptorPool::decode(&descriptors[..]).expect("every test of this crate decodes them")
 });
 
-/// A type of resources.
+/// An xDS resource type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Certificates and roots (SDS).
     Secret,
-    /// CDS.
+    /// Clusters (CDS).
     Cluster,
-    /// EDS.
+    /// Endpoints (EDS).
     Endpoints,
-    /// LDS.
+    /// Listeners (LDS).
     Listener,
-    /// RDS.
+    /// Route configurations (RDS).
     Route,
 }
 
 /// An encoded resource.
 #[derive(Debug, Clone)]
 pub struct Resource {
-    /// Its type.
+    /// The type of the resource.
     pub kind: Kind,
-    /// Its name.
+    /// The name of the resource.
     pub name: Arc<str>,
-    /// A hash of its content, the same on every agent.
+    /// A hash of the content, which is the same on every agent.
     pub(crate) version: u128,
     pub(crate) bytes: Bytes,
-    /// Whether it stands for content that is not known, and must not replace what a proxy has.
+    /// Whether the real content is unknown. A placeholder must not replace a version that the proxy already has.
     pub(crate) is_placeholder: bool,
-    /// Whether it has the rules of intentions, whose changes wait for nothing else.
+    /// Whether the resource contains intention rules. Changes to those are sent without waiting for other resources.
     pub(crate) has_intentions: bool,
-    /// Whether it is a cluster that consists of other clusters.
+    /// Whether the resource is an aggregate cluster.
     pub(crate) is_aggregate: bool,
-    /// What is sent instead if Envoy rejects this resource.
+    /// The resource to send instead if Envoy rejects this one.
     pub(crate) fallback: Option<Arc<Resource>>,
 }
 
@@ -96,7 +96,7 @@ impl Kind {
         Self::Route,
     ];
 
-    /// Its name on the stream.
+    /// The type URL that identifies this type on the stream.
     pub fn type_url(self) -> &'static str {
         match self {
             Self::Secret => "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret",
@@ -107,7 +107,7 @@ impl Kind {
         }
     }
 
-    /// The type with this name on the stream.
+    /// The type with this type URL.
     pub fn of(type_url: &str) -> Option<Self> {
         let mut all = Self::ALL.into_iter();
         all.find(|kind| kind.type_url() == type_url)
@@ -116,7 +116,7 @@ impl Kind {
     /// Decodes a resource of this type into Envoy's JSON form.
     ///
     /// # Errors
-    /// If it is not one.
+    /// If the bytes are not a resource of this type.
     pub fn decode(self, bytes: &[u8]) -> Result<Value, Error> {
         to_json(&DynamicMessage::decode(self.descriptor(), bytes)?)
     }
@@ -141,7 +141,8 @@ pub(crate) fn to_json(message: &DynamicMessage) -> Result<Value, Error> {
 }
 
 impl Resource {
-    /// Whether it has intentions or certificates, which must reach a proxy even if other resources cannot be built.
+    /// Whether the resource contains intentions or certificates, which must reach a proxy even if other resources cannot be
+    /// built.
     pub fn is_urgent(&self) -> bool {
         self.has_intentions || self.kind == Kind::Secret
     }
@@ -175,6 +176,7 @@ impl Encoder {
         if let Some(Some(resource)) = known {
             return Ok(resource);
         }
+
         let encode = |json: &Value, version: u128| {
             let message = DynamicMessage::deserialize(kind.descriptor(), json)?;
             Ok::<_, Error>(Resource {
@@ -190,6 +192,7 @@ impl Encoder {
             fallback,
             ..encode(&draft.json, version)?
         });
+
         let mut known = self.known();
         if known.by_version.len() >= known.cleanup_at {
             known.by_version.retain(|_, one| one.strong_count() > 0);
@@ -200,7 +203,7 @@ impl Encoder {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        // A panic leaves no change half done.
+        // The map is consistent even after a panic.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -210,7 +213,7 @@ pub(crate) fn chain_name(prefix: &str, content: &Value) -> String {
     format!("{prefix}~{:032x}", hash(content.to_string().as_bytes()))
 }
 
-/// Nobody can make two resources with the same hash, which would give one proxy the resource of another.
+/// A cryptographic hash, because a crafted collision would give one proxy the resource of another.
 fn hash(content: &[u8]) -> u128 {
     let digest = Sha256::digest(content);
     let first = digest.iter().take(16);

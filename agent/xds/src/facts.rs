@@ -1,4 +1,4 @@
-//! What the configuration of a proxy depends on.
+//! The state that the configuration of a proxy depends on.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -11,49 +11,49 @@ use agent_state::ServiceGroup;
 use agent_state::entries::chain::{ChainRequest, EntryLookup};
 use agent_state::entries::gateways::GatewayService;
 
-/// A question about the state. Its answer is a [`Fact`].
+/// A query for part of the state. Its result is a [`Fact`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
-    /// [`Fact::Roots`].
+    /// Requests [`Fact::Roots`].
     Roots,
-    /// [`Fact::Leaf`].
+    /// Requests [`Fact::Leaf`].
     Leaf {
-        /// Whose identity it certifies.
+        /// The service that the certificate identifies.
         service: String,
-        /// DNS names that it is valid for, too.
+        /// Additional DNS names that the certificate must be valid for.
         hosts: Vec<String>,
     },
-    /// [`Fact::Entries`] with at most one entry.
+    /// Requests [`Fact::Entries`] with at most one entry.
     Entry {
-        /// Its kind.
+        /// The kind of the entry.
         kind: &'static str,
-        /// Its name.
+        /// The name of the entry.
         name: String,
     },
-    /// [`Fact::Entries`] of this kind.
+    /// Requests all [`Fact::Entries`] of this kind.
     Entries(&'static str),
-    /// [`Fact::Intentions`] that have this destination.
+    /// Requests the [`Fact::Intentions`] that have this destination.
     IntentionsTo(String),
-    /// [`Fact::Intentions`] that have this source.
+    /// Requests the [`Fact::Intentions`] that have this source.
     IntentionsFrom(String),
-    /// [`Fact::Chain`].
+    /// Requests [`Fact::Chain`].
     Chain(ChainRequest),
-    /// [`Fact::Instances`].
+    /// Requests [`Fact::Instances`].
     Instances(Selection),
-    /// [`Fact::GatewayServices`] of the gateway with this name.
+    /// Requests the [`Fact::GatewayServices`] of the gateway with this name.
     GatewayServices(String),
-    /// [`Fact::Names`] of services.
+    /// Requests the [`Fact::Names`] of services.
     Services {
-        /// Which of them.
+        /// The group of services to list.
         group: ServiceGroup,
-        /// Their datacenter.
+        /// The datacenter of the services.
         datacenter: String,
     },
-    /// [`Fact::Names`] of all datacenters.
+    /// Requests the [`Fact::Names`] of all datacenters.
     Datacenters,
 }
 
-/// The answer to a [`Need`]. It has no indexes, so that equal facts mean equal resources.
+/// The result of a [`Need`]. It contains no Raft indexes, so that equal facts mean equal resources.
 #[derive(Debug, PartialEq)]
 pub enum Fact {
     /// The CA of the mesh.
@@ -65,12 +65,12 @@ pub enum Fact {
     },
     /// The certificate of a service.
     Leaf {
-        /// In PEM, with its intermediate certificates.
+        /// The certificate in PEM, with its intermediate certificates.
         certificate: String,
-        /// In PEM.
+        /// The private key in PEM.
         private_key: String,
     },
-    /// Config entries as they are stored, which the merge with central configuration and the binding of routes need.
+    /// Config entries in their stored form, which is needed for merging central configuration and for binding routes.
     Entries(Vec<Value>),
     /// Intentions, by destination.
     Intentions(Vec<ServiceIntentions>),
@@ -133,7 +133,7 @@ impl<'a> View<'a> {
         self.is_complete.get()
     }
 
-    /// Reports a setting that is not applied. While a fact is unknown, that may be the only cause, so nothing is reported.
+    /// Reports a setting that is not applied. Nothing is reported while a fact is missing, because that may be the only cause.
     pub(crate) fn warn(&self, warning: impl Into<String>) {
         if self.is_complete() {
             self.warnings.borrow_mut().insert(warning.into());

@@ -9,18 +9,18 @@ use agent_state::{CheckStatus, ServiceHealth, topology};
 /// The tagged address under which consul-k8s registers the ClusterIP of a Service.
 const CLUSTER_IP: &str = "virtual";
 
-/// Which instances are meant.
+/// Selects a set of service instances.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Selection {
-    /// What `name` names.
+    /// How `name` is resolved to instances.
     pub source: Source,
-    /// A service or a prepared query.
+    /// The name of a service or a prepared query.
     pub name: String,
-    /// Where they are looked up.
+    /// The datacenter in which the instances are looked up.
     pub datacenter: String,
     /// The filter expression of a subset; may be empty.
     pub filter: String,
-    /// Whether transparent proxies may dial each of them by its own address.
+    /// Whether transparent proxies may dial each instance by its own address.
     pub is_dialed_directly: bool,
 }
 
@@ -58,13 +58,15 @@ pub struct Instances {
     pub(crate) encoded: crate::assignment::Cache,
 }
 
-/// What listeners and clusters may depend on. It stays the same when an instance fails or is added, as a rule.
+/// The properties of the instances that listeners and clusters may depend on. They usually stay the same when an instance fails
+/// or is added.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Shape {
-    /// Whose identity the instances have. Only for a prepared query does it differ from the selection.
+    /// The service identity of the instances. It differs from the selection's name only for a prepared query.
     pub(crate) service: String,
     pub(crate) datacenter: String,
-    /// All instances if one has a host name, which Envoy resolves only as part of a cluster.
+    /// All instances if any of them has a host name, otherwise empty. Envoy resolves host names only when they are inline in a
+    /// cluster.
     pub(crate) with_host_names: Vec<Instance>,
     /// ClusterIPs on Kubernetes.
     pub(crate) virtual_ips: BTreeSet<IpAddr>,
@@ -77,7 +79,7 @@ pub(crate) struct Instance {
     lan: (String, u16),
     wan: Option<(String, u16)>,
     status: CheckStatus,
-    /// For its status.
+    /// The instance's weight for its current status.
     weight: u32,
 }
 
@@ -96,7 +98,7 @@ impl Instances {
         datacenter: &str,
         rows: &[ServiceHealth],
     ) -> Self {
-        // The catalog ignores the case of names, but the check of a certificate does not.
+        // The catalog ignores the case of names, but certificate validation does not.
         let has_exact_name = rows.iter().any(|row| mesh_name(row) == Some(service));
         let is_wanted = |row: &&ServiceHealth| match selection.source {
             Source::MeshGateway => row.service.kind == "mesh-gateway",
@@ -105,6 +107,7 @@ impl Instances {
                 !has_exact_name || mesh_name(row).is_none_or(|name| name == service)
             }
         };
+
         let mut shape = Shape {
             service: service.to_owned(),
             datacenter: datacenter.to_owned(),
@@ -126,6 +129,7 @@ impl Instances {
             }
             all.push(instance);
         }
+
         let has_name = |one: &Instance| !one.has_ip(Network::Lan) || !one.has_ip(Network::Wan);
         if all.iter().any(has_name) {
             shape.with_host_names.clone_from(&all);
@@ -148,7 +152,7 @@ fn mesh_name(row: &ServiceHealth) -> Option<&str> {
 }
 
 fn is_dialed_directly(row: &ServiceHealth) -> bool {
-    // Most registrations need not be parsed.
+    // A cheap substring check avoids parsing most registrations.
     let mesh = row.service.mesh.as_ref();
     mesh.is_some_and(|mesh| mesh.proxy.contains("\"DialedDirectly\":true"))
         && (Proxy::from_json(&topology::proxy(&row.service)).transparent_proxy).dialed_directly
@@ -170,6 +174,7 @@ impl Instance {
                 .filter(|wan| own.is_none() && !wan.is_empty())
                 .map(|wan| (wan.clone(), service.port)),
         };
+
         let status = checks.iter().map(|check| check.status).max();
         let status = status.unwrap_or(CheckStatus::Passing);
         Self {
@@ -193,12 +198,12 @@ impl Instance {
         self.address(network).0.parse::<IpAddr>().is_ok()
     }
 
-    /// Whether it gets traffic while its status is at most `worst`.
+    /// Whether the instance gets traffic, if `worst` is the worst acceptable status.
     pub(crate) fn is_healthy(&self, worst: CheckStatus) -> bool {
         self.status <= worst && self.weight > 0
     }
 
-    /// Its weight within Consul's bounds.
+    /// The instance's weight, clamped to Consul's bounds.
     pub(crate) fn weight(&self) -> u32 {
         self.weight.clamp(1, 128)
     }

@@ -1,15 +1,15 @@
 //! Envoy's resources as a function of the state, and the state machine of the stream that delivers them. Pure.
 //!
-//! [`Config::build`] turns the registration of a proxy and [`Facts`] into resources in Envoy's JSON form, and tells which
-//! facts it needs. An [`Encoder`] turns them into protobuf. A [`Stream`] decides what to send, and when.
+//! [`Config::build`] turns the registration of a proxy and [`Facts`] into resources in Envoy's JSON form, and reports which facts
+//! it needs. An [`Encoder`] turns the resources into protobuf. A [`Stream`] decides what to send, and when.
 
-// What goes in.
+// Inputs.
 pub mod admin_log;
 mod facts;
 mod instances;
 mod model;
 
-// From there to resources: one module for each kind of proxy, and the parts that they share.
+// Building resources: one module for each kind of proxy, and the parts that they share.
 mod config;
 mod fields;
 mod parts;
@@ -17,7 +17,7 @@ mod proxies;
 mod subsets;
 mod warnings;
 
-// From resources to Envoy.
+// Delivering resources to Envoy.
 mod assignment;
 pub mod discovery;
 mod encode;

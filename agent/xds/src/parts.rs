@@ -66,20 +66,20 @@ pub(crate) fn socket_address(host: &str, port: u32) -> Value {
     json!({"socket_address": {"address": host, "port_value": port}})
 }
 
-/// The range with one address.
+/// A CIDR range that contains only this address.
 pub(crate) fn single_address(ip: IpAddr) -> Value {
     json!({"address_prefix": ip, "prefix_len": if ip.is_ipv4() { 32 } else { 128 }})
 }
 
 impl Builder<'_> {
-    /// Tells Envoy to get a resource from this stream.
+    /// The config source that tells Envoy to fetch a resource from this stream.
     fn source(&self) -> Value {
         let timeout = self.settings().xds_fetch_timeout_ms.map(seconds);
         json!({"ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": timeout})
     }
 
-    /// The same for routes, which Envoy waits for without a limit unless one is set. After the limit, a listener that
-    /// responds with 404 would replace one that works.
+    /// The config source for routes, which has no fetch timeout unless one is configured. After a timeout, a listener that
+    /// responds with 404 would replace a working one.
     fn source_of_routes(&self) -> Value {
         let mut source = self.source();
         if source["initial_fetch_timeout"].is_null() {

@@ -11,7 +11,8 @@ mod upstreams;
 
 use crate::config::Builder;
 
-/// Adds all resources of a proxy. `None` if it lacks something without which it must keep what it has.
+/// Adds all resources of a proxy. Returns `None` if something essential is missing, so that the proxy must keep its current
+/// configuration.
 pub(crate) fn build(builder: &mut Builder<'_>) -> Option<()> {
     match builder.service.kind.as_str() {
         "connect-proxy" => sidecar::build(builder),

@@ -1,7 +1,7 @@
 //! The state machine of one delta ADS stream: which resources to send, and in which order.
 //!
-//! docs/internals/mesh.md lists what it promises Envoy, and `stream/model.rs` checks that. One response of each type is
-//! unacknowledged at most, so a slow proxy skips versions instead of queueing them.
+//! docs/internals/mesh.md lists the stream's guarantees to Envoy, and `stream/model.rs` checks them. At most one response of each
+//! type is unacknowledged, so a slow proxy skips versions instead of queueing them.
 //!
 //! Known limits:
 //! - If Envoy rejects a route while a draining filter chain keeps an old version, the listener runs the old version.
@@ -24,30 +24,30 @@ use crate::discovery::{self, Any, DeltaDiscoveryRequest, DeltaDiscoveryResponse}
 use crate::encode::{Kind, Resource};
 use subscription::{Backlog, Batch, Slot, Subscription};
 
-/// Most names of one type that a proxy may subscribe to or report, beyond those that it is configured with.
+/// Maximum number of names per type that a proxy may subscribe to or report, beyond those in its configuration.
 const OTHER_NAMES_MAX: usize = 100_000;
 const OTHER_NAMES_BYTES_MAX: usize = 16 << 20;
 
-/// What a proxy should have, and what it has.
+/// The desired and the delivered resources of one proxy.
 #[derive(Default)]
 pub struct Stream {
-    /// By [`Kind`].
+    /// One subscription per resource type, indexed by [`Kind`].
     types: [Subscription; 5],
     /// Whether the resources are known. Until then a proxy keeps those of an earlier stream.
     is_configured: bool,
     /// Whether the proxy has initialised its first clusters.
     is_running: bool,
-    /// Whether it has replied to a response.
+    /// Whether the proxy has replied to any response.
     has_replied: bool,
     responses: u64,
     /// Counts the changes of the wanted resources.
     generation: u64,
 }
 
-/// Resources that a proxy has refused.
+/// A resource that a proxy has rejected.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// Their type.
+    /// The type of the resource.
     pub kind: Kind,
     /// The name of the resource; empty if a removal was refused.
     pub name: Arc<str>,
@@ -57,7 +57,7 @@ pub struct Rejection {
     pub has_fallback: bool,
 }
 
-/// A proxy has named more resources than any configuration has.
+/// A proxy has requested more unknown resources than any valid configuration could have.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the proxy asks for more than {OTHER_NAMES_MAX} unknown resources of one type, or 16 MiB of their names"
@@ -75,12 +75,13 @@ impl Stream {
         let may_subscribe = self.of(Kind::Cluster).is_answered && !self.is_running
             || self.of(Kind::Cluster).is_in_flight()
             || self.of(Kind::Listener).is_in_flight();
+
         for (kind, subscription) in Kind::ALL.into_iter().zip(&mut self.types) {
             let is_awaited = matches!(kind, Kind::Endpoints | Kind::Secret);
             subscription.slots_mut().retain(|name, slot| {
                 match resources.remove(&(kind, name.clone())) {
                     Some(resource) => slot.want(resource, generation),
-                    // A cluster or listener of the last configuration may still need it to finish warming.
+                    // A cluster or listener of the previous configuration may still need this resource to finish warming.
                     None if is_awaited && (slot.is_subscribed || may_subscribe) => {}
                     None => slot.unwant(generation),
                 }
@@ -97,8 +98,8 @@ impl Stream {
         self.want(resource);
     }
 
-    /// Sends rejected clusters and listeners again, unless a fallback has replaced them. The cause may be a port or a file.
-    /// Secrets are sent again only if one has.
+    /// Resends rejected clusters and listeners that have no active fallback, because the cause, such as a busy port or a missing
+    /// file, may be gone. Secrets are resent only if a fallback has replaced them.
     pub fn retry_rejected(&mut self) {
         self.types[Kind::Secret as usize].retry_replaced();
         self.types[Kind::Cluster as usize].retry();
@@ -134,10 +135,12 @@ impl Stream {
         let rejection = self.types[kind as usize].receive(kind, request);
         let is_reply = !request.response_nonce.is_empty();
         self.has_replied |= is_reply;
-        // Envoy asks for listeners once its clusters are initialised. With a bootstrap that has no LDS, its replies show it.
+        // Envoy requests listeners once its clusters are initialised. If the bootstrap has no LDS, infer that from its other
+        // replies.
         self.is_running = self.is_running
             || kind == Kind::Listener
             || is_reply && kind != Kind::Cluster && self.has_endpoints_and_secrets();
+
         if request.resource_names_subscribe.is_empty()
             && request.initial_resource_versions.is_empty()
         {
@@ -178,7 +181,7 @@ impl Stream {
         endpoints.is_started && is_done(endpoints) && is_done(secrets)
     }
 
-    /// Which changes of these clusters the proxy has yet to reply to. Envoy acknowledges a cluster when it is warm.
+    /// The unacknowledged changes to the relevant clusters. Envoy acknowledges a cluster when it is warm.
     fn cluster_backlog(&self, is_relevant: impl Fn(&Resource) -> bool) -> Backlog {
         let clusters = self.of(Kind::Cluster);
         if !clusters.is_started || self.lacks_endpoints() {
@@ -187,13 +190,14 @@ impl Stream {
         clusters.backlog(is_relevant)
     }
 
-    /// Whether a cluster has finished warming without its endpoints, which are known by now.
+    /// Whether any cluster lacks endpoints that are now known but have never been sent.
     fn lacks_endpoints(&self) -> bool {
         let mut unsent = self.of(Kind::Endpoints).unsent();
         unsent.any(|(slot, _)| !slot.is_sent())
     }
 
-    /// Whether the proxy runs the current listeners and routes, and has rejected no cluster, so that none refers to an unwanted cluster.
+    /// Whether no resource can refer to a removed cluster any more: the proxy runs the current listeners and routes, and has
+    /// rejected no cluster.
     fn are_references_current(&self) -> bool {
         let listeners = self.of(Kind::Listener);
         let parts = [Kind::Listener, Kind::Route, Kind::Secret];
@@ -204,8 +208,8 @@ impl Stream {
             && parts.all(|part| self.is_known(part) && part.is_applied())
     }
 
-    /// Whether the proxy's subscriptions of a type are known. On a new stream, the first request of a type may still be on
-    /// its way. It precedes every reply.
+    /// Whether the proxy's subscriptions of a type are known. On a new stream, the first request of a type may still be in
+    /// flight, but it always arrives before the proxy's first reply.
     fn is_known(&self, subscription: &Subscription) -> bool {
         subscription.is_started || subscription.slots().is_empty() || self.has_replied
     }
@@ -228,14 +232,15 @@ impl Stream {
         if !is_due && unsent.is_empty() && removed.is_empty() {
             return None;
         }
+
         match kind {
-            // Envoy never finishes its start if a cluster that it is initialising is replaced by one of another type.
+            // Envoy never finishes starting if a cluster that it is initialising is replaced by a cluster of another type.
             Kind::Cluster if !self.is_running && subscription.is_answered => return None,
             Kind::Cluster => {
                 let backlog = self.cluster_backlog(|_| true);
                 let is_unused = self.are_references_current();
                 removed.retain(|name| is_unused && backlog.follows(&subscription.slots()[name]));
-                // An aggregate cluster does not warm: it would take over before its members have endpoints.
+                // An aggregate cluster does not warm, so hold it back until its members have endpoints.
                 let members = self.cluster_backlog(|one| !one.is_aggregate);
                 if self.is_running {
                     unsent.retain(|(slot, one)| !one.is_aggregate || members.admits(slot));
@@ -251,13 +256,16 @@ impl Stream {
                 is_due &= backlog.is_empty() && !self.of(Kind::Cluster).awaits_first_response();
                 if kind == Kind::Listener && !unsent.is_empty() && self.may_have_stale_route() {
                     unsent.retain(|(slot, one)| one.has_intentions && is_needed(slot));
-                    // If nothing else is sent, an empty response brings the reply.
+                    // If nothing else has been sent, send an empty response to prompt a reply, after which the route
+                    // subscriptions are known.
                     is_due = self.responses == 0 && !self.is_known(self.of(Kind::Route));
                 }
             }
             Kind::Endpoints | Kind::Secret => {}
         }
-        // Envoy rejects other secrets of a listener as long as it holds a bad one: that is replaced before any other is sent.
+
+        // While Envoy holds a bad secret, it rejects the listener's other secrets too. So replace the bad secret before sending
+        // any other.
         let is_doubtful = |one: &Resource| kind == Kind::Secret && one.fallback.is_some();
         let alone = (unsent.iter().find(|(slot, _)| slot.is_replaced())).or_else(|| {
             unsent
@@ -286,7 +294,8 @@ impl Stream {
             nonce: self.responses.to_string(),
             removed_resources: removed.iter().map(|name| name.to_string()).collect(),
         };
-        // Envoy builds a changed cluster or listener anew, and lets it wait for its endpoints or routes.
+
+        // Envoy rebuilds a changed cluster or listener, which then waits for its endpoints or routes, so these must be resent.
         let [_, _, endpoints, _, routes] = &mut self.types;
         match kind {
             Kind::Cluster => resources.iter().for_each(|cluster| {

@@ -1,4 +1,5 @@
-//! The subsets that a gateway serves. Callers learn of a removal at their own pace, so it serves a removed one for a while.
+//! The subsets that a gateway serves. Calling proxies learn of a removal with some delay, so the gateway serves a removed subset
+//! for a grace period.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,10 +7,11 @@ use std::time::Duration;
 use crate::config::Builder;
 use crate::model::{ServiceResolver, Subset};
 
-/// How long a gateway serves a removed subset. Callers normally follow within a second.
+/// How long a gateway serves a removed subset. Calling proxies normally catch up within a second.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
 
-/// Subsets by service and name, each with the end of its grace period if it was removed. Times count from any fixed one.
+/// Subsets by service and name, each with the end of its grace period if it was removed. Times are relative to an arbitrary fixed
+/// epoch.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Subsets(BTreeMap<(String, String), (Subset, Option<Duration>)>);
 
@@ -22,7 +24,7 @@ impl Subsets {
         self.0.extend(current.0);
     }
 
-    /// Forgets those whose grace period has ended. Returns whether there were any.
+    /// Removes the subsets whose grace period has ended. Returns whether there were any.
     pub fn expire(&mut self, now: Duration) -> bool {
         let before = self.0.len();
         self.0.retain(|_, (_, end)| end.is_none_or(|end| end > now));
@@ -36,7 +38,7 @@ impl Subsets {
 }
 
 impl Builder<'_> {
-    /// All instances of a service, with an empty name, and then its current and its recently removed subsets.
+    /// Returns an unnamed subset for all instances of a service, plus its current and recently removed subsets.
     pub(crate) fn served_subsets(
         &mut self,
         service: &str,

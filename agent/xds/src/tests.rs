@@ -1,4 +1,4 @@
-//! A small mesh that answers the needs of proxies, for the tests of this crate.
+//! A small in-memory mesh that supplies the facts for proxies in this crate's tests.
 
 mod endpoints;
 mod fields;
@@ -31,9 +31,9 @@ pub(crate) struct World {
     pub(crate) recent_subsets: Subsets,
 }
 
-/// What a proxy gets.
+/// The resources and warnings that were built for a proxy.
 pub(crate) struct Served {
-    /// As Envoy decodes them.
+    /// The resources in JSON form, as Envoy decodes them.
     pub(crate) resources: BTreeMap<(Kind, String), Value>,
     pub(crate) encoded: Vec<Arc<Resource>>,
     pub(crate) warnings: BTreeSet<String>,
@@ -114,7 +114,7 @@ impl World {
         self
     }
 
-    /// Reads what a proxy asks for, until its configuration is complete.
+    /// Builds a proxy's configuration, supplying the requested facts until it is complete.
     pub(crate) fn serve(&self, service: &Service) -> Served {
         self.try_serve(service).expect("a configuration")
     }
@@ -131,7 +131,7 @@ impl World {
         })
     }
 
-    /// The last result, and its resources with the endpoints.
+    /// Returns the result of the final build, and its resources including the endpoints.
     pub(crate) fn build(
         &self,
         service: &Service,
@@ -284,7 +284,7 @@ impl EntryLookup for World {
 }
 
 impl Served {
-    /// The one resource whose name starts like this.
+    /// Returns the only resource whose name starts with `prefix`.
     pub(crate) fn get(&self, kind: Kind, prefix: &str) -> &Value {
         let names = self.names(kind);
         let found: Vec<_> = names

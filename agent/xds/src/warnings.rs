@@ -69,7 +69,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("tcp-route", "Parents|Services.*.Namespace|Partition", NOT_BOUND),
 ];
 
-/// One sentence for each field of an entry that proxies do not apply. The entry is in its stored form.
+/// Returns a warning for each field of an entry that proxies do not apply. The entry is in its stored form.
 pub fn entry_warnings(entry: &Value) -> Vec<String> {
     let mut warnings = unsupported(entry);
     warnings.extend(values::unknown(entry));
@@ -245,7 +245,8 @@ fn of_http_route(route: &GatewayRoute) -> Vec<String> {
     warnings
 }
 
-/// Versions and cipher suites that are not valid, or without effect. `has_certificate`: one besides those of `settings`.
+/// Warns about TLS versions and cipher suites that are invalid or have no effect. `has_certificate` is whether the listener has a
+/// certificate apart from those in `settings`.
 fn of_listener_tls(at: usize, settings: &Tls, has_certificate: bool) -> Option<String> {
     let problem = match has_certificate || settings.enabled || settings.sds.cert_resource.is_some()
     {
@@ -258,7 +259,8 @@ fn of_listener_tls(at: usize, settings: &Tls, has_certificate: bool) -> Option<S
     Some(format!("Listeners[{at}]: {problem}"))
 }
 
-/// The places at which a path leads to a value that asks for more than what proxies do anyway.
+/// Finds the values that match a path pattern, each with its concrete path. Skips empty values, and values that only request the
+/// default behaviour.
 fn places<'a>(root: &'a Value, path: &str) -> Vec<(String, &'a Value)> {
     let mut found = vec![(String::new(), root)];
     for step in path.split('.') {
@@ -284,6 +286,7 @@ fn places<'a>(root: &'a Value, path: &str) -> Vec<(String, &'a Value)> {
         }
         found = next;
     }
+
     let is_default = |place: &str, value: &Value| match place.rsplit('.').next() {
         Some("Namespace" | "Partition") => {
             value == "default" || value == "*" && place.starts_with(".Sources[")

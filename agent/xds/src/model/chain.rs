@@ -27,7 +27,7 @@ records! {
 
     /// A router, a splitter or a resolver: one of the first three fields is set.
     pub(crate) struct Node {
-        /// The last one matches all requests.
+        /// The routes of a router. The last route matches all requests.
         routes: Vec<RouteStep>,
         splits: Vec<Split>,
         resolver: Resolver,
@@ -74,7 +74,7 @@ impl Chain {
     /// Reads the answer to a query for a chain.
     ///
     /// # Errors
-    /// If it is not JSON.
+    /// If the response is not valid JSON.
     pub fn parse(json: &str) -> Result<Self, serde_json::Error> {
         let answer = serde_json::from_str(json)?;
         Ok(Self::read_field(&answer, "Chain").unwrap_or_default())
@@ -95,7 +95,7 @@ impl Chain {
         nodes.filter(|node| !node.resolver.target.is_empty())
     }
 
-    /// The target of a resolver node, and then those of its failover.
+    /// The primary target of a resolver node, followed by its failover targets.
     pub(crate) fn targets_of(&self, Node { resolver, .. }: &Node) -> Vec<&Target> {
         let ids = [&resolver.target].into_iter();
         let ids = ids.chain(&resolver.failover.targets);
@@ -117,7 +117,7 @@ impl Chain {
         all.filter_map(|address| address.parse().ok())
     }
 
-    /// The prefix of the metrics of its listener, which the tags of the bootstrap configuration take apart.
+    /// The metrics prefix of the chain's listener. The bootstrap configuration extracts tags from it.
     pub(crate) fn stat_prefix(&self) -> String {
         let service = &self.service_name;
         let datacenter = &self.datacenter;

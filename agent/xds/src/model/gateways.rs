@@ -7,7 +7,7 @@ use super::{Entry, HeaderChanges, Headers, Jwt, Limits, PassiveHealthCheck, Retr
 use agent_state::entries::gateways::{INGRESS, TERMINATING};
 
 records! {
-    /// The `mesh` entry has only the last three fields.
+    /// TLS settings of a gateway or the mesh. The `mesh` entry has only the last three fields.
     pub(crate) struct Tls {
         enabled: bool,
         sds: Sds,
@@ -57,7 +57,8 @@ records! {
         services: Vec<LinkedService>,
     }
 
-    /// Its other fields come with the gateway's services, in which the wildcard is expanded.
+    /// A service of a terminating gateway. The other fields are read from the gateway's service list, in which the wildcard is
+    /// expanded.
     pub(crate) struct LinkedService {
         name: String,
         ca_file: String,
@@ -125,7 +126,7 @@ records! {
         query: Vec<Comparison>,
     }
 
-    /// That of a path has no name, and only that of a header can be inverted.
+    /// Matches a path, header or query parameter. A path match has no name, and only a header match can be inverted.
     pub(crate) struct Comparison {
         r#match: String,
         name: String,
@@ -173,14 +174,14 @@ impl Entry for TerminatingGateway {
 }
 
 impl Tls {
-    /// Whether it has a version or a cipher suite.
+    /// Whether a TLS version or a cipher suite is set.
     pub(crate) fn has_parameters(&self) -> bool {
         self.tls_min_version.is_some()
             || self.tls_max_version.is_some()
             || !self.cipher_suites.is_empty()
     }
 
-    /// With the defaults for the fields that are not set.
+    /// Returns these settings, with unset fields taken from `defaults`.
     pub(crate) fn or(&self, defaults: &Self) -> Self {
         let or = |own: &Option<String>, default: &Option<String>| own.clone().or(default.clone());
         let suites = Some(&self.cipher_suites).filter(|suites| !suites.is_empty());
@@ -198,7 +199,7 @@ impl Tls {
 }
 
 impl ApiGateway {
-    /// The TLS of a listener, with the gateway's as defaults.
+    /// The TLS settings of a listener, with the gateway's settings as defaults.
     pub(crate) fn tls_of(&self, ApiListener { tls, .. }: &ApiListener) -> Tls {
         let mut own = Tls {
             enabled: false,
@@ -214,13 +215,13 @@ impl ApiGateway {
 }
 
 impl GatewayRoute {
-    /// All services that it leads to.
+    /// All services that the route forwards to.
     pub(crate) fn all_services(&self) -> impl Iterator<Item = &RoutedService> {
         let of_rules = self.rules.iter().flat_map(|rule| &rule.services);
         of_rules.chain(&self.services)
     }
 
-    /// The certificate of its services, if they have one of their own.
+    /// The SDS certificate of the route's services, if they specify one.
     pub(crate) fn certificate(&self) -> Option<&Sds> {
         let mut blocks = self.all_services().map(|service| &service.tls.sds);
         blocks.find(|sds| sds.cert_resource.is_some())

@@ -17,7 +17,7 @@ records! {
     pub(crate) struct Source {
         name: String,
         scope: Flat<Scope>,
-        /// `None` if the permissions decide.
+        /// The action for connections; `None` if `permissions` decide per request.
         action: Option<Action>,
         permissions: Vec<Permission>,
     }

@@ -31,7 +31,7 @@ records! {
         envoy_listener_tracing_json: Option<String>,
         envoy_dns_discovery_type: String,
 
-        // Of sidecars.
+        // Sidecar settings.
         protocol: String,
         bind_address: Option<String>,
         bind_port: Option<NonZeroU32>,
@@ -43,7 +43,7 @@ records! {
         envoy_public_listener_json: Option<String>,
         envoy_local_cluster_json: Option<String>,
 
-        // Of gateways.
+        // Gateway settings.
         connect_timeout_ms: Option<Millis>,
         limits: Limits,
         passive_health_check: Option<PassiveHealthCheck>,
@@ -55,7 +55,7 @@ records! {
         envoy_gateway_remote_tcp_keepalive_interval: Option<NonZeroU32>,
         envoy_gateway_remote_tcp_keepalive_probes: Option<NonZeroU32>,
 
-        // Older names of three of those.
+        // Older names of three gateway settings.
         envoy_mesh_gateway_no_default_bind: bool,
         envoy_mesh_gateway_bind_tagged_addresses: bool,
         envoy_mesh_gateway_bind_addresses: Pairs<Address>,
@@ -185,7 +185,7 @@ impl Limits {
 }
 
 impl PassiveHealthCheck {
-    /// With the defaults for the fields that are not set.
+    /// Returns these settings, with unset fields taken from `defaults`.
     pub(crate) fn or(&self, defaults: &Self) -> Self {
         Self {
             interval: self.interval.or(defaults.interval),
@@ -217,7 +217,7 @@ impl ExposedPath {
 }
 
 impl Extension {
-    /// Whether a service must not run without it.
+    /// Whether a service must not run without this extension.
     pub(crate) fn is_needed(&self) -> bool {
         self.required || self.name == EXTERNAL_AUTHORIZATION
     }

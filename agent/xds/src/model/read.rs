@@ -1,7 +1,7 @@
 //! Reads structs from JSON as leniently as Consul reads `Proxy.Config`, and never fails.
 //!
-//! Keys match in any case, with or without underscores. Numbers and switches may be strings, and HCL makes a list of a
-//! block. A field that is missing or has another type is empty, so that it takes no other field with it.
+//! Keys match in any case, with or without underscores. Numbers and booleans may be strings, and a block may be a list, as HCL
+//! produces it. A field that is missing or has the wrong type gets its default, and does not affect other fields.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -58,10 +58,10 @@ macro_rules! records {
 }
 pub(super) use records;
 
-/// A map with keys that users choose, in their order.
+/// A map with user-defined keys that preserves their order.
 pub(crate) type Pairs<T> = Vec<(String, T)>;
 
-/// Fields that several structs have among their own.
+/// A struct whose fields are read from the enclosing object, like serde's `flatten`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Flat<T>(T);
 
@@ -75,14 +75,14 @@ impl From<Millis> for Duration {
     }
 }
 
-/// The limit of a request. A negative duration turns it off.
+/// A request timeout. A negative duration disables it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timeout {
     After(Duration),
     Never,
 }
 
-/// For Envoy, zero is no limit.
+/// For Envoy, zero means no timeout.
 impl From<Timeout> for Duration {
     fn from(timeout: Timeout) -> Self {
         match timeout {
@@ -100,7 +100,7 @@ impl<T> Deref for Flat<T> {
     }
 }
 
-/// The object that a value is, or that is the first of a list.
+/// Returns a block's object: the value itself, or the first element if the value is a list.
 pub(super) fn block(json: &Value) -> Option<&Value> {
     Some(json.get(0).unwrap_or(json)).filter(|one| one.is_object())
 }
@@ -141,7 +141,7 @@ impl<T: Read + Default> Read for BTreeMap<String, T> {
     }
 }
 
-/// An empty string is not set.
+/// An empty string counts as unset.
 impl Read for String {
     fn read(json: &Value) -> Option<Self> {
         let text = json.as_str().filter(|text| !text.is_empty());
@@ -161,7 +161,7 @@ impl Read for f64 {
     }
 }
 
-/// Greater numbers are limited to the 32 bits that Envoy's fields have.
+/// Larger numbers saturate, because Envoy's fields have 32 bits.
 impl Read for u32 {
     fn read(json: &Value) -> Option<Self> {
         let number = f64::read(json)?;
@@ -181,7 +181,7 @@ impl Read for Millis {
     }
 }
 
-/// From Go's notation or from nanoseconds. Zero is not set.
+/// Reads a Go duration string or a number of nanoseconds. Zero counts as unset.
 impl Read for Duration {
     fn read(json: &Value) -> Option<Self> {
         let found = match json {

@@ -79,7 +79,7 @@ records! {
         remove: Vec<String>,
     }
 
-    /// What gateways take from a `service-resolver` without a discovery chain.
+    /// The fields of a `service-resolver` that gateways read directly, without a discovery chain.
     pub(crate) struct ServiceResolver {
         subsets: Pairs<Subset>,
         connect_timeout: Option<Duration>,
@@ -136,7 +136,7 @@ impl Entry for ServiceResolver {
 }
 
 impl ServiceResolver {
-    /// All instances, with an empty name, and then each subset.
+    /// Yields an unnamed subset for all instances, and then each defined subset.
     pub(crate) fn all_and_subsets(&self) -> impl Iterator<Item = (&str, &Subset)> {
         static ALL: Subset = Subset {
             filter: String::new(),
@@ -148,7 +148,7 @@ impl ServiceResolver {
 }
 
 impl LoadBalancer {
-    /// Whether it chooses an instance by a hash of the request.
+    /// Whether the policy chooses an instance by a hash of the request.
     pub(crate) fn is_hashing(&self) -> bool {
         matches!(self.policy.as_str(), "ring_hash" | "maglev")
     }

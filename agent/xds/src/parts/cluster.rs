@@ -15,7 +15,7 @@ use crate::instances::{Network, Selection, Source};
 use crate::model::{Limits, LoadBalancer, PassiveHealthCheck, Subset};
 use agent_state::{CheckStatus, ServiceGroup};
 
-/// Consul's default.
+/// Default connect timeout, as in Consul.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster that has no endpoints yet.
@@ -129,6 +129,7 @@ impl Builder<'_> {
                 "Envoy reserves the name {name:?}: rename that service or subset"
             ));
         }
+
         // Without this, Envoy sends traffic to unhealthy endpoints once they are the majority.
         cluster["common_lb_config"] = json!({"healthy_panic_threshold": {}});
         match self.with_host_names(&assignment) {
@@ -177,7 +178,7 @@ impl Builder<'_> {
         }
     }
 
-    /// The healthy endpoints, if an instance has a host name. Records the needs of the assignment in any case.
+    /// Returns the healthy endpoints if any instance has a host name. Always records the needs of the assignment.
     fn with_host_names(&self, assignment: &Assignment) -> Option<Vec<Value>> {
         let network = assignment.network;
         let mut instances = Vec::new();
@@ -194,6 +195,7 @@ impl Builder<'_> {
                 );
             }
         }
+
         if instances.iter().all(|one| one.has_ip(network)) {
             return None;
         }
@@ -214,7 +216,7 @@ impl Builder<'_> {
 /// Which addresses of a host name become endpoints.
 #[derive(PartialEq)]
 enum Addresses {
-    /// Connections stay open when the address changes, which suits large services on the internet.
+    /// Only the first address. Connections stay open when it changes, which suits large services on the internet.
     First,
     All,
 }

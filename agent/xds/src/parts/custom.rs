@@ -10,8 +10,8 @@ use crate::model::Settings;
 
 const TRACING: &str = "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.Tracing";
 
-/// The resource in the text of a key, with the field names of Envoy's documentation. `None`, with a warning, if it is not
-/// valid.
+/// Parses the resource in the value of the setting `key`, normalized to the field names of Envoy's documentation. Returns `None`
+/// and warns if it is invalid.
 pub(crate) fn resource(view: &View<'_>, key: &str, text: &str, kind: Kind) -> Option<Value> {
     let resource = parse(view, key, text, kind.type_url())?;
     if resource.text("name").is_empty() {
@@ -41,7 +41,7 @@ fn parse(view: &View<'_>, key: &str, text: &str, type_url: &str) -> Option<Value
     parse().inspect_err(warn).ok()
 }
 
-/// Leaves extensions that the descriptors lack in their JSON form, which Envoy converts itself.
+/// Wraps extensions without a descriptor in a `TypedStruct`, so that Envoy converts their JSON itself.
 fn wrap_unknown_types(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(wrap_unknown_types),

@@ -1,4 +1,4 @@
-//! Filter chains that end mutual TLS for a service and enforce its intentions, in sidecars and terminating gateways.
+//! Filter chains that terminate mutual TLS for a service and enforce its intentions, in sidecars and terminating gateways.
 
 use serde_json::{Value, json};
 
@@ -14,10 +14,10 @@ const HTTP_RBAC: &str = "envoy.filters.http.rbac";
 /// A service that a filter chain leads to.
 pub(crate) struct Inbound<'a> {
     pub(crate) stat_prefix: &'a str,
-    /// The name of its route configuration.
+    /// The name of the service's route configuration.
     pub(crate) routes: &'a str,
     pub(crate) cluster: &'a str,
-    /// The secret with its certificate.
+    /// The name of the secret with the service's certificate.
     pub(crate) certificate: &'a str,
     pub(crate) protocol: Protocol,
     pub(crate) intentions: &'a Intentions<'a>,
@@ -41,7 +41,8 @@ impl Builder<'_> {
         json!({"name": name, "filters": [self.inbound_http(inbound)], "transport_socket": tls})
     }
 
-    /// Adds a listener with such chains. A faulty log format or tracer must not keep new intentions from it.
+    /// Adds a listener with inbound filter chains. Its fallback omits telemetry, so that a bad log format or tracer cannot block
+    /// new intentions.
     pub(crate) fn add_inbound_listener(&mut self, listener: Value) {
         let fallback = self.without_telemetry(&listener);
         let fallback = fallback.unwrap_or_else(|| listener.clone());
@@ -84,8 +85,9 @@ impl Builder<'_> {
         manager["http_filters"] = filters.collect();
     }
 
-    /// Replaces the inline routes of a user's connection manager by a route configuration with this name and the intentions,
-    /// so that a change applies to open connections. An RBAC filter of the user would get these rules instead of its own.
+    /// Moves the inline routes of a user-defined connection manager into a named route configuration that also carries the
+    /// intentions, so that changes apply to open connections. Does nothing if the user has an RBAC filter, whose rules would be
+    /// overridden.
     pub(crate) fn move_routes(
         &mut self,
         manager: &mut Value,
@@ -96,6 +98,7 @@ impl Builder<'_> {
         if has_rbac || !manager["route_config"].is_object() {
             return;
         }
+
         let own = manager["route_config"].take();
         let [routes, fallback] = [Layer::Requests, Layer::Connections].map(|layer| {
             let mut routes = own.clone();
@@ -126,8 +129,8 @@ impl Builder<'_> {
         }
     }
 
-    /// The intentions are in the route configuration, and override the filter's rules, which allow nothing. So a change
-    /// applies to the next request of open connections.
+    /// Builds the HTTP filter for a service. The intentions are in the route configuration, where they override the RBAC filter's
+    /// deny-all rules. So a change applies to the next request on open connections.
     fn inbound_http(&mut self, inbound: Inbound<'_>) -> Value {
         let mut action = json!({"cluster": inbound.cluster});
         extend(&mut action, inbound.options);

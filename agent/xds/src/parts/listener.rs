@@ -14,7 +14,8 @@ pub(crate) const CONNECTION_MANAGER: &str = "envoy.filters.network.http_connecti
 pub(crate) const NO_LOG_FIELDS: &str =
     "AccessLogs.JSONFormat is not a JSON object: the default format is used";
 
-/// The fields of an access log without a format of its own, and Envoy's operator for each where that has another name.
+/// The fields of the default access log format, each with its Envoy command operator. An empty operator means the field name in
+/// upper case.
 const LOG_FIELDS: [(&str, &str); 24] = [
     ("authority", "REQ(:AUTHORITY)"),
     ("bytes_received", ""),
@@ -62,7 +63,7 @@ pub(crate) struct BindAddress<'a> {
 }
 
 impl<'a> Builder<'a> {
-    /// A listener with these filter chains. Envoy cannot change the address of one, so the name includes it.
+    /// Builds a listener with these filter chains. Envoy cannot change a listener's address, so the name includes the address.
     pub(crate) fn listener(
         &self,
         name: &str,
@@ -85,6 +86,7 @@ impl<'a> Builder<'a> {
             }
             matcher["server_names"].is_null() || matches.insert(matcher.to_string().to_lowercase())
         });
+
         let mut listener = json!({
             "name": format!("{name}:{host}:{port}"),
             "address": socket_address(host, port),
@@ -96,6 +98,7 @@ impl<'a> Builder<'a> {
             let log = self.access_log("Consul Listener Log", &unmatched);
             extend(&mut listener, json!({"access_log": log}));
         }
+
         // Envoy rejects a listener without filter chains. A chain without filters closes each connection.
         listener["filter_chains"] = if chains.is_empty() {
             json!([{"filters": []}])
@@ -105,7 +108,7 @@ impl<'a> Builder<'a> {
         listener
     }
 
-    /// A filter that passes connections to a cluster. `more` has further fields of it.
+    /// A filter that proxies connections to a cluster. `more` contains additional fields for the filter.
     pub(crate) fn tcp_proxy(&self, stat_prefix: &str, cluster: &str, more: Value) -> Value {
         let mut fields = json!({
             "stat_prefix": stat_prefix.replace(':', "_"),
@@ -129,6 +132,7 @@ impl<'a> Builder<'a> {
             filters.push(http_filter("grpc_http1_bridge", "Config", Value::Null));
         }
         filters.push(http_filter("router", "Router", Value::Null));
+
         let settings = self.settings();
         let tracing = custom::tracing(self.view, settings);
         let fields = json!({
@@ -138,14 +142,14 @@ impl<'a> Builder<'a> {
             "upgrade_configs": [{"upgrade_type": "websocket"}],
             "max_request_headers_kb": settings.max_request_headers_kb,
             "access_log": self.access_log("Consul Listener Filter Log", &Value::Null),
-            // Traces that an application has begun are continued, and none is started.
+            // By default, continue traces that an application started, but start no new ones.
             "tracing": tracing.unwrap_or_else(|| json!({"random_sampling": {"value": 0}})),
         });
         let message = "filters.network.http_connection_manager.v3.HttpConnectionManager";
         extension(CONNECTION_MANAGER, message, fields)
     }
 
-    /// The addresses that a gateway listens on, each once.
+    /// The addresses that a gateway listens on, without duplicates.
     pub(crate) fn bind_addresses(&self) -> Vec<BindAddress<'a>> {
         let service = self.service;
         let settings = self.settings();
@@ -163,6 +167,7 @@ impl<'a> Builder<'a> {
         for (name, one) in named.unwrap_or(&settings.envoy_mesh_gateway_bind_addresses) {
             all.push((name, &one.address, one.port));
         }
+
         let mut unique = BTreeMap::new();
         for (name, host, port) in all {
             let host = if name == "default" {
@@ -176,7 +181,7 @@ impl<'a> Builder<'a> {
         unique.into_values().collect()
     }
 
-    /// The address to listen on for one of a registration. Envoy cannot listen on a host name.
+    /// Converts a registered address to an address to listen on. Envoy cannot listen on a host name.
     pub(crate) fn bind_host<'h>(&self, registered: &'h str) -> &'h str {
         match registered.parse::<IpAddr>() {
             Ok(_) => registered,
@@ -198,6 +203,7 @@ impl<'a> Builder<'a> {
             self.view.warn(warning);
             return None;
         }
+
         let format = match (logs.json_format.as_deref(), &logs.text_format) {
             (None, Some(text)) => {
                 let line = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
@@ -205,6 +211,7 @@ impl<'a> Builder<'a> {
             }
             (json, _) => json!({"json_format": self.log_fields(json)}),
         };
+
         let (message, path) = match logs.r#type.as_str() {
             "file" => ("file.v3.FileAccessLog", logs.path.as_ref()),
             "stderr" => ("stream.v3.StderrAccessLog", None),
@@ -230,7 +237,7 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// An address that was configured for listening. If it is no IP address, Envoy rejects the listener.
+/// Normalizes an explicitly configured bind address. If the result is not an IP address, Envoy rejects the listener.
 pub(crate) fn exact_host(configured: &str) -> &str {
     match configured {
         "" => "0.0.0.0",

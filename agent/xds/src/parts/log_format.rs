@@ -1,4 +1,5 @@
-//! The variables of access logs. Envoy rejects a listener, and exits at a bootstrap, whose format has an unknown one.
+//! Checks the variables in access log formats. An unknown variable makes Envoy reject the listener, or exit if it is in the
+//! bootstrap.
 
 use serde_json::Value;
 
@@ -7,7 +8,8 @@ use super::mistakes;
 use crate::model::{AccessLogs, Read as _};
 use agent_state::entries::envoy_syntax::variables;
 
-/// Variables without an argument that every supported Envoy has. It may have more, so listeners try any format.
+/// Variables without an argument that every supported Envoy version has. Envoy may have more, so listeners are sent with any
+/// format.
 const PLAIN: &str = "\
     ACCESS_LOG_TYPE BYTES_RECEIVED BYTES_RETRANSMITTED BYTES_SENT CONNECTION_ID CONNECTION_TERMINATION_DETAILS \
     CUSTOM_FLAGS DURATION EMIT_TIME EMIT_TIME_LOCAL FILTER_CHAIN_NAME GRPC_STATUS GRPC_STATUS_NUMBER HOSTNAME \
@@ -16,7 +18,7 @@ const PLAIN: &str = "\
     RESPONSE_FLAGS_LONG RESPONSE_HEADERS_BYTES RESPONSE_TRAILERS_BYTES RESPONSE_TX_DURATION ROUNDTRIP_DURATION \
     ROUTE_NAME START_TIME START_TIME_LOCAL STREAM_ID TLS_JA3_FINGERPRINT TLS_JA4_FINGERPRINT TRACE_ID UNIQUE_ID \
     VIRTUAL_CLUSTER_NAME";
-/// The same, after `DOWNSTREAM_` or `UPSTREAM_`.
+/// Variables without an argument that exist with both prefixes, `DOWNSTREAM_` and `UPSTREAM_`.
 const OF_BOTH_SIDES: &str = "\
     HEADER_BYTES_RECEIVED HEADER_BYTES_SENT LOCAL_ADDRESS LOCAL_ADDRESS_WITHOUT_PORT LOCAL_DNS_SAN LOCAL_IP_SAN \
     LOCAL_PORT LOCAL_URI_SAN PEER_CERT PEER_CERT_V_END PEER_CERT_V_START PEER_DNS_SAN PEER_IP_SAN PEER_ISSUER \

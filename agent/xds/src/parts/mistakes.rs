@@ -1,6 +1,7 @@
 //! Values of config entries for which Envoy would reject a whole resource, which other services may share.
 //!
-//! They are left out. The functions that return sentences serve both the warning at the write and the log of the proxy.
+//! Such values are omitted. The functions that return messages are used both for warnings when an entry is written and for the
+//! proxy's log.
 
 use serde_json::{Value, json};
 
@@ -58,7 +59,7 @@ pub(crate) fn in_route(route: &Route) -> Option<String> {
     }
 }
 
-/// Whether a hash policy is left out.
+/// Whether a hash policy lacks a valid header, cookie or parameter name, and is therefore omitted.
 pub(crate) fn lacks_name(policy: &HashPolicy) -> bool {
     let needs_name = matches!(&*policy.field, "header" | "cookie" | "query_parameter");
     needs_name && (policy.field_value.is_empty() || !is_one_line(&policy.field_value))
@@ -70,7 +71,7 @@ pub(crate) fn is_address(address: &str) -> bool {
         || !address.is_empty() && !address.contains(['*', ':']) && is_one_line(address)
 }
 
-/// Whether Envoy takes the name of a resource for a wildcard or a URL, and then rejects the others of its type.
+/// Whether Envoy interprets a resource name as a wildcard or a URL, and then rejects the other resources of that type.
 pub(crate) fn is_reserved(name: &str) -> bool {
     name == "*" || name.starts_with("xdstp:")
 }
@@ -80,7 +81,7 @@ pub(crate) fn has_partial_wildcard(name: &str) -> bool {
     name.contains('*') && !name.starts_with("*.")
 }
 
-/// Whether a name can be that of a `Host` header and of a certificate.
+/// Whether a name is valid both in a `Host` header and in a certificate.
 pub(crate) fn is_host(name: &str) -> bool {
     !name.is_empty()
         && name
@@ -167,8 +168,8 @@ pub(crate) fn in_logs(logs: &AccessLogs) -> Option<&'static str> {
         .then_some("AccessLogs has no effect: write `%%` for `%` in its TextFormat")
 }
 
-/// Removes what only Envoy can judge from a route configuration: routes with Unicode classes or quoting, and headers with
-/// uncommon variables.
+/// Removes the parts of a route configuration that only Envoy can validate: routes whose regular expressions use Unicode classes
+/// or quoting, and headers with uncommon variables.
 pub(crate) fn remove_doubtful(value: &mut Value) {
     if let Some(Value::Array(routes)) = value.get_mut("routes") {
         routes.retain(|route| !has_doubtful_regex(&route["match"]));

@@ -1,6 +1,6 @@
 //! Intentions as rules of Envoy's RBAC filters.
 //!
-//! The rules always list what is allowed, whatever the default policy is. So what is left out, or cannot be enforced, is
+//! The rules are always an allow list, regardless of the default policy. So anything that is omitted or cannot be enforced is
 //! denied.
 
 use serde_json::{Map, Value, json};
@@ -13,15 +13,16 @@ use crate::model::{Action, Extension, HttpMatch, Permission, ServiceIntentions, 
 use agent_state::entries::intentions::ANY;
 use agent_types::percent::{SEGMENT, encode};
 
-/// Most permissions of one source. Each allowing one repeats the denying ones before it.
+/// Maximum number of permissions for one source. The rules grow quadratically, because each allow permission repeats the deny
+/// permissions before it.
 const PERMISSIONS_MAX: usize = 256;
 
-/// Who may connect to a service.
+/// The sources that may connect to a service.
 pub(crate) struct Intentions<'a> {
     /// Sources with an intention of their own.
     named: Vec<(&'a str, Access<'a>)>,
     others: Access<'a>,
-    /// What applies to a request that matches no permission.
+    /// Whether a request that matches no permission is allowed.
     allows_by_default: bool,
     trust_domain: &'a str,
 }
@@ -34,10 +35,10 @@ enum Access<'a> {
     Requests(&'a [Permission]),
 }
 
-/// What a filter can tell apart.
+/// The layer at which an RBAC filter enforces intentions.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Layer {
-    /// Sources with permissions are denied.
+    /// Layer 4. Sources with HTTP permissions are denied.
     Connections,
     Requests,
 }
@@ -55,6 +56,7 @@ impl<'a> Builder<'a> {
         let Some(entries) = entries.filter(|_| self.can_skip(service, extensions)) else {
             return intentions;
         };
+
         // The service's own entry has precedence over the one for all destinations, and a name over the wildcard.
         let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|one| one.name == ANY);
         let mut seen = std::collections::BTreeSet::new();
@@ -198,7 +200,8 @@ impl Intentions<'_> {
         json!({"authenticated": {"principal_name": {"safe_regex": regex(&id)}}})
     }
 
-    /// Envoy's rules have no order, so each allowing permission excludes the denying ones before it.
+    /// Converts ordered permissions to allow rules. Envoy's rules have no order, so each allow rule excludes the deny permissions
+    /// before it.
     fn allowed_requests(&self, permissions: &[Permission]) -> Vec<Value> {
         let mut allowed = Vec::new();
         let mut denied = Vec::new();
@@ -232,7 +235,7 @@ fn request_rule(http: &HttpMatch, allows: bool) -> Value {
         .or_else(|| Some(json!({"safe_regex": regex(http.path_regex.as_ref()?)})));
     let path = path.map(|path| json!({"url_path": {"path": path}}));
     let headers = header_matchers(http).into_iter().map(|mut header| {
-        // Otherwise a request would escape "deny unless the header has this value" by not having the header.
+        // Otherwise a request could bypass "deny unless the header has this value" by omitting the header.
         if !allows && header["invert_match"] == true && header.get("string_match").is_some() {
             header["treat_missing_header_as_empty"] = true.into();
         }

@@ -15,7 +15,7 @@ use agent_state::entries::envoy_syntax::check_header_change;
 const ADD: &str = "APPEND_IF_EXISTS_OR_ADD";
 pub(super) const SET: &str = "OVERWRITE_IF_EXISTS_OR_ADD";
 
-/// What the weights of a splitter add up to.
+/// The sum of the weights of a splitter.
 pub(crate) const SPLITS_TOTAL: u32 = 10_000;
 
 impl Builder<'_> {
@@ -27,7 +27,8 @@ impl Builder<'_> {
         config
     }
 
-    /// Adds a route configuration of several services. A mistake of one must not leave the others without routes.
+    /// Adds a route configuration that several services share. It has a fallback, so that one service's invalid route cannot
+    /// leave the others without routes.
     pub(crate) fn add_shared_routes(&mut self, config: Value) {
         let mut fallback = config.clone();
         mistakes::remove_doubtful(&mut fallback);
@@ -43,7 +44,7 @@ pub(crate) fn virtual_host(name: &str, domains: &[impl AsRef<str>], routes: Vec<
     host
 }
 
-/// The route of all requests to one cluster.
+/// A route that sends all requests to one cluster.
 pub(crate) fn to_cluster(cluster: &str) -> Value {
     json!({"match": {"prefix": "/"}, "route": {"cluster": cluster}})
 }
@@ -139,7 +140,7 @@ pub(crate) fn set_retries(action: &mut Value, retries: &Retries) {
     }
 }
 
-/// What a load balancer hashes; `None` if it does not.
+/// The hash policies of a load balancer; `None` if its policy is not hash-based.
 pub(crate) fn hash_policies(balancer: &LoadBalancer) -> Option<Vec<Value>> {
     let policy = |policy: &HashPolicy| {
         let name = &policy.field_value;
@@ -181,7 +182,8 @@ pub(crate) fn add_header_changes(target: &mut Value, of: &str, changes: &HeaderC
                     json!({"header": {"key": key, "value": value}, "append_action": action});
                 append(target, &format!("{of}_headers_to_add"), header);
             } else if action == SET {
-                // The receiver must not take the sender's value for the proxy's.
+                // If the header cannot be overwritten, remove it, so that the receiver does not mistake the sender's value for
+                // the proxy's.
                 removed.push(key);
             }
         }
@@ -194,7 +196,7 @@ pub(crate) fn add_header_changes(target: &mut Value, of: &str, changes: &HeaderC
     }
 }
 
-/// Appends to a list of a message.
+/// Appends an item to a list field of a message, creating the list if needed.
 pub(crate) fn append(target: &mut Value, list: &str, item: Value) {
     match &mut target[list] {
         Value::Array(items) => items.push(item),
@@ -206,7 +208,7 @@ pub(crate) fn regex(pattern: &str) -> Value {
     json!({"regex": pattern})
 }
 
-/// Replaces what a pattern matches of the path by a text.
+/// A rewrite that replaces the part of the path that matches `pattern` with `text`.
 pub(crate) fn regex_rewrite(pattern: &str, text: &str) -> Value {
     json!({"pattern": regex(pattern), "substitution": text.replace('\\', "\\\\")})
 }

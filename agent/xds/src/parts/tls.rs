@@ -13,21 +13,21 @@ use crate::fields::extend;
 use crate::model::{Sds, Tls};
 use agent_types::spiffe;
 
-/// Longest server name (SNI) that Envoy accepts.
+/// Maximum length of a server name (SNI) that Envoy accepts.
 const SERVER_NAME_BYTES_MAX: usize = 255;
 
-/// The secret with the proxy's own certificate. It has one name in all proxies, so that their clusters are equal.
+/// The name of the secret with the proxy's own certificate. It is the same in all proxies, so that their clusters are equal.
 pub(crate) const OWN_CERTIFICATE: &str = "connect_leaf";
 const ROOTS: &str = "connect_roots";
 
-/// The effect of settings that are not valid.
+/// The warning for invalid TLS settings.
 const INVALID: &str = "only TLS 1.3 is used, because TLSMinVersion, TLSMaxVersion or CipherSuites is not valid: use TLSv1_0 to TLSv1_3, and IANA names";
 
-/// Oldest first. Envoy has the same names.
+/// The TLS versions, oldest first. Envoy uses the same names.
 const VERSIONS: [&str; 4] = ["TLSv1_0", "TLSv1_1", "TLSv1_2", NEWEST];
 const NEWEST: &str = "TLSv1_3";
 
-/// Most host names that the CA puts into one certificate.
+/// Maximum number of host names that the CA puts into one certificate.
 const HOSTS_MAX: usize = 1024;
 
 impl Builder<'_> {
@@ -44,6 +44,7 @@ impl Builder<'_> {
             ));
             hosts.truncate(HOSTS_MAX);
         }
+
         let service = service.to_owned();
         let Fact::Leaf {
             certificate,
@@ -62,7 +63,7 @@ impl Builder<'_> {
         Some(())
     }
 
-    /// Whether the CA signs a name. One that it refuses would leave the gateway without any certificate.
+    /// Whether the CA would sign a host name. Requesting a name that it refuses would leave the gateway without any certificate.
     pub(crate) fn can_certify(&self, name: &str) -> bool {
         let name = name.trim_end_matches('.');
         let mut domains = self.agent.domains.iter();
@@ -98,7 +99,8 @@ impl Builder<'_> {
             },
             "validation_context_sds_secret_config": secret(ROOTS),
         });
-        // Envoy rejects the cluster with a longer one. Only gateways need the server name.
+
+        // Envoy rejects a cluster whose server name is too long. Only gateways need the server name, so omit it.
         let excess = sni.len().saturating_sub(SERVER_NAME_BYTES_MAX);
         if excess > 0 {
             self.view.warn(format!(
@@ -116,7 +118,7 @@ pub(crate) fn certificate(name: &str, source: &str, chain: &str, private_key: &s
     json!({"name": name, "tls_certificate": pair})
 }
 
-/// Refers to a secret of this stream. Without the secret nothing could connect, so Envoy waits for it without a limit.
+/// Refers to a secret of this stream. No connection works without the secret, so Envoy waits for it without a timeout.
 pub(crate) fn secret(name: &str) -> Value {
     let source = json!({"ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s"});
     json!({"name": name, "sds_config": source})
@@ -175,7 +177,7 @@ fn parameters(settings: &Tls) -> Value {
     valid_parameters(settings).unwrap_or_else(strictest)
 }
 
-/// Why the versions or cipher suites of these settings do not have their effect, if so.
+/// Why the versions or cipher suites in these settings do not take effect, if they do not.
 pub(crate) fn problem(settings: &Tls) -> Option<&'static str> {
     if valid_parameters(settings).is_none() {
         return Some(INVALID);

@@ -22,11 +22,14 @@ impl<'a> Builder<'a> {
             ));
             return None;
         }
+
         let mut protocol = settings.protocol.to_lowercase();
-        // An override that only repeats the entries would rename the clusters for a moment when the entries change.
+        // Drop an override that matches the config entries. Otherwise the clusters would briefly be renamed when the entries
+        // change.
         if !protocol.is_empty() && protocol == self.protocol_in_chains(service) {
             protocol.clear();
         }
+
         // For gateways, as in Consul, each target's own mode applies.
         let own = self.proxy.mesh_gateway.mode.as_ref();
         let own = own.filter(|_| self.service.kind == "connect-proxy");
@@ -65,6 +68,7 @@ impl<'a> Builder<'a> {
                     .map(|at| format!("failover-target~{at}~{name}"))
                     .collect(),
             };
+
             for (target, name) in targets.into_iter().zip(&names) {
                 let mut cluster = cluster::new(name, timeout, Protocol::parse(&chain.protocol));
                 cluster::set_balancer(&mut cluster, &resolver.load_balancer);
@@ -89,6 +93,7 @@ impl<'a> Builder<'a> {
                     None => self.add_cluster(cluster, endpoints),
                 }
             }
+
             if names.len() > 1 {
                 let mut cluster = cluster::new(&name, timeout, Protocol::Tcp);
                 let message = "clusters.aggregate.v3.ClusterConfig";
@@ -119,7 +124,8 @@ impl<'a> Builder<'a> {
         self.outgoing_tls(&target.sni, &target.service, &target.datacenter)
     }
 
-    /// Adds the cluster of `envoy_cluster_json`. It gets the name and the mutual TLS of the one that it replaces.
+    /// Adds the cluster from `envoy_cluster_json`. It gets the name and the mutual TLS settings of the generated cluster that it
+    /// replaces.
     pub(crate) fn add_custom_cluster(
         &mut self,
         mut custom: Value,
@@ -127,7 +133,7 @@ impl<'a> Builder<'a> {
         settings: &UpstreamSettings,
         endpoints: Assignment,
     ) {
-        // A custom listener refers to it by the name that the user has given it.
+        // Keep the user's name if there is a custom listener, which refers to the cluster by that name.
         if settings.envoy_listener_json.is_none() {
             custom["name"] = own["name"].clone();
         }

@@ -29,12 +29,12 @@ use certificates::ListenerTls;
 /// The discovery chains of the services behind a gateway, by name.
 type Chains<'a> = BTreeMap<&'a str, &'a Chain>;
 
-/// A listener, and what is bound to it.
+/// A listener with its bound certificates and routes.
 struct Listener<'a> {
     settings: &'a ApiListener,
-    /// Kind and name of its certificates; `None` if one does not exist.
+    /// Kind and name of the listener's certificates; `None` if any of them does not exist.
     certificates: Option<Vec<(&'static str, &'a str)>>,
-    /// Its routes with their host names, oldest first.
+    /// The bound routes with their host names, oldest first.
     routes: Vec<(GatewayRoute, Vec<String>)>,
 }
 
@@ -44,11 +44,13 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     let stored = view.stored(API, name);
     let gateway = &ApiGateway::from_json(stored);
     let listeners = bind(builder, stored, gateway);
+
     // The names in the certificate depend on the binding.
     let leaf = view.is_complete().then(|| {
         let hosts = certificates::certified_hosts(builder, gateway, &listeners);
         builder.add_leaf(OWN_CERTIFICATE, name, hosts)
     });
+
     let chains = add_clusters(builder, gateway, &listeners);
     let lacks_extension = !builder.can_skip(name, &builder.proxy.envoy_extensions);
     for listener in listeners.iter().filter(|one| !one.routes.is_empty()) {
@@ -72,7 +74,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     leaf.flatten()
 }
 
-/// Binds the routes as the servers do for their status, and warns of those that are not bound.
+/// Binds routes to listeners with the same logic that the servers use for the route status, and warns about unbound routes.
 fn bind<'a>(
     builder: &Builder<'a>,
     stored: &'a Value,
@@ -167,7 +169,7 @@ struct Served<'a> {
     port: u32,
     tls: ListenerTls,
     chains: &'a Chains<'a>,
-    /// Whether it has a policy that cannot be enforced.
+    /// Whether the listener denies all traffic, because it has a policy that cannot be enforced.
     denies: bool,
 }
 
@@ -190,7 +192,8 @@ impl Served<'_> {
             .collect::<BTreeSet<_>>()
         {
             let address = (host, self.port);
-            // The name stays when the protocol changes, because the old listener would keep the port from a new one.
+            // The name must not depend on the protocol: a renamed listener could not bind the port while the old listener holds
+            // it.
             let mut listener = builder.listener(API, address, Direction::Outbound, chains.clone());
             let filters = reads_sni.then(|| [listener::tls_inspector()]);
             extend(&mut listener, json!({"listener_filters": filters}));
@@ -236,6 +239,7 @@ impl Served<'_> {
                 by_host.entry(name).or_default().push(route);
             }
         }
+
         let mut chains = Vec::new();
         let mut others = Vec::new();
         let mut default_tls = self.tls.socket(Protocol::Http2);
@@ -286,7 +290,8 @@ impl Served<'_> {
     }
 }
 
-/// The name of a filter chain with these virtual hosts. It changes with their denials, which so reach open streams, too.
+/// Names a filter chain after the deny routes of its virtual hosts. A new denial changes the name, so Envoy drains open streams
+/// and the denial applies to them too.
 fn name_by_denials(hosts: &[Value]) -> Option<String> {
     let denials = hosts.iter().flat_map(|host| {
         let denying = host.list("routes").iter().filter(|one| rules::denies(one));

@@ -1,20 +1,20 @@
-//! Upstreams that get in each other's way. Envoy binds with `SO_REUSEPORT`, so two listeners on one address share its
-//! connections without an error.
+//! Detects conflicts between upstreams. Envoy binds with `SO_REUSEPORT`, so two listeners on one address silently share its
+//! connections.
 
 use super::upstreams::{bind_host, id_of};
 use crate::config::Builder;
 use crate::model::{Proxy, Read as _, Upstream, UpstreamSettings};
 use agent_state::{Service, topology};
 
-/// Why a sidecar in `datacenter` cannot be registered: two of its upstreams have one local address.
+/// Returns an error message if two upstreams of a sidecar in `datacenter` have the same local address.
 pub fn upstream_conflict(sidecar: &Service, datacenter: &str) -> Option<String> {
     let all = Proxy::from_json(&topology::proxy(sidecar)).upstreams;
     (0..all.len()).find_map(|at| taken_address(&all[at], &all[..at], datacenter))
 }
 
-/// A warning if two sidecars of one agent lead the same local address to different destinations.
+/// Returns a warning if two sidecars of one agent use the same local address for different destinations.
 pub fn sidecar_conflict(sidecar: &Service, other: &Service, datacenter: &str) -> Option<String> {
-    // An own address suggests an own network namespace. Nomad maps a port of the host to `bind_port` instead.
+    // Different addresses suggest separate network namespaces. So does `bind_port`, to which Nomad maps a host port.
     if sidecar.id == other.id || sidecar.address != other.address {
         return None;
     }
@@ -41,6 +41,7 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
         ));
         return false;
     }
+
     let of_cluster = |one: &Upstream| UpstreamSettings {
         balance_outbound_connections: String::new(),
         envoy_listener_json: None,
@@ -82,6 +83,7 @@ fn taken_address(upstream: &Upstream, others: &[Upstream], datacenter: &str) -> 
                 && !is_custom(upstream)
                 && id_of(one, datacenter) != id_of(upstream, datacenter)
         })?;
+
     let address = match socket {
         Some(path) if port == 0 => format!("LocalBindSocketPath {path}"),
         _ => format!("LocalBindPort {port}"),

@@ -18,12 +18,12 @@ use agent_state::entries::envoy_syntax::is_one_line;
 use agent_state::entries::gateways::INGRESS;
 use agent_state::entries::intentions::ANY;
 
-/// What becomes of a listener that fails [`has_complete_sds`].
+/// The warning for a listener that fails [`has_complete_sds`].
 pub(crate) const INCOMPLETE_SDS: &str = "is left out: TLS.SDS needs ClusterName and CertResource, and in a service also Hosts and an HTTP listener";
 
 /// A service behind a listener.
 struct Backend<'a> {
-    /// Its block in the entry, or that of the wildcard.
+    /// The service's block in the entry, or the wildcard's block.
     settings: &'a IngressService,
     chain: &'a Chain,
 }
@@ -42,6 +42,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     } else {
         None
     };
+
     for listener in &entry.listeners {
         let port = listener.port;
         let settings = listener.tls.or(&entry.tls);
@@ -52,6 +53,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
                 .warn(format!("the listener on port {port} {INCOMPLETE_SDS}"));
             continue;
         }
+
         let backends = backends(builder, entry, listener);
         let (name, chains) = match (Protocol::parse(&listener.protocol), backends.first()) {
             (_, None) => continue,
@@ -66,6 +68,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
                 http_chains(builder, listener, &settings, &backends),
             ),
         };
+
         let reads_sni = chains
             .iter()
             .any(|chain| chain.get("filter_chain_match").is_some());
@@ -85,7 +88,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     leaf
 }
 
-/// Whether the `SDS` blocks of a listener are complete. Otherwise it would serve without TLS what was meant to have it.
+/// Whether the `SDS` blocks of a listener are complete. With incomplete blocks, it would serve plaintext where TLS was intended.
 pub(crate) fn has_complete_sds(settings: &Tls, listener: &IngressListener) -> bool {
     let is_http = Protocol::parse(&listener.protocol).is_http();
     let has_default = settings.sds.cert_resource.is_some();
@@ -141,6 +144,7 @@ fn backends<'a: 'b, 'b>(
         let rows = rows.filter(|row| u32::from(row.port) == listener.port);
         services.extend(rows.map(|row| (row.service.as_str(), wildcard)));
     }
+
     let mut backends = Vec::new();
     for (name, settings) in services {
         if let Some(chain) = builder.chain_of(&Upstream::to(name)) {
@@ -151,7 +155,7 @@ fn backends<'a: 'b, 'b>(
     backends
 }
 
-/// The limits of a service, as an upstream has them.
+/// Converts the limits of a service to upstream settings.
 fn limits(own: &GatewayLimits, defaults: &GatewayLimits) -> UpstreamSettings {
     UpstreamSettings {
         limits: Limits::lowest(&[&own.limits], &defaults.limits),
@@ -180,6 +184,7 @@ fn http_chains(
         builder.add_shared_routes(builder.route_config(&name, hosts));
         builder.http_proxy(&format!("ingress_upstream_{name}"), &name, protocol)
     };
+
     let mut chains = Vec::new();
     let mut others = Vec::new();
     let mut taken = BTreeSet::new();
@@ -205,6 +210,7 @@ fn http_chains(
             "transport_socket": tls::public_tls(settings, &[secret], protocol),
         }));
     }
+
     if !others.is_empty() {
         let filter = filter(builder, port.to_string(), others);
         chains.push(

@@ -1,4 +1,4 @@
-//! A mesh gateway: it passes connections between datacenters by their server name, without ending their TLS.
+//! A mesh gateway: it routes connections between datacenters by server name, without terminating TLS.
 
 use std::time::Duration;
 
@@ -24,13 +24,15 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     for service in view.services(ServiceGroup::Mesh, own).unwrap_or_default() {
         add_service(builder, service);
     }
+
     for address in builder.bind_addresses() {
         let chains = remote.iter().map(|(datacenter, cluster)| {
             let stat_prefix = format!("mesh_gateway_remote.{}.{datacenter}", address.name);
             let filter = builder.tcp_proxy(&stat_prefix, cluster, Value::Null);
             json!({"filter_chain_match": {"server_names": [format!("*.{cluster}")]}, "filters": [filter]})
         });
-        // The server name is the name of the cluster. Other names would reach the clusters of the bootstrap configuration.
+        // The server name selects the cluster. Match only this datacenter's names, because others could reach clusters of the
+        // bootstrap configuration.
         let message = "filters.network.sni_cluster.v3.SniCluster";
         let by_name = extension("envoy.filters.network.sni_cluster", message, Value::Null);
         let stat_prefix = format!("mesh_gateway_local.{}", address.name);
@@ -88,7 +90,7 @@ fn add_service(builder: &mut Builder<'_>, service: &str) {
             .sni(service, subset, builder.datacenter())
             .to_ascii_lowercase();
         let mut cluster = new_cluster(builder, &name, resolver.connect_timeout);
-        // The gateway sees no requests that it could hash.
+        // Skip hash-based policies, because the gateway cannot see the requests.
         if !resolver.load_balancer.is_hashing() {
             cluster::set_balancer(&mut cluster, &resolver.load_balancer);
         }

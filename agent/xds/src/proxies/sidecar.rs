@@ -28,7 +28,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     add_local_app(builder, protocol);
     match &builder.settings().envoy_public_listener_json {
         Some(text) => add_custom_public_listener(builder, text, protocol, &intentions),
-        // It needs no further fact, and would be thrown away.
+        // Facts are still missing, so the result will be discarded, and the listener would reveal no further needs.
         None if !builder.view.is_complete() => {}
         None => add_public_listener(builder, protocol, &intentions),
     }
@@ -115,6 +115,7 @@ fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions
         let limit = extension("envoy.filters.network.connection_limit", message, fields);
         prepend_filter(&mut chain, limit);
     }
+
     let permissive = permissive_chain(builder);
     let filters = permissive
         .is_some()
@@ -137,7 +138,7 @@ fn permissive_chain(builder: &Builder<'_>) -> Option<Value> {
     let proxy = builder.proxy;
     let port = builder.proxy.local_service_port;
     let is_permissive = |proxy: &Proxy| proxy.mutual_tls_mode == "permissive";
-    // The merge takes this mode only from entries.
+    // Only config entries can enable permissive mode, not the registration.
     if !(builder.agent.uses_central_config && is_permissive(proxy)) {
         if proxy.is_transparent()
             && is_permissive(&Proxy::from_json(&topology::proxy(builder.service)))
@@ -165,10 +166,11 @@ fn add_custom_public_listener(
     let Some(custom) = custom::resource(builder.view, key, text, Kind::Listener) else {
         return;
     };
+
     let mut guard = |chain: &mut Value, id: &str, layer: Layer| {
         chain["transport_socket"] = builder.incoming_tls(OWN_CERTIFICATE, protocol);
         let mut filters = chain["filters"].as_array_mut().into_iter().flatten();
-        // With filters of its own for upgrades, a connection manager would bypass the one that is added here.
+        // A connection manager with its own filters for upgrades would bypass the RBAC filter that is added here.
         let manager = filters.find(|filter| {
             let config = &filter["typed_config"];
             let mut upgrades = config.list("upgrade_configs").iter();
@@ -185,6 +187,7 @@ fn add_custom_public_listener(
             None => prepend_filter(chain, builder.connection_filter(intentions)),
         }
     };
+
     let [listener, fallback] = [Layer::Requests, Layer::Connections].map(|layer| {
         let mut listener = custom.clone();
         let chains = listener["filter_chains"]
@@ -222,7 +225,7 @@ fn add_exposed_paths(builder: &mut Builder<'_>) {
             ));
             continue;
         }
-        // The path of a check must not get onto a listener that everybody may use.
+        // A health check's path must not share a listener that is open to all sources.
         let listener = (path.listener_port, path.parsed_from_check);
         listeners.entry(listener).or_default().push(path);
     }

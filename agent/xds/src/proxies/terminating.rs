@@ -1,4 +1,4 @@
-//! A terminating gateway: it has the identities of services outside the mesh, and enforces their intentions.
+//! A terminating gateway: it presents the identities of services outside the mesh, and enforces their intentions.
 
 use serde_json::{Value, json};
 
@@ -48,6 +48,7 @@ fn add_service(
             return Vec::new();
         }
     }
+
     let certificate = format!("connect_leaf~{service}");
     let leaf = builder.add_leaf(&certificate, service, Vec::new());
     let central = Proxy::from_json(&central_config::merged(service, &Value::Null, view));
@@ -57,6 +58,7 @@ fn add_service(
     if leaf.is_none() {
         return Vec::new();
     }
+
     let name = if linked.from_wildcard { ANY } else { service };
     let listed = entry.services.iter().find(|one| one.name == name);
     let keeps_host = listed.is_some_and(|listed| listed.disable_auto_host_rewrite);
@@ -74,6 +76,7 @@ fn add_service(
         "upstream.{service}.default.default.{}",
         builder.datacenter()
     );
+
     let clusters = add_clusters(builder, linked, &resolver, destination, protocol);
     let chain = |name: String| {
         let mut chain = builder.inbound_chain(Inbound {
@@ -110,8 +113,9 @@ fn add_clusters(
         extend(&mut cluster, more.clone());
         cluster
     };
+
     let mut names = Vec::new();
-    // A registered service of this name is served, too.
+    // If a registered service has the same name as the destination, serve it too.
     let has_instances = destination.is_none() || linked.service_kind == "service";
     if let Some(destination) = destination {
         for address in destination
@@ -142,7 +146,7 @@ fn add_clusters(
     names
 }
 
-/// What is wrong with the `CAFile` and `SNI` of a service, if only one of them is set.
+/// The warning for a service that sets only one of `CAFile` and `SNI`.
 pub(crate) fn tls_problem(ca_file: &str, sni: &str) -> Option<&'static str> {
     match (ca_file, sni) {
         ("", "") => None,

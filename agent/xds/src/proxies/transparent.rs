@@ -1,6 +1,7 @@
 //! The outbound listener of a transparent proxy, to which iptables redirects all connections of the application.
 //!
-//! Its upstreams are the services that intentions let it connect to. The address that the application has dialed selects one.
+//! The proxy's upstreams are the services that intentions allow it to connect to. The address that the application dialed selects
+//! the upstream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
@@ -29,7 +30,8 @@ const ORIGINAL_DESTINATION: &str = "original-destination";
 struct Chains {
     /// Filters for addresses of the mesh, on any port.
     by_address: Vec<(Vec<IpAddr>, Value)>,
-    /// Envoy rejects a listener in which two chains match the same connections, so the first one keeps an address.
+    /// Addresses that a chain already matches. Envoy rejects a listener in which two chains match the same connections, so the
+    /// first chain wins.
     taken: BTreeSet<IpAddr>,
     /// Filters for TCP destinations outside the mesh, by port and address.
     tcp_destinations: BTreeMap<(u32, String), Value>,
@@ -42,6 +44,7 @@ pub(super) fn add(builder: &mut Builder<'_>) {
     if !builder.view.is_complete() {
         return;
     }
+
     let mut chains = Chains::default();
     let mut targets = Vec::new();
     for upstream in &upstreams {
@@ -60,6 +63,7 @@ pub(super) fn add(builder: &mut Builder<'_>) {
         }
     }
     add_dialed_directly(builder, &targets, &mut chains);
+
     let is_open = !builder.mesh.transparent_proxy.mesh_destinations_only;
     let default_chain = is_open.then(|| {
         let mut cluster = cluster::new(ORIGINAL_DESTINATION, None::<Duration>, Protocol::Tcp);
@@ -68,6 +72,7 @@ pub(super) fn add(builder: &mut Builder<'_>) {
         let stat_prefix = format!("upstream.{ORIGINAL_DESTINATION}");
         json!({"filters": [builder.tcp_proxy(&stat_prefix, ORIGINAL_DESTINATION, Value::Null)]})
     });
+
     let port = builder.proxy.transparent_proxy.outbound_listener_port;
     let filters = [listener::original_destination()]
         .into_iter()
@@ -111,7 +116,7 @@ fn has_ipv6(builder: &Builder<'_>) -> bool {
         || service.address.is_empty() && builder.agent.address.is_ipv6()
 }
 
-/// The upstreams by intentions, with their settings from the registration and from central configuration.
+/// The upstreams that intentions allow, with their settings from the registration and from central configuration.
 fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let view = builder.view;
     let source = builder.identity();
@@ -132,7 +137,8 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
             .find_map(|(to, from)| allowed.get(&(to.to_lowercase(), from)));
         deciding.copied().unwrap_or(builder.agent.allows_by_default)
     };
-    // The merge with central configuration takes a registration as it is stored.
+
+    // Merging central configuration needs the registration in its stored JSON form.
     let mut proxy = topology::proxy(builder.service);
     let registered: BTreeMap<String, &Value> = (proxy.list("Upstreams").iter())
         .map(|json| (Upstream::from_json(json), json))
@@ -149,7 +155,7 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let count = upstreams.len();
     extend(&mut proxy, json!({"Upstreams": upstreams}));
     let proxy = merged(builder.service, &proxy, builder.agent, view);
-    // The merge appends upstreams that only entries name.
+    // Drop the upstreams that the merge appends, which appear only in config entries.
     proxy.upstreams.into_iter().take(count).collect()
 }
 
@@ -171,8 +177,8 @@ fn add_service(builder: &mut Builder<'_>, upstream: &Upstream, chain: &Chain, ch
     }
 }
 
-/// Adds the instances that may be dialed by their own address. An instance that is gone may still be registered with an
-/// address that another one has by now, so the newest registration gets it.
+/// Adds the instances that may be dialed by their own address. A terminated instance may still be registered with an address that
+/// has been reused, so the newest registration wins.
 fn add_dialed_directly(builder: &mut Builder<'_>, targets: &[&Target], chains: &mut Chains) {
     let view = builder.view;
     let datacenter = builder.datacenter();
@@ -188,6 +194,7 @@ fn add_dialed_directly(builder: &mut Builder<'_>, targets: &[&Target], chains: &
             Some((target, &instances.shape.direct_ips))
         })
         .collect();
+
     let mut newest: BTreeMap<&IpAddr, &u64> = BTreeMap::new();
     for (ip, index) in found.iter().flat_map(|(_, ips)| *ips) {
         newest
@@ -243,7 +250,7 @@ fn add_destination(
         cluster["transport_socket"] = builder.outgoing_tls(&name, service, datacenter);
         let gateways = Selection::new(Source::Mesh, service, datacenter);
         builder.add_cluster(cluster, Assignment::of(gateways, Network::Lan));
-        // Envoy rejects a listener that has one address in two spellings.
+        // Normalize the address, because Envoy rejects a listener that has two spellings of one address.
         let address = match address.parse::<Ipv6Addr>() {
             Ok(ip) if protocol.is_http() => format!("[{ip}]"),
             Ok(ip) => ip.to_string(),
@@ -266,15 +273,15 @@ fn add_destination(
 }
 
 impl Chains {
-    /// Those of the addresses that no other chain has.
+    /// Claims and returns the addresses that no other chain has claimed yet.
     fn take(&mut self, addresses: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
         addresses
             .filter(|address| self.taken.insert(*address))
             .collect()
     }
 
-    /// The filter that finds destinations by their server name. It waits for the client to speak, so it runs only on their
-    /// ports.
+    /// The listener filter that reads the server name, to match destinations by host name. It waits for the client's first bytes,
+    /// so it is enabled only on the ports of those destinations.
     fn tls_inspector(&self) -> Option<Value> {
         let named = self.tcp_destinations.keys();
         let named = named.filter(|(_, address)| address.parse::<IpAddr>().is_err());
@@ -305,6 +312,7 @@ impl Chains {
                 ));
             }
         }
+
         for ((port, address), filter) in &self.tcp_destinations {
             let matcher = match address.parse() {
                 Ok(ip) if self.taken.contains(&ip) => continue,
@@ -313,6 +321,7 @@ impl Chains {
             };
             all.push(chain(matcher, filter));
         }
+
         for (port, (protocol, clusters)) in &self.http_destinations {
             let name = builder.destination_sni("~http", &port.to_string());
             let host = |(address, cluster): (&String, &String)| {

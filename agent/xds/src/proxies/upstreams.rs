@@ -21,6 +21,7 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
     if port == 0 && socket.is_none() || !is_supported(builder, upstream) {
         return;
     }
+
     let id = id_of(upstream, builder.datacenter());
     let custom = settings.envoy_listener_json.as_ref();
     let (filter, custom) = if upstream.is_prepared_query() {
@@ -33,7 +34,7 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
             return;
         };
         builder.add_clusters(chain, settings);
-        // The rest needs no further fact, and would be thrown away.
+        // Facts are still missing, so the result will be discarded, and the rest would reveal no further needs.
         if !builder.view.is_complete() {
             return;
         }
@@ -47,6 +48,7 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
     if let Some(custom) = custom {
         return builder.add(Kind::Listener, custom);
     }
+
     let host = bind_host(upstream);
     let chains = vec![json!({"filters": [filter]})];
     let mut listener = builder.listener(&id, (host, port), Direction::Outbound, chains);
@@ -99,7 +101,8 @@ pub(super) fn id_of(upstream: &Upstream, own_datacenter: &str) -> String {
     }
 }
 
-/// Traffic for a peer, another namespace or a named port must not reach the local service with that name instead.
+/// Warns and returns false for an upstream in a peer, namespace or partition, or with a named port. Its traffic must not reach
+/// the local service of the same name.
 fn is_supported(builder: &Builder<'_>, upstream: &Upstream) -> bool {
     let is_other = |scope: &str| !matches!(scope, "" | "default");
     let fields = [
@@ -144,7 +147,7 @@ fn prepared_query(builder: &mut Builder<'_>, id: &str, upstream: &Upstream) -> V
         settings.passive_health_check.as_ref(),
     );
 
-    // The query decides on the service, and its failover on the datacenter.
+    // The query determines the service, and its failover determines the datacenter.
     let selection = Selection::new(Source::PreparedQuery, query, datacenter);
     let found = builder.view.instances(&selection).map(|found| &found.shape);
     let (service, datacenter) = found.map_or((query, datacenter), |found| {
@@ -153,10 +156,11 @@ fn prepared_query(builder: &mut Builder<'_>, id: &str, upstream: &Upstream) -> V
     let sni = builder.sni(service, "", datacenter);
     cluster["transport_socket"] = builder.outgoing_tls(&sni, service, datacenter);
     let endpoints = Assignment {
-        // The query has checked their health, and may ignore checks.
+        // Accept any status: the query has already filtered by health, and may ignore some checks.
         worst: agent_state::CheckStatus::Critical,
         ..Assignment::of(selection, builder.network(datacenter))
     };
+
     let read =
         |text: &String| custom::resource(builder.view, "envoy_cluster_json", text, Kind::Cluster);
     match settings.envoy_cluster_json.as_ref().and_then(read) {

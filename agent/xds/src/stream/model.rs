@@ -1,4 +1,4 @@
-//! The promises of the stream, checked against a model of Envoy while changes, messages and faults interleave at random.
+//! Checks the stream's guarantees against a model of Envoy, while changes, messages and faults interleave at random.
 
 mod envoy;
 
@@ -17,14 +17,14 @@ use envoy::{Body, Discovery, Envoy, Flaw, Instance};
 /// More messages than any configuration of this test needs.
 const MESSAGES_MAX: usize = 500;
 
-/// A listener, and where it leads.
+/// A listener and the service that it forwards to.
 #[derive(Debug, Clone)]
 struct Upstream {
     service: usize,
     is_http: bool,
     revision: u8,
     certificate: Option<u8>,
-    /// Of its listener, and of its route.
+    /// The flaws of the listener and of its route, in this order.
     flaws: [Option<Flaw>; 2],
 }
 
@@ -128,10 +128,11 @@ struct Run {
     stream: Stream,
     envoy: Envoy,
     responses: VecDeque<DeltaDiscoveryResponse>,
-    /// The clusters for which nothing is promised: Envoy has rejected them, or asked a new stream for unknown endpoints.
+    /// Clusters that are exempt from the guarantees: Envoy has rejected them, or has asked a new stream for unknown endpoints.
     excused: BTreeSet<String>,
     has_reconnected: bool,
-    /// Whether a route has had a flaw. Filter chains drain no more then: a rejected route cannot replace theirs.
+    /// Whether any route has had a flaw. If so, drains end immediately, because a rejected route cannot replace a draining
+    /// chain's route.
     had_flawed_route: bool,
 }
 
@@ -239,7 +240,7 @@ impl Run {
         panic!("the stream does not come to rest");
     }
 
-    /// The clusters that the listeners among these lead to.
+    /// The clusters that the listeners in `instances` forward to.
     fn clusters_behind(&self, instances: &BTreeMap<(Kind, String), Instance>) -> Vec<String> {
         let mut all = Vec::new();
         let listeners = instances.iter();
@@ -258,7 +259,7 @@ impl Run {
         all
     }
 
-    /// Nothing refers to what Envoy lacks, and nothing is removed while it is in use.
+    /// Asserts that every cluster that an active listener uses exists in Envoy and has endpoints.
     fn assert_listeners_lead_to_endpoints(&self) {
         let names = self.clusters_behind(&self.envoy.active).into_iter();
         for name in names.filter(|name| !self.excused.contains(name)) {
@@ -272,7 +273,7 @@ impl Run {
         }
     }
 
-    /// Every name gets a response, and Envoy ends with the configuration.
+    /// Asserts that every subscribed name gets a response, and that Envoy ends up with the desired configuration.
     fn assert_converges(&mut self) {
         self.deliver_all();
         if self.has_reconnected {
@@ -347,7 +348,8 @@ fn service(flawed_percent: u32) -> impl Strategy<Value = Service> {
     })
 }
 
-/// A first configuration and what happens then. `reconnects` is a weight among about 50.
+/// Generates an initial configuration and a sequence of events. `reconnects` is the weight of reconnects; the other weights sum
+/// to about 50.
 fn story(flawed_percent: u32, reconnects: u32) -> impl Strategy<Value = (Mesh, Vec<Event>)> {
     let upstreams = upstream(flawed_percent).boxed();
     let services = service(flawed_percent).boxed();
@@ -376,7 +378,7 @@ fn check((mesh, events): (Mesh, Vec<Event>)) {
     events.into_iter().for_each(|event| run.apply(event));
     run.assert_converges();
 
-    // The mistakes are corrected.
+    // Remove all flaws, and check that Envoy converges again.
     let upstreams = run.mesh.upstreams.iter_mut().flatten();
     upstreams.for_each(|upstream| upstream.flaws = [None; 2]);
     (run.mesh.services.iter_mut()).for_each(|service| service.flaw = None);

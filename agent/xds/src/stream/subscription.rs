@@ -7,10 +7,10 @@ use super::Rejection;
 use crate::discovery::DeltaDiscoveryRequest;
 use crate::encode::{Kind, Resource};
 
-/// In place of a version: the proxy may have the resource, but must get it again.
+/// Sentinel version: the proxy may have the resource, but it must be sent again.
 const OUTDATED: u128 = 0;
 
-/// In place of a version: the proxy was told that there is no such resource.
+/// Sentinel version: the proxy was told that the resource does not exist.
 const ABSENT: u128 = 1;
 
 #[derive(Default)]
@@ -21,19 +21,20 @@ pub(super) struct Subscription {
     /// Whether the proxy has had a response, on this stream or an earlier one.
     pub(super) is_answered: bool,
     slots: BTreeMap<Arc<str>, Slot>,
-    /// Whether nothing is unsent or unwanted, as far as known. Most changes concern one type, and skip the others so.
+    /// Whether no resource is known to be unsent or unwanted. Most changes affect one type, and this flag lets the other types be
+    /// skipped.
     is_settled: bool,
     in_flight: Option<Batch>,
-    /// The generation of the oldest change in that response; 0 if it has no resources.
+    /// The generation of the oldest change in the in-flight response; 0 if that response has no resources.
     in_flight_since: u64,
 }
 
-/// The changes of clusters that the proxy has not replied to. What may refer to clusters waits only for the changes
-/// that are no newer than itself, so that a cluster that changes all the time holds up nothing.
+/// The cluster changes that the proxy has not replied to. A resource that may refer to clusters waits only for changes that are
+/// no newer than its own, so that a constantly changing cluster cannot block it.
 pub(super) struct Backlog {
-    /// The generation of the oldest.
+    /// The generation of the oldest of these changes.
     oldest: Option<u64>,
-    /// Whether the proxy may have no version of one of these clusters.
+    /// Whether any of these clusters may be entirely new to the proxy.
     has_new: bool,
 }
 
@@ -44,7 +45,7 @@ pub(super) struct Batch {
     pub(super) removed: Vec<Arc<str>>,
 }
 
-/// One name.
+/// The state of one resource name.
 #[derive(Default)]
 pub(super) struct Slot {
     pub(super) wanted: Option<Arc<Resource>>,
@@ -56,32 +57,33 @@ pub(super) struct Slot {
     changed: u64,
     /// The generation of the oldest change that the proxy lacks, if it lacks one.
     behind_since: u64,
-    /// Whether it is a cluster of an earlier stream. This one knows neither its members nor its endpoints, so everything
-    /// waits for its first change.
+    /// Whether this is a cluster from an earlier stream. This stream knows neither its members nor its endpoints, so all
+    /// dependent resources wait for its first change.
     is_inherited: bool,
-    /// Whether the proxy may hold a version whose clusters are gone: it was unwanted meanwhile, or is of an earlier stream.
+    /// Whether the proxy may hold a version whose clusters are gone, because the resource was temporarily unwanted or comes from
+    /// an earlier stream.
     pub(super) is_stale: bool,
     /// Whether the proxy has accepted some version on this stream.
     is_accepted: bool,
-    /// Of a secret with a fallback: the version that the proxy has accepted last. It is tried before the fallback.
+    /// For a secret with a fallback, the version that the proxy last accepted. It is tried before the fallback.
     last_good: Option<Arc<Resource>>,
 }
 
-/// What became of the wanted version of a resource.
+/// The rejection state of the wanted version of a resource.
 #[derive(Clone, Copy, PartialEq)]
 enum Trouble {
-    /// It was in a rejected response, with others.
+    /// The resource was in a rejected response together with other resources.
     Suspected,
-    /// Its fallback takes its place.
+    /// The resource was rejected, and its fallback is sent instead.
     Replaced,
-    /// So was its fallback, or it has none.
+    /// The resource was rejected, and it has no fallback or that was rejected too.
     Rejected,
-    /// It was rejected, and is sent again.
+    /// The resource was rejected, and is being resent.
     Retried,
 }
 
 impl Backlog {
-    /// It admits nothing.
+    /// A backlog that blocks every resource.
     pub(super) const EVERYTHING: Self = Self {
         oldest: Some(0),
         has_new: true,
@@ -91,13 +93,14 @@ impl Backlog {
         self.oldest.is_none()
     }
 
-    /// Whether all of it is newer than the last change of a slot. What an earlier stream left changed in generation 1.
+    /// Whether all changes in the backlog are newer than the slot's last change. Resources from an earlier stream count as
+    /// changed in generation 1.
     pub(super) fn follows(&self, slot: &Slot) -> bool {
         self.oldest
             .is_none_or(|oldest| slot.changed.max(1) < oldest)
     }
 
-    /// Whether a resource may be sent. One that keeps changing, too, waits once, and then only for new clusters.
+    /// Whether a resource may be sent. A resource that itself keeps changing waits once, and after that only for new clusters.
     pub(super) fn admits(&self, slot: &Slot) -> bool {
         self.follows(slot) || !self.has_new && self.oldest > Some(slot.behind_since)
     }
@@ -139,7 +142,7 @@ impl Slot {
         self.changed = generation;
     }
 
-    /// Makes the resource be sent again, if it was sent.
+    /// Marks the resource for resending, if it has been sent.
     pub(super) fn outdate(&mut self) {
         self.sent = self.sent.and(Some(OUTDATED));
     }
@@ -155,7 +158,7 @@ impl Slot {
         self.sent.is_some_and(|version| version != ABSENT)
     }
 
-    /// Whether the resource must be alone in its response, so that a rejection holds up no other.
+    /// Whether the resource must be sent in a response of its own, so that its rejection does not block other resources.
     pub(super) fn is_troubled(&self) -> bool {
         self.trouble.is_some()
     }
@@ -173,7 +176,7 @@ impl Slot {
         self.wanted.is_some() || self.sent.is_some() || self.is_subscribed
     }
 
-    /// The version that the proxy should get, unless it has it.
+    /// The version to send to the proxy, or `None` if there is nothing to send.
     fn unsent(&self) -> Option<&Arc<Resource>> {
         let wanted = self.wanted.as_ref()?;
         let wanted = match self.trouble {
@@ -196,7 +199,7 @@ impl Subscription {
         &mut self.slots
     }
 
-    /// Finds out whether nothing is unsent or unwanted.
+    /// Updates `is_settled`.
     pub(super) fn settle(&mut self) {
         let is_settled = self.unsent().next().is_none() && self.unwanted().next().is_none();
         self.is_settled = is_settled;
@@ -219,15 +222,15 @@ impl Subscription {
         (self.unsettled()).filter_map(|(_, slot)| Some((slot, slot.unsent()?)))
     }
 
-    /// The names to list as removed: of a wildcard subscription those that are no longer wanted, and of any other those
-    /// that the proxy waits for in vain.
+    /// The names to list as removed. For a wildcard subscription, these are resources that are no longer wanted. Otherwise they
+    /// are subscribed names that do not exist.
     pub(super) fn unwanted(&self) -> impl Iterator<Item = &Arc<str>> {
         let unwanted = self.unsettled().filter(|(_, slot)| slot.wanted.is_none());
         let due = unwanted.filter(|(_, slot)| slot.sent.is_some() == self.is_wildcard);
         due.map(|(name, _)| name)
     }
 
-    /// The response in flight, and those unsent resources that are relevant.
+    /// The backlog made of the in-flight response and the relevant unsent resources.
     pub(super) fn backlog(&self, is_relevant: impl Fn(&Resource) -> bool) -> Backlog {
         let unsent = || {
             self.unsent()
@@ -284,7 +287,8 @@ impl Subscription {
         self.slots_mut().values_mut().for_each(Slot::retry);
     }
 
-    /// Sends resources again whose fallback the proxy runs. Envoy accepts unchecked the secret that it has got last.
+    /// Resends resources for which the proxy runs the fallback. Waits until the subscription is idle, because Envoy accepts a
+    /// repeat of its most recent secret without validation.
     pub(super) fn retry_replaced(&mut self) {
         if self.is_idle() {
             let replaced = self
@@ -318,7 +322,7 @@ impl Subscription {
         self.in_flight = Some(batch);
     }
 
-    /// Records a request. Returns what it rejects, once that is known.
+    /// Records a request. Returns a rejection once the rejected resource has been identified.
     pub(super) fn receive(
         &mut self,
         kind: Kind,
@@ -350,6 +354,7 @@ impl Subscription {
             // A new subscription gets a response, even one that was rejected before.
             slot.retry();
         }
+
         let is_first = !std::mem::replace(&mut self.is_started, true);
         if matches!(kind, Kind::Cluster | Kind::Listener) {
             self.is_wildcard |= is_first && names.is_empty();
@@ -364,7 +369,7 @@ impl Subscription {
                 }
                 slot.is_stale = true;
                 slot.sent = Some(match kind {
-                    // The proxy may have a cluster that waits for them.
+                    // Always resend endpoints, because the proxy may have a cluster that is waiting for them.
                     Kind::Endpoints => OUTDATED,
                     _ => u128::from_str_radix(version, 16).unwrap_or(OUTDATED),
                 });
@@ -390,10 +395,10 @@ impl Subscription {
         }
     }
 
-    /// Envoy may have applied all, some or none of a response that it rejects.
+    /// Records a rejected response. Envoy may have applied all, some or none of it.
     fn reject(&mut self, kind: Kind, batch: &Batch, message: &str) -> Option<Rejection> {
         let Batch { resources, .. } = batch;
-        // Removals are repeated, unless they were rejected by themselves.
+        // Resend the removals, unless the rejected response contained only removals.
         for name in batch.removed.iter().filter(|_| !resources.is_empty()) {
             if self.is_wildcard {
                 self.slot(name).sent = Some(OUTDATED);
@@ -401,6 +406,7 @@ impl Subscription {
                 slot.sent = None;
             }
         }
+
         let mut has_fallback = false;
         for resource in resources {
             let Some(slot) = self.slots.get_mut(&resource.name) else {
@@ -423,6 +429,7 @@ impl Subscription {
                 });
             }
         }
+
         (resources.len() < 2).then(|| Rejection {
             kind,
             name: (resources.first().map(|one| one.name.clone())).unwrap_or_default(),

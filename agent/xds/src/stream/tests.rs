@@ -5,7 +5,7 @@ use super::*;
 use crate::discovery::ErrorDetail;
 use Kind::{Cluster, Endpoints, Listener, Route, Secret};
 
-/// A stream with the proxy's side of it.
+/// A stream together with a simulated proxy.
 #[derive(Default)]
 struct Proxy {
     stream: Stream,
@@ -304,7 +304,7 @@ fn a_starting_proxy_gets_the_endpoints_of_its_first_clusters_before_any_other_cl
     proxy.gets(&[]);
     proxy.subscribe(Endpoints, &["a", "unknown"]);
     proxy.gets(&["Endpoints a -unknown"]);
-    // Also without a subscription to listeners.
+    // The proxy counts as started even though it has not subscribed to listeners.
     proxy.ack(Endpoints);
     proxy.gets(&["Cluster a-with-host-names", "Endpoints a"]);
 }
@@ -414,7 +414,7 @@ fn a_rejected_certificate_is_replaced_before_another_one_is_sent() {
     proxy.subscribe(Secret, &["a", "b"]);
     proxy.gets(&["Secret a-bad"]);
     assert_eq!(&*proxy.nack(Secret).unwrap().name, "a");
-    // Envoy would accept the same secret again.
+    // No retry yet, because Envoy would accept a repeat of the same secret without validation.
     proxy.stream.retry_rejected();
     proxy.gets(&["Secret a-leaf"]);
     proxy.ack(Secret);
@@ -422,7 +422,7 @@ fn a_rejected_certificate_is_replaced_before_another_one_is_sent() {
     proxy.ack(Secret);
     assert!(proxy.stream.has_rejection());
 
-    // Its files are repaired.
+    // The certificate's files have been repaired, so the retry succeeds.
     proxy.stream.retry_rejected();
     proxy.gets(&["Secret a-bad"]);
     proxy.ack(Secret);

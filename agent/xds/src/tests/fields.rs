@@ -1,4 +1,5 @@
-//! No field is ignored silently: changing it in an example of `fields.yaml` must change what the proxy gets.
+//! Checks that no field is silently ignored: changing a field in an example of `fields.yaml` must change the proxy's
+//! configuration.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,18 +12,18 @@ use crate::{Encoder, Need, Resource, warnings};
 use agent_state::CheckStatus::{Passing, Warning};
 use agent_state::{ServiceAddress, entries};
 
-/// Kinds and beginnings of paths that no proxy needs. An empty one stands for all.
+/// Kinds and path prefixes of fields that no proxy needs. An empty string matches everything.
 const NOT_FOR_PROXIES: &[(&str, &str)] = &[
     ("", "Meta"),
     ("", "Status."),
     ("bound-api-gateway", ""),
     ("control-plane-request-limit", ""),
     ("rate-limit", ""),
-    // Decides whether other entries may be written.
+    // This field only controls whether other entries may be written.
     ("mesh", "AllowEnablingPermissiveMutualTLS"),
     ("service-intentions", "Sources.*.Description"),
     ("service-intentions", "Sources.*.Legacy"),
-    // Each has one valid value, or follows from other fields.
+    // Each of these fields has only one valid value, or is derived from other fields.
     ("service-defaults", "UpstreamConfig.Defaults.Name"),
     ("service-intentions", "Sources.*.Precedence"),
     ("service-intentions", "Sources.*.Type"),
@@ -44,7 +45,7 @@ struct Example {
     entries: Vec<Value>,
 }
 
-/// What a proxy gets. The needs have the filters of subsets, which the agent applies.
+/// The observable result of a build. The needs are included because they contain the subset filters, which the agent applies.
 #[derive(PartialEq)]
 struct Effect {
     versions: Vec<u128>,
@@ -68,7 +69,7 @@ fn examples() -> Vec<Example> {
 }
 
 impl Example {
-    /// While the resources are held, the encoder need not encode them again.
+    /// Builds the example. Also returns the resources, because the encoder reuses them while they are held.
     fn effect(&self, encoder: &Encoder) -> (Effect, Vec<Arc<Resource>>) {
         let mut world = World {
             entries: self.entries.clone(),
@@ -98,7 +99,7 @@ impl Example {
     }
 }
 
-/// Changes each value at a path, and returns whether there is one.
+/// Changes every value at a path, and returns whether any value was found.
 fn change(value: &mut Value, path: &[&str]) -> bool {
     let any = |found: bool, inner: &mut Value| change(inner, &path[1..]) || found;
     match (path.first(), value) {
@@ -122,7 +123,7 @@ fn is_warned_about(kind: &str, path: &str) -> bool {
     });
     entry["Kind"] = kind.into();
     if kind == "jwt-provider" {
-        // It is required.
+        // The field is required.
         entry["JSONWebKeySet"] = "x".into();
     }
     !warnings::unsupported(&entry).is_empty()

@@ -271,7 +271,7 @@ fn a_method_in_lower_case_is_denied() {
             .json
             .contains("DELETE")
     );
-    // As an older version has stored it.
+    // Store the entry unnormalized, as an older version did.
     let mut world = World::default();
     world.http().entries.push(entry);
     assert!(rules(&api(&world)).to_string().contains("DELETE"));

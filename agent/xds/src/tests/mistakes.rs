@@ -1,4 +1,4 @@
-//! Values that Envoy would reject are warned about, and harm nothing else.
+//! Checks that values that Envoy would reject produce a warning and affect nothing else.
 
 use serde_json::{Value, json};
 

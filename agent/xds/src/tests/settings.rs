@@ -63,7 +63,7 @@ fn the_inline_routes_of_a_custom_public_listener_carry_the_intentions() {
     let rules = &config["typed_per_filter_config"]["envoy.filters.http.rbac"]["rbac"]["rules"];
     assert!(rules["policies"].is_object(), "{config}");
 
-    // They would replace the rules of the user's own filter.
+    // If the user has an RBAC filter, the routes stay inline, because the intentions would override that filter's rules.
     let own = json!({"routeConfig": routes, "httpFilters": [{"name": "envoy.filters.http.rbac"}]});
     assert!(
         with_public_listener("http", own)

@@ -1,10 +1,11 @@
-//! Fields that proxies apply, but not with this value or beside another field. Consul refuses most of them.
+//! Warnings for supported fields that have an unknown value or are overridden by another field. Consul rejects most of these
+//! cases.
 
 use serde_json::Value;
 
 use super::places;
 
-/// Envoy's conditions for HTTP and gRPC.
+/// Envoy's retry conditions for HTTP and gRPC.
 const RETRY_ON: &str = "\
     5xx gateway-error reset reset-before-request connect-failure envoy-ratelimited retriable-4xx refused-stream \
     retriable-status-codes retriable-headers http3-post-connect-failure cancelled deadline-exceeded internal \
@@ -47,13 +48,13 @@ const OVERRULED: &[(&str, &str, &str, Condition, &str)] = &[
     ("ingress-gateway", "Listeners.*.Services.*", "Hosts", |service| service["Name"] == "*", "leads to only one service of the wildcard: name the service"),
 ];
 
-/// One sentence for each value that its field does not know.
+/// Returns a warning for each field with an unknown value.
 pub(super) fn unknown(entry: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
     for (_, path, known) in CHOICES.iter().filter(|row| entry["Kind"] == row.0) {
         for (place, value) in places(entry, path) {
             if !known.split(' ').any(|one| value == one) {
-                // A warning has a limited length.
+                // List only the first values, because the length of a warning is limited.
                 let known = known.split(' ').take(9).collect::<Vec<_>>().join(", ");
                 warnings.push(format!(
                     "{place} has the unknown value {value}: use one such as {known}"
@@ -70,7 +71,7 @@ pub(super) fn unknown(entry: &Value) -> Vec<String> {
     warnings
 }
 
-/// One sentence for each field that another one keeps from having its effect.
+/// Returns a warning for each field that has no effect because of another field.
 pub(super) fn overruled(entry: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
     for (_, outer, inner, applies, effect) in OVERRULED.iter().filter(|row| entry["Kind"] == row.0)

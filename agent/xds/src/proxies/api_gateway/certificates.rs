@@ -17,7 +17,7 @@ use agent_state::entries::binding::FILE_CERTIFICATE;
 pub(super) struct ListenerTls {
     /// Versions, cipher suites and `SDS`, with the gateway's as defaults.
     settings: Tls,
-    /// Envoy chooses among them by the server name. There are none without TLS.
+    /// The listener's certificates, among which Envoy chooses by server name. Empty without TLS.
     secrets: Vec<Value>,
 }
 
@@ -89,7 +89,7 @@ pub(super) fn certified_hosts(
     hosts.into_iter().collect()
 }
 
-/// Whether a listener has TLS, but no other certificate than the one from the mesh's CA.
+/// Whether a listener has TLS and no certificate of its own, and therefore presents the one from the mesh's CA.
 fn shows_leaf(settings: &Tls, listener: &Listener<'_>) -> bool {
     settings.enabled
         && listener.certificates.as_ref().is_some_and(Vec::is_empty)
@@ -106,7 +106,8 @@ fn add_secret(builder: &mut Builder<'_>, kind: &'static str, name: &str) -> Stri
         "inline_string"
     };
     let own = tls::certificate(&secret, source, &entry.certificate, &entry.private_key);
-    // Envoy keeps a secret that it has rejected, which then fails each listener that has it. Only another one removes it.
+    // Envoy keeps a rejected secret, which then breaks every listener that uses it, until another secret replaces it. So use the
+    // leaf certificate as a fallback.
     let leaf = Need::Leaf {
         service: builder.identity().to_owned(),
         hosts: Vec::new(),

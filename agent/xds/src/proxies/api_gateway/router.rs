@@ -1,4 +1,4 @@
-//! The routes of a service's router, within the matches of a rule of an `http-route`.
+//! Combines the routes of a service's router with the matches of an `http-route` rule.
 
 use regex_lite::escape;
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use crate::fields::Fields as _;
 use crate::model::{Route, RouteStep, Rule};
 use crate::parts::route;
 
-/// The routes of the router of a rule's only service, without the last one for all other requests.
+/// If a rule has a single service, returns the routes of that service's router, except for the final catch-all route.
 pub(super) fn routes<'a>(rule: &Rule, chains: &Chains<'a>) -> impl Iterator<Item = &'a RouteStep> {
     let mut routes = Vec::new();
     if let [only] = rule.services.as_slice()
@@ -20,8 +20,8 @@ pub(super) fn routes<'a>(rule: &Rule, chains: &Chains<'a>) -> impl Iterator<Item
     routes.into_iter()
 }
 
-/// Completes the route of a rule: it matches what both the rule's matcher and the router's route match. A rewrite of the rule
-/// has precedence.
+/// Makes `target` match only requests that satisfy both the rule's matcher and the router's route. A rewrite in the rule takes
+/// precedence over one in the router.
 pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
     let of_router = route::matcher(&route.r#match.http);
     let action = &mut target["route"];
@@ -32,7 +32,9 @@ pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
     {
         action["regex_rewrite"] = route::regex_rewrite(&format!("^{}", pattern(&of_router)), text);
     }
-    // A route matches one path. The other is matched as a header, which has the query, too: better not by an expression.
+
+    // An Envoy route has only one path matcher, so match the other path as the `:path` header. That header includes the query
+    // string, so avoid putting a regular expression there.
     let (mut own, other) = if is_regex(&of_router) && !is_regex(&of_rule) {
         let fields = action.as_object_mut();
         if let Some(Value::String(text)) = fields.and_then(|all| all.shift_remove("prefix_rewrite"))
@@ -44,6 +46,7 @@ pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
     } else {
         (of_rule, of_router)
     };
+
     let path = match other.get("prefix") {
         Some(prefix) => json!({"prefix": prefix, "ignore_case": other["case_sensitive"] == false}),
         None => json!({"safe_regex": route::regex(&format!(r"(?:{})(\?.*)?", pattern(&other)))}),
@@ -62,7 +65,7 @@ pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
     route::change_headers(target, &route.destination.headers);
 }
 
-/// The path or prefix of a matcher as a regular expression that more can follow.
+/// Converts the path or prefix of a matcher to a regular expression without an end anchor.
 fn pattern(matcher: &Value) -> String {
     let Some(literal) = matcher["prefix"].as_str().or(matcher["path"].as_str()) else {
         let whole = matcher["safe_regex"].text("regex");

@@ -12,7 +12,7 @@ use crate::model::{
 };
 use crate::parts::route::{self, SPLITS_TOTAL};
 
-/// What the weights of a rule's clusters add up to, apart from rounding.
+/// The sum of the weights of a rule's clusters, apart from rounding.
 const WEIGHTS_TOTAL: f64 = 1e6;
 
 /// The routes of a virtual host, from its entries, oldest first.
@@ -39,6 +39,7 @@ pub(super) fn routes(
                     entry.name
                 ));
             }
+
             for condition in conditions {
                 let rank = Reverse(precedence(condition));
                 for step in router::routes(rule, chains).filter(|_| !denies) {
@@ -57,6 +58,7 @@ pub(super) fn routes(
             }
         }
     }
+
     // The sort is stable: among equals, the older route and the earlier rule win.
     routes.sort_by_key(|(precedence, _)| *precedence);
     routes.into_iter().map(|(_, route)| route).collect()
@@ -78,7 +80,8 @@ fn respond(status: u32) -> Value {
     json!({"direct_response": {"status": status}})
 }
 
-/// The order of the Gateway API; the greatest wins. It leaves the rank of regular expressions open.
+/// The precedence of a match according to the Gateway API; the greatest value wins. The specification leaves the rank of regular
+/// expressions undefined.
 fn precedence(condition: &Condition) -> (u8, usize, bool, usize, usize) {
     let (rank, length) = match condition.path.r#match.as_str() {
         "exact" => (2, 0),
@@ -130,8 +133,8 @@ fn comparison(comparison: &Comparison) -> Value {
     matcher
 }
 
-/// The route to the services of a rule; `None` if it has none, or the chain of one cannot be read. `step` is a route of
-/// the router of its only service.
+/// Builds the route to the services of a rule. Returns `None` if the rule has no services, or if a service's chain cannot be
+/// read. `step` is a route from the router of the rule's only service.
 fn forward(
     rule: &Rule,
     condition: &Condition,
@@ -143,6 +146,7 @@ fn forward(
     let least = u32::from(services.iter().all(|service| service.weight == 0));
     let weight = |service: &RoutedService| f64::from(service.weight.max(least));
     let total: f64 = services.iter().map(weight).sum();
+
     let mut action = json!({});
     let mut clusters = Vec::new();
     // An action has one timeout and one hash policy: those of the first service that has them.
@@ -154,7 +158,7 @@ fn forward(
             let split = cluster["weight"].as_f64()? / f64::from(SPLITS_TOTAL);
             let share = split * weight(service) / total;
             cluster["weight"] = ((share * WEIGHTS_TOTAL).ceil() as u32).into();
-            // On the route, the filters of the rule would override those of the service.
+            // Apply the rule's filters per cluster. On the route, they would override those of the service.
             change_headers(&mut cluster, &rule.filtering);
             change_headers(&mut cluster, &service.filtering);
             clusters.push(cluster);
@@ -168,7 +172,7 @@ fn forward(
         route::set_retries(&mut action, &destination.retries);
     }
 
-    // Envoy has these filters for a route, and not for each of its clusters.
+    // Envoy supports these filters only per route, not per cluster.
     let all = &rule.filtering.filters;
     let own = match services {
         [only] => &only.filtering.filters,
@@ -193,7 +197,7 @@ fn behind_router(chain: &Chain) -> &Node {
     default_route.map_or(chain.start(), |route| chain.node(&route.next_node))
 }
 
-/// Replaces what a condition has matched of the path.
+/// Builds the rewrite that replaces the matched part of the path with `path`.
 fn rewrite(condition: &Condition, path: &str) -> Value {
     if matches!(condition.path.r#match.as_str(), "exact" | "regex") {
         return json!({"prefix_rewrite": path});
@@ -203,13 +207,13 @@ fn rewrite(condition: &Condition, path: &str) -> Value {
         return json!({"prefix_rewrite": path});
     }
     if let Some(stem) = prefix.strip_suffix('/') {
-        // Replacing `/` by `/api` makes `/api/users` of `/users`, and `/api` of `/`.
+        // Replacing `/` with `/api` must turn `/users` into `/api/users`, and `/` into `/api`.
         let pattern = format!("^{}(?:/$|(/))", regex_lite::escape(stem));
         let mut rewrite = route::regex_rewrite(&pattern, path);
         rewrite["substitution"] = format!("{}\\1", rewrite.text("substitution")).into();
         return json!({"regex_rewrite": rewrite});
     }
-    // Replacing `/api` by `/` must not make `//users` of `/api/users`.
+    // Replacing `/api` with `/` must not turn `/api/users` into `//users`.
     let pattern = format!("^{}/?", regex_lite::escape(prefix));
     json!({"regex_rewrite": route::regex_rewrite(&pattern, path)})
 }

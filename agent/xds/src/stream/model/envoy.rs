@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, ErrorDetail};
 use crate::encode::Kind::{self, Cluster, Endpoints, Listener, Route, Secret};
 
-/// What matters of a resource's content.
+/// The parts of a resource's content that the model needs.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Body {
     pub(super) revision: u8,
     pub(super) flaw: Option<Flaw>,
-    /// Of a cluster that is no aggregate.
+    /// How a cluster finds its endpoints; `None` for aggregate clusters and other resources.
     pub(super) discovery: Option<Discovery>,
-    /// Those that a listener, a route or an aggregate cluster leads to.
+    /// The clusters that a listener, a route or an aggregate cluster forwards to.
     pub(super) clusters: Vec<String>,
     pub(super) route: Option<String>,
     pub(super) secret: Option<String>,
@@ -22,9 +22,9 @@ pub(super) struct Body {
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) enum Flaw {
-    /// It fails validation: nothing of its response is applied.
+    /// The resource fails validation, so Envoy applies nothing from its response.
     Invalid,
-    /// It cannot be used, like a listener whose port is taken: the rest of its response is applied.
+    /// The resource cannot be used, like a listener whose port is taken. Envoy applies the rest of its response.
     Unusable,
 }
 
@@ -38,7 +38,7 @@ pub(super) enum Discovery {
 #[derive(Debug, Clone)]
 pub(super) struct Instance {
     pub(super) body: Body,
-    /// Whether it waits for EDS or DNS.
+    /// Whether the cluster is waiting for EDS or DNS.
     is_resolving: bool,
     pub(super) endpoints: Option<Body>,
 }
@@ -47,22 +47,22 @@ pub(super) struct Instance {
 pub(super) struct Envoy {
     pub(super) active: BTreeMap<(Kind, String), Instance>,
     pub(super) warming: BTreeMap<(Kind, String), Instance>,
-    /// The endpoints, routes and secrets that it has. `None` if their wait has ended without content.
+    /// The endpoints, routes and secrets that Envoy has received. `None` if Envoy stopped waiting without getting content.
     pub(super) received: BTreeMap<(Kind, String), Option<Body>>,
-    /// The names that it has subscribed to, and has had no response for.
+    /// The subscribed names that have had no response yet.
     pub(super) unanswered: BTreeSet<(Kind, String)>,
     pub(super) requests: VecDeque<DeltaDiscoveryRequest>,
-    /// Whether its first clusters are initialised.
+    /// Whether the initial clusters are initialised.
     pub(super) is_running: bool,
-    /// Whether it has applied a part of a rejected response. It cannot tell the next stream about that.
+    /// Whether Envoy has applied part of a rejected response. It cannot report those resources to the next stream.
     pub(super) has_unreported: bool,
-    /// The routes of filter chains that drain. They stay subscribed, and a new listener is warm with their old content.
+    /// The routes of draining filter chains. They stay subscribed, so a new listener becomes warm with their old content.
     draining: BTreeSet<String>,
     has_clusters: bool,
     subscribed: BTreeSet<(Kind, String)>,
-    /// Of accepted responses.
+    /// The resource versions from accepted responses.
     versions: BTreeMap<(Kind, String), String>,
-    /// The types that it has sent a request for on this stream.
+    /// The types that Envoy has sent a request for on this stream.
     started: BTreeSet<Kind>,
     replies: Vec<(Kind, DeltaDiscoveryRequest)>,
 }
@@ -86,6 +86,7 @@ impl Envoy {
         let resources = resources.filter(|(key, ..)| is_wildcard || self.subscribed.contains(key));
         let resources: Vec<_> = resources.collect();
         let flaws: Vec<Flaw> = resources.iter().filter_map(|one| one.2.flaw).collect();
+
         let is_applied = !flaws.contains(&Flaw::Invalid);
         for name in response
             .removed_resources
@@ -104,6 +105,7 @@ impl Envoy {
                 self.apply(key, body);
             }
         }
+
         self.has_clusters |= kind == Cluster;
         let reply = DeltaDiscoveryRequest {
             type_url: response.type_url,
@@ -115,7 +117,7 @@ impl Envoy {
         self.settle();
     }
 
-    /// Ends the lookups of host names.
+    /// Completes all pending DNS lookups.
     pub(super) fn resolve(&mut self) {
         for cluster in self.warming.values_mut() {
             if cluster.is_resolving && cluster.body.discovery == Some(Discovery::Dns) {
@@ -131,7 +133,7 @@ impl Envoy {
         self.settle();
     }
 
-    /// Lets replaced clusters that get no response go on with the endpoints of their predecessors.
+    /// Simulates the fetch timeout: a replaced cluster that got no response continues with its predecessor's endpoints.
     pub(super) fn time_out(&mut self) {
         for ((_, name), cluster) in &mut self.warming {
             if let Some(Some(cached)) = self.received.get(&(Endpoints, name.clone()))
@@ -171,7 +173,7 @@ impl Envoy {
         if is_accepted {
             self.versions.remove(&key);
         }
-        // What it has of the other types stays. The wait for a route goes on.
+        // Removing endpoints or a secret ends the wait for them and keeps any received content. Envoy keeps waiting for a route.
         if matches!(key.0, Endpoints | Secret) {
             self.give_endpoints(&key, None);
             self.received.entry(key).or_default();
@@ -189,7 +191,7 @@ impl Envoy {
         }
     }
 
-    /// Activates what is warm, and sends the requests that follow.
+    /// Activates the warm clusters and listeners, and sends the resulting requests.
     fn settle(&mut self) {
         let has = |kind: Kind, name: &Option<String>| {
             let mut names = name.iter();
@@ -213,6 +215,7 @@ impl Envoy {
                 self.subscribe(kind, &needed);
             }
         }
+
         let is_kept =
             |key: &(Kind, String)| matches!(key.0, Cluster | Listener) || needed.contains(key);
         self.received.retain(|key, _| is_kept(key));
@@ -225,9 +228,9 @@ impl Envoy {
         self.requests.extend(due.map(|(_, reply)| reply));
     }
 
-    /// The endpoints, routes and secrets that its clusters and listeners refer to.
+    /// The endpoints, routes and secrets that Envoy's clusters and listeners refer to.
     fn needed(&self) -> BTreeSet<(Kind, String)> {
-        // At the start, clusters with EDS wait for all others.
+        // During startup, EDS clusters wait until all other clusters are initialised.
         let is_first = |one: &Instance| one.body.discovery == Some(Discovery::Dns);
         let asks_for_endpoints = self.is_running || !self.warming.values().any(is_first);
         let mut needed =
