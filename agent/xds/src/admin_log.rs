@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_that_would_keep_envoy_from_starting_is_left_out() {
+    fn log_settings_that_would_prevent_envoy_from_starting_are_ignored() {
         for (field, value) in [
             ("JSONFormat", r#"{"a": "%RESPONSE_COD%"}"#),
             ("JSONFormat", "[]"),

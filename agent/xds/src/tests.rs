@@ -151,7 +151,10 @@ impl World {
             let built = Config::build(service, &agent, &self.recent_subsets, &facts, encoder);
             logged.extend(built.warnings.clone());
             if let Some(config) = &built.config {
-                assert_eq!(logged, built.warnings, "an earlier pass has warned falsely");
+                assert_eq!(
+                    logged, built.warnings,
+                    "an earlier pass logged a spurious warning"
+                );
                 let endpoints = config.assignments.iter();
                 let endpoints = endpoints.map(|(name, one)| one.resource(name, &facts));
                 let encoded = config.resources.iter().cloned().chain(endpoints).collect();

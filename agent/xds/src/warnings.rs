@@ -54,7 +54,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("service-intentions", "Sources.*.Namespace|Partition", "matches no client, because namespaces and partitions are features of Consul Enterprise"),
     ("mesh", "Peering.PeerThroughMeshGateways", NO_PEERING),
     ("exported-services", "Services", NO_PEERING),
-    ("jwt-provider", "JSONWebKeySet", "has no effect, because JWT providers are not supported: what refers to this entry denies"),
+    ("jwt-provider", "JSONWebKeySet", "has no effect, because JWT providers are not supported: requests that need this provider are denied"),
     ("ingress-gateway", "Listeners.*.Services.*.Namespace|Partition", ENTERPRISE),
     ("terminating-gateway", "Services.*.Namespace", ENTERPRISE),
     ("api-gateway", "ExtAuthz", NO_EXTENSIONS),

@@ -37,7 +37,7 @@ fn parse(view: &View<'_>, key: &str, text: &str, type_url: &str) -> Option<Value
         wrap_unknown_types(&mut json);
         encode::to_json(&DynamicMessage::deserialize(descriptor, json)?)
     };
-    let warn = |error: &Error| view.warn(format!("{key} is not applied, correct it: {error}"));
+    let warn = |error: &Error| view.warn(format!("{key} is invalid and is not applied: {error}"));
     parse().inspect_err(warn).ok()
 }
 

@@ -36,7 +36,9 @@ pub(crate) fn in_match(http: &HttpMatch) -> Option<String> {
     let mut patterns = values().flat_map(|one| &one.regex).chain(&http.path_regex);
     let invalid = patterns.find_map(|pattern| {
         let why = check_regex(pattern).err()?;
-        Some(format!("{pattern:?} is no regular expression: {why}"))
+        Some(format!(
+            "{pattern:?} is not a valid regular expression: {why}"
+        ))
     });
     let has_bad_name = http.header.iter().any(|one| !is_one_line(&one.name))
         || (http.query_param.iter()).any(|one| one.name.len() > PARAMETER_BYTES_MAX);

@@ -51,7 +51,7 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
     if name.is_empty() {
         builder
             .view
-            .warn("an upstream leads to no service: set its DestinationName");
+            .warn("an upstream has no destination service: set its DestinationName");
     }
     let mut same_name = earlier.iter().filter(|one| one.destination_name == *name);
     if same_name.any(|one| {
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_leads_to_one_destination() {
+    fn upstreams_with_one_address_and_different_destinations_conflict() {
         for (second, conflicts) in [(to("b", 1), true), (to("a", 1), false), (to("b", 2), false)] {
             let both = sidecar("web", json!({"Upstreams": [to("a", 1), second]}));
             assert_eq!(upstream_conflict(&both, "dc1").is_some(), conflicts);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn other_limits_for_the_same_destination_are_warned_about() {
+    fn different_limits_for_the_same_destination_produce_a_warning() {
         let web = sidecar("web", json!({"Upstreams": [to("a", 1), to("a", 2)]}));
         World::default()
             .serve(&web)

@@ -152,7 +152,7 @@ pub(crate) fn tls_problem(ca_file: &str, sni: &str) -> Option<&'static str> {
         ("", "") => None,
         ("", _) => Some("is not served, because it has SNI but would not get TLS: set CAFile, too"),
         (_, "") => {
-            Some("may show any certificate of its CA: set SNI to the name that it must have")
+            Some("may present any certificate issued by its CA: set SNI to the expected name")
         }
         _ => None,
     }

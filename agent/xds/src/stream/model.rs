@@ -237,7 +237,7 @@ impl Run {
             self.apply(Event::Request);
             self.apply(Event::Response);
         }
-        panic!("the stream does not come to rest");
+        panic!("the stream does not converge");
     }
 
     /// The clusters that the listeners in `instances` forward to.
@@ -387,7 +387,7 @@ fn check((mesh, events): (Mesh, Vec<Event>)) {
 }
 
 #[test]
-fn a_listener_that_returns_does_not_run_the_route_of_its_draining_predecessor() {
+fn recreated_listener_does_not_use_the_route_of_its_draining_predecessor() {
     let upstream = |service, is_http| {
         Some(Upstream {
             service,
@@ -423,22 +423,22 @@ fn a_listener_that_returns_does_not_run_the_route_of_its_draining_predecessor() 
 
 proptest! {
     #[test]
-    fn the_promises_hold_during_changes(story in story(0, 0)) {
+    fn guarantees_hold_during_changes(story in story(0, 0)) {
         check(story);
     }
 
     #[test]
-    fn the_promises_hold_with_rejections(story in story(20, 0)) {
+    fn guarantees_hold_with_rejections(story in story(20, 0)) {
         check(story);
     }
 
     #[test]
-    fn the_promises_hold_with_reconnects(story in story(0, 3)) {
+    fn guarantees_hold_with_reconnects(story in story(0, 3)) {
         check(story);
     }
 
     #[test]
-    fn the_promises_hold_with_rejections_and_reconnects(story in story(10, 3)) {
+    fn guarantees_hold_with_rejections_and_reconnects(story in story(10, 3)) {
         check(story);
     }
 }

@@ -118,7 +118,7 @@ impl Proxy {
 }
 
 #[test]
-fn nothing_is_sent_before_the_configuration_and_then_even_an_empty_one() {
+fn responses_start_only_after_the_first_configuration_even_if_it_is_empty() {
     let mut proxy = Proxy::default();
     proxy.subscribe(Cluster, &[]);
     proxy.subscribe(Listener, &["*"]);
@@ -130,7 +130,7 @@ fn nothing_is_sent_before_the_configuration_and_then_even_an_empty_one() {
 }
 
 #[test]
-fn a_route_moves_after_its_new_cluster_is_ready_and_before_the_old_one_goes() {
+fn route_switches_after_its_new_cluster_is_ready_and_before_the_old_one_is_removed() {
     let mut proxy = Proxy::running();
     proxy.configure(config("b", "2"));
     proxy.gets(&["Cluster b"]);
@@ -177,7 +177,7 @@ fn a_slow_proxy_skips_versions() {
 }
 
 #[test]
-fn a_rejected_cluster_holds_up_nothing_else_and_is_sent_again_when_it_changes() {
+fn rejected_cluster_blocks_nothing_else_and_is_resent_when_it_changes() {
     let mut proxy = Proxy::running();
     let mut new = config("a", "2");
     new.extend([resource(Cluster, "bad", "1"), resource(Cluster, "good", "")]);
@@ -337,7 +337,7 @@ fn the_removals_of_a_rejected_response_are_sent_again() {
 }
 
 #[test]
-fn a_cluster_that_keeps_changing_does_not_hold_up_the_first_listeners_and_routes() {
+fn constantly_changing_cluster_does_not_block_the_first_listeners_and_routes() {
     let mut proxy = Proxy::default();
     proxy.configure(config("a", "1"));
     proxy.subscribe(Cluster, &[]);
@@ -352,7 +352,7 @@ fn a_cluster_that_keeps_changing_does_not_hold_up_the_first_listeners_and_routes
 }
 
 #[test]
-fn a_cluster_that_keeps_changing_holds_up_no_failover_route_or_removal() {
+fn constantly_changing_cluster_blocks_no_failover_route_or_removal() {
     let mut proxy = Proxy::running();
     let mut round = |number: u8, replies: &[Kind], expected: &[&str]| {
         let mut new = config("member", "2");
@@ -372,7 +372,7 @@ fn a_cluster_that_keeps_changing_holds_up_no_failover_route_or_removal() {
 }
 
 #[test]
-fn a_route_that_keeps_changing_with_its_cluster_waits_once() {
+fn route_that_keeps_changing_with_its_cluster_is_delayed_only_once() {
     let mut proxy = Proxy::running();
     let changed = |content: &str| {
         let mut new = config("a", content);
@@ -437,7 +437,7 @@ fn a_rejected_certificate_is_replaced_before_another_one_is_sent() {
 }
 
 #[test]
-fn a_corrected_resource_is_not_rejected_while_another_one_is() {
+fn rejection_state_is_tracked_per_resource() {
     let mut proxy = Proxy::running();
     for name in ["x", "y"] {
         proxy.stream.update(Arc::new(resource(Cluster, name, "")));

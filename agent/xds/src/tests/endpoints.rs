@@ -92,7 +92,7 @@ fn another_datacenter_is_reached_directly_or_through_gateways() {
 }
 
 #[test]
-fn an_unreachable_datacenter_holds_up_nothing_and_replaces_no_endpoints() {
+fn unreachable_datacenter_blocks_nothing_and_keeps_existing_endpoints() {
     let unavailable = vec![Need::Instances(Selection::new(Source::Mesh, "api", "dc2"))];
     let served = web(
         &World {

@@ -130,7 +130,7 @@ fn is_warned_about(kind: &str, path: &str) -> bool {
 }
 
 #[test]
-fn each_field_of_each_entry_is_applied_or_warned_about_or_not_for_proxies() {
+fn every_entry_field_is_applied_or_warned_about_or_irrelevant_to_proxies() {
     let examples = examples();
     let encoder = Encoder::default();
     let unchanged: Vec<_> = examples.iter().map(|one| one.effect(&encoder)).collect();

@@ -62,7 +62,7 @@ fn api(world: &World) -> Served {
 }
 
 #[test]
-fn every_combination_of_wildcards_decides_as_authorize_does() {
+fn rbac_rules_agree_with_authorize_for_every_combination_of_wildcards() {
     for mut case in 0..2 * 3_usize.pow(4) {
         let mut digit = |base: usize| {
             let digit = case % base;
@@ -124,7 +124,7 @@ fn the_first_matching_permission_decides_and_otherwise_the_default() {
 }
 
 #[test]
-fn names_match_literally_and_as_certificates_spell_them() {
+fn source_names_match_literally_in_their_percent_encoded_form() {
     let mut world = World {
         denies_by_default: true,
         ..World::default()
@@ -150,7 +150,7 @@ fn an_intention_for_a_peer_does_not_allow_the_local_service() {
 }
 
 #[test]
-fn what_cannot_be_enforced_denies() {
+fn intentions_that_cannot_be_enforced_deny_requests() {
     let jwt = json!({"Providers": [{"Name": "okta"}]});
     let mut with_jwt = prefix("allow", "/");
     with_jwt["JWT"] = jwt.clone();
@@ -248,7 +248,7 @@ fn an_intention_for_another_namespace_does_not_allow_the_local_service() {
 }
 
 #[test]
-fn a_missing_header_does_not_escape_an_inverted_denial() {
+fn omitting_a_header_does_not_bypass_an_inverted_deny_rule() {
     let http = json!({"Header": [{"Name": "x-role", "Exact": "admin", "Invert": true}]});
     let mut world = World::default();
     world.http().entry(to_api(
@@ -262,7 +262,7 @@ fn a_missing_header_does_not_escape_an_inverted_denial() {
 }
 
 #[test]
-fn a_method_in_lower_case_is_denied() {
+fn lower_case_methods_in_a_deny_permission_are_normalized() {
     let permission = json!({"Action": "deny", "HTTP": {"Methods": ["delete"]}});
     let entry = to_api(json!([{"Name": "web", "Permissions": [permission]}]));
     assert!(

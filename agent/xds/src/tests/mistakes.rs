@@ -34,7 +34,7 @@ fn ingress(entries: &[Value]) -> Served {
 }
 
 #[test]
-fn what_envoy_would_reject_in_a_chain_is_left_out_with_a_warning() {
+fn chain_values_that_envoy_would_reject_are_omitted_with_a_warning() {
     let matching = |http: Value| router("files", json!({"Match": {"HTTP": http}}));
     let rewriting =
         json!({"Match": {"HTTP": {"PathPrefix": "/"}}, "Destination": {"PrefixRewrite": "/bad\n"}});
@@ -88,14 +88,14 @@ fn what_envoy_would_reject_in_a_chain_is_left_out_with_a_warning() {
 }
 
 #[test]
-fn a_header_that_cannot_be_set_does_not_keep_the_value_of_the_client() {
+fn header_that_cannot_be_set_is_removed_from_the_request() {
     let served = ingress(&[router("api", setting(json!({"x-user": "50%"})))]);
     let route = &served.get(Kind::Route, "80")["virtual_hosts"][0]["routes"][0];
     assert_eq!(route["request_headers_to_remove"], json!(["x-user"]));
 }
 
 #[test]
-fn the_fallback_of_a_gateway_lacks_what_only_envoy_can_judge() {
+fn gateway_fallback_omits_values_that_only_envoy_can_validate() {
     let served = ingress(&[
         router(
             "api",
@@ -133,7 +133,7 @@ fn an_invalid_permission_denies_only_its_source() {
 }
 
 #[test]
-fn a_wildcard_as_a_destination_does_not_reach_the_listener_of_all_services() {
+fn wildcard_destination_address_is_omitted_from_the_shared_listener() {
     let destination = json!({"Addresses": ["*.bank.example", "bank.example"], "Port": 443});
     let entry = json!({"Kind": "service-defaults", "Name": "bank", "Destination": destination});
     assert!(warnings(&entry)[0].starts_with("Destination.Addresses[0] is left out"));
@@ -211,7 +211,7 @@ fn server_names_that_differ_in_case_share_a_filter_chain() {
 }
 
 #[test]
-fn a_host_of_two_services_is_warned_about() {
+fn host_shared_by_two_services_produces_a_warning() {
     let services = json!([{"Name": "a", "Hosts": ["p.test"]}, {"Name": "b", "Hosts": ["P.test"]}]);
     let listener = json!({"Port": 80, "Protocol": "http", "Services": services});
     let found =
@@ -221,7 +221,7 @@ fn a_host_of_two_services_is_warned_about() {
 }
 
 #[test]
-fn a_destination_leaves_the_service_of_its_name_reachable() {
+fn destination_does_not_hide_a_registered_service_with_the_same_name() {
     let mut world = World::default();
     world.instance(
         "dc1",
@@ -302,7 +302,7 @@ fn no_route_configuration_has_the_name_of_the_wildcard() {
 }
 
 #[test]
-fn an_address_of_a_destination_is_matched_once() {
+fn different_spellings_of_a_destination_address_are_matched_once() {
     let serve = |protocol: &str| {
         let destination = json!({"Addresses": ["fd00::1", "fd00:0::1", "a:80"], "Port": 80});
         World::default()
@@ -322,7 +322,7 @@ fn an_address_of_a_destination_is_matched_once() {
 }
 
 #[test]
-fn a_nameless_upstream_and_second_limits_of_a_service_are_warned_about() {
+fn nameless_upstream_and_conflicting_service_limits_produce_warnings() {
     let web = sidecar("web", json!({"Upstreams": [{"LocalBindPort": 1}]}));
     World::default().serve(&web).assert_warns("DestinationName");
     let listeners =

@@ -83,7 +83,7 @@ fn extensions_without_a_descriptor_are_passed_as_json() {
 }
 
 #[test]
-fn a_custom_public_listener_with_a_mistake_is_not_replaced_by_the_plain_one() {
+fn invalid_custom_public_listener_is_not_replaced_by_the_default_listener() {
     let served = with_public_listener("http", json!({"statPrefixx": "x"}));
     served.assert_warns("statPrefixx");
     assert!(served.names(Kind::Listener).is_empty());
@@ -179,7 +179,7 @@ fn an_ingress_listener_with_incomplete_sds_is_not_served_without_tls() {
 }
 
 #[test]
-fn a_misspelt_tls_version_keeps_the_listener_with_the_strictest_one() {
+fn misspelt_tls_version_falls_back_to_the_strictest_version() {
     let mut world = World::default();
     world.entry(json!({"Kind": "mesh", "TLS": {"Incoming": {"TLSMinVersion": "TLSv1.2"}}}));
     let served = world.serve(&sidecar("web", json!({})));
@@ -313,7 +313,7 @@ fn an_address_that_is_dialed_directly_leads_to_its_newest_instance() {
 }
 
 #[test]
-fn an_exposed_path_of_the_service_itself_has_its_protocol_and_socket() {
+fn exposed_path_on_the_service_port_uses_the_services_protocol_and_socket() {
     let path =
         |port: u16, local: u16| json!({"Path": "/", "ListenerPort": port, "LocalPathPort": local});
     let proxy = json!({"Config": {"protocol": "grpc"}, "Expose": {"Paths": [path(1, 8080), path(2, 9090)]}});

@@ -45,7 +45,7 @@ const OVERRULED: &[(&str, &str, &str, Condition, &str)] = &[
     ("service-resolver", "LoadBalancer.HashPolicies.*", "CookieConfig", |policy| policy["Field"] != "cookie", "has no effect: set Field to cookie"),
     ("service-resolver", "LoadBalancer.HashPolicies.*.CookieConfig", "TTL", |cookie| cookie["Session"] == true, "has no effect: remove Session"),
     ("ingress-gateway", "Listeners.*", "Services.*.RequestHeaders|ResponseHeaders", |listener| listener["Protocol"] == "tcp", "has no effect on a tcp listener"),
-    ("ingress-gateway", "Listeners.*.Services.*", "Hosts", |service| service["Name"] == "*", "leads to only one service of the wildcard: name the service"),
+    ("ingress-gateway", "Listeners.*.Services.*", "Hosts", |service| service["Name"] == "*", "routes to only one of the services that the wildcard matches: name the service"),
 ];
 
 /// Returns a warning for each field with an unknown value.

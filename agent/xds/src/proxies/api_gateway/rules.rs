@@ -35,7 +35,7 @@ pub(super) fn routes(
                 .any(|one| one.filters.jwt.is_required());
             if denies {
                 view.warn(format!(
-                    "JWT providers are not supported, so rules of the http-route {:?} that need a JWT deny: remove JWT from their Filters",
+                    "JWT providers are not supported, so rules of the http-route {:?} that need a JWT deny all requests: remove JWT from their Filters",
                     entry.name
                 ));
             }

@@ -151,7 +151,7 @@ fn a_route_with_its_own_certificate_is_served_only_with_it() {
 }
 
 #[test]
-fn what_cannot_be_enforced_denies() {
+fn policies_that_cannot_be_enforced_deny_requests() {
     let statuses = |world: &World| -> Vec<Option<u64>> {
         let served = serve(world);
         routes(&served)
@@ -179,7 +179,7 @@ fn what_cannot_be_enforced_denies() {
 }
 
 #[test]
-fn the_certificate_from_the_ca_has_no_name_of_a_server() {
+fn leaf_certificate_contains_no_server_names() {
     let mut world = world(json!({"TLS": {"MinVersion": "TLSv1_2"}}), to_web());
     let hostnames = ["a.b", "server.dc1.consul", "*.dc1.consul"];
     world.entry(json!({"Kind": "http-route", "Name": "s", "Parents": [{"Name": "edge"}], "Hostnames": hostnames, "Rules": to_web()}));
@@ -219,7 +219,7 @@ fn only_a_new_denial_drains_the_listener() {
 }
 
 #[test]
-fn a_service_with_weight_0_gets_requests_only_if_all_have_it() {
+fn service_with_weight_0_gets_requests_only_if_all_weights_are_0() {
     for (other, wanted) in [(5, 1), (0, 2)] {
         let services = json!([{"Name": "web", "Weight": other}, {"Name": "old", "Weight": 0}]);
         let served = serve(&world(json!({}), json!([{"Services": services}])));
@@ -229,7 +229,7 @@ fn a_service_with_weight_0_gets_requests_only_if_all_have_it() {
 }
 
 #[test]
-fn the_router_of_the_only_service_applies_within_the_matches_of_the_rule() {
+fn router_of_a_single_service_is_combined_with_the_rules_matches() {
     let matches = json!([{"Path": {"Match": "prefix", "Value": "/a"}}]);
     let mut world = world(
         json!({}),
