@@ -78,8 +78,12 @@ impl Assignment {
             return Some(self.worst);
         };
         // Treat an unknown service as healthy: the gateways may reach a datacenter that the local servers cannot reach.
-        let is_up = instances(facts, behind)
-            .is_none_or(|found| found.all.iter().any(|one| one.is_healthy(self.worst)));
+        let is_up = instances(facts, behind).is_none_or(|found| {
+            found
+                .all
+                .iter()
+                .any(|instance| instance.is_healthy(self.worst))
+        });
         is_up.then_some(CheckStatus::Warning)
     }
 
@@ -100,7 +104,7 @@ impl Assignment {
                 is_placeholder: true,
                 ..self.encode(cluster, found, worst)
             }),
-            (Some([one]), Some(worst)) => self.shared(cluster, one, worst),
+            (Some([only]), Some(worst)) => self.shared(cluster, only, worst),
             (Some(several), _) => Arc::new(self.encode(cluster, several, worst)),
         }
     }
@@ -121,16 +125,17 @@ impl Assignment {
 
     fn encode(&self, cluster: &str, found: &[&Instances], worst: Option<CheckStatus>) -> Resource {
         let instances = found.iter().flat_map(|found| &found.all);
-        let instances = instances.filter(|one| one.has_ip(self.network));
+        let instances = instances.filter(|instance| instance.has_ip(self.network));
         // List healthy endpoints first: Envoy keeps only the first endpoint per address, so a dead registration could hide a live
         // one.
-        let is_healthy = |one: &&Instance| worst.is_some_and(|worst| one.is_healthy(worst));
+        let is_healthy =
+            |instance: &&Instance| worst.is_some_and(|worst| instance.is_healthy(worst));
         let (healthy, unhealthy): (Vec<&Instance>, Vec<&Instance>) =
             instances.partition(is_healthy);
         let lb_endpoints = healthy
             .into_iter()
             .chain(unhealthy)
-            .map(|one| endpoint(one, self.network, worst));
+            .map(|instance| endpoint(instance, self.network, worst));
         let message = ClusterLoadAssignment {
             cluster_name: cluster.to_owned(),
             endpoints: Locality {

@@ -114,10 +114,14 @@ impl Config {
     ) -> Option<Self> {
         let proxy = merged(service, &topology::proxy(service), agent, view);
         let mesh = view.entry::<Mesh>("mesh").unwrap_or_default();
+        let roots = view.get(Need::Roots);
+        if !view.is_complete() {
+            return None;
+        }
         let Fact::Roots {
             trust_domain,
             certificates,
-        } = view.get(Need::Roots).filter(|_| view.is_complete())?
+        } = roots?
         else {
             return None;
         };
@@ -137,7 +141,10 @@ impl Config {
         };
         builder.check_tls(&mesh.tls.incoming);
         builder.check_tls(&mesh.tls.outgoing);
-        proxies::build(&mut builder).filter(|()| view.is_complete())?;
+        proxies::build(&mut builder)?;
+        if !view.is_complete() {
+            return None;
+        }
 
         let mut config = Self {
             exposes_checks: proxy.expose.checks,
@@ -149,11 +156,12 @@ impl Config {
                 Ok(mut resource) => {
                     let endpoints =
                         (*kind == Kind::Cluster).then(|| builder.assignments.remove(name));
-                    let endpoints = endpoints.flatten().map(|one| (resource.name.clone(), one));
-                    if endpoints
-                        .as_ref()
-                        .is_some_and(|(_, one)| !one.is_superseded && !one.is_known(view.facts))
-                    {
+                    let endpoints = endpoints
+                        .flatten()
+                        .map(|assignment| (resource.name.clone(), assignment));
+                    if endpoints.as_ref().is_some_and(|(_, assignment)| {
+                        !assignment.is_superseded && !assignment.is_known(view.facts)
+                    }) {
                         // The proxy's current version of this cluster may contain host names, and replacing it would lose those
                         // endpoints.
                         resource = Arc::new(Resource {

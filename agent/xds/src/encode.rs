@@ -195,7 +195,7 @@ impl Encoder {
 
         let mut known = self.known();
         if known.by_version.len() >= known.cleanup_at {
-            known.by_version.retain(|_, one| one.strong_count() > 0);
+            known.by_version.retain(|_, weak| weak.strong_count() > 0);
             known.cleanup_at = known.by_version.len() * 2 + 1;
         }
         known.by_version.insert(version, Arc::downgrade(&resource));

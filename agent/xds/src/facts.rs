@@ -89,7 +89,7 @@ pub enum Fact {
 impl Fact {
     /// The intentions of `service-intentions` entries.
     pub fn intentions(entries: impl Iterator<Item = Value>) -> Self {
-        Self::Intentions(entries.map(|one| Read::from_json(&one)).collect())
+        Self::Intentions(entries.map(|entry| Read::from_json(&entry)).collect())
     }
 
     /// Whether replacing this fact changes more than the endpoints of clusters.

@@ -130,7 +130,8 @@ impl Instances {
             all.push(instance);
         }
 
-        let has_name = |one: &Instance| !one.has_ip(Network::Lan) || !one.has_ip(Network::Wan);
+        let has_name =
+            |instance: &Instance| !instance.has_ip(Network::Lan) || !instance.has_ip(Network::Wan);
         if all.iter().any(has_name) {
             shape.with_host_names.clone_from(&all);
         }
@@ -189,8 +190,10 @@ impl Instance {
     }
 
     pub(crate) fn address(&self, network: Network) -> (&str, u16) {
-        let wan = self.wan.as_ref().filter(|_| network == Network::Wan);
-        let (host, port) = wan.unwrap_or(&self.lan);
+        let (host, port) = match (&self.wan, network) {
+            (Some(wan), Network::Wan) => wan,
+            _ => &self.lan,
+        };
         (host, *port)
     }
 

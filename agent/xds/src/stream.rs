@@ -241,21 +241,21 @@ impl Stream {
                 let is_unused = self.are_references_current();
                 removed.retain(|name| is_unused && backlog.follows(&subscription.slots()[name]));
                 // An aggregate cluster does not warm, so hold it back until its members have endpoints.
-                let members = self.cluster_backlog(|one| !one.is_aggregate);
+                let members = self.cluster_backlog(|cluster| !cluster.is_aggregate);
                 if self.is_running {
-                    unsent.retain(|(slot, one)| !one.is_aggregate || members.admits(slot));
+                    unsent.retain(|(slot, cluster)| !cluster.is_aggregate || members.admits(slot));
                 }
             }
             Kind::Listener | Kind::Route => {
                 let backlog = self.cluster_backlog(|_| true);
                 let is_needed = |slot: &Slot| slot.is_sent() || kind == Kind::Route;
-                unsent.retain(|(slot, one)| {
-                    backlog.admits(slot) || one.has_intentions && is_needed(slot)
+                unsent.retain(|(slot, resource)| {
+                    backlog.admits(slot) || resource.has_intentions && is_needed(slot)
                 });
                 removed.retain(|name| backlog.follows(&subscription.slots()[name]));
                 is_due &= backlog.is_empty() && !self.of(Kind::Cluster).awaits_first_response();
                 if kind == Kind::Listener && !unsent.is_empty() && self.may_have_stale_route() {
-                    unsent.retain(|(slot, one)| one.has_intentions && is_needed(slot));
+                    unsent.retain(|(slot, listener)| listener.has_intentions && is_needed(slot));
                     // If nothing else has been sent, send an empty response to prompt a reply, after which the route
                     // subscriptions are known.
                     is_due = self.responses == 0 && !self.is_known(self.of(Kind::Route));
@@ -266,17 +266,20 @@ impl Stream {
 
         // While Envoy holds a bad secret, it rejects the listener's other secrets too. So replace the bad secret before sending
         // any other.
-        let is_doubtful = |one: &Resource| kind == Kind::Secret && one.fallback.is_some();
+        let is_doubtful = |resource: &Resource| kind == Kind::Secret && resource.fallback.is_some();
         let alone = (unsent.iter().find(|(slot, _)| slot.is_replaced())).or_else(|| {
             unsent
                 .iter()
-                .find(|(slot, one)| slot.is_troubled() || is_doubtful(one))
+                .find(|(slot, resource)| slot.is_troubled() || is_doubtful(resource))
         });
         if let Some(alone) = alone {
             // Removals go first: a listener may have been rejected because another one still has its address.
             unsent = removed.is_empty().then_some(*alone).into_iter().collect();
         }
-        let resources: Vec<_> = unsent.into_iter().map(|(_, one)| one.clone()).collect();
+        let resources: Vec<_> = unsent
+            .into_iter()
+            .map(|(_, resource)| resource.clone())
+            .collect();
         (is_due || !resources.is_empty() || !removed.is_empty())
             .then(|| self.send(kind, resources, removed))
     }
@@ -289,7 +292,10 @@ impl Stream {
     ) -> DeltaDiscoveryResponse {
         self.responses += 1;
         let response = DeltaDiscoveryResponse {
-            resources: resources.iter().map(|one| on_the_wire(one)).collect(),
+            resources: resources
+                .iter()
+                .map(|resource| on_the_wire(resource))
+                .collect(),
             type_url: kind.type_url().to_owned(),
             nonce: self.responses.to_string(),
             removed_resources: removed.iter().map(|name| name.to_string()).collect(),

@@ -87,7 +87,7 @@ mod tests {
             config
                 .resources
                 .iter()
-                .filter(|one| one.kind == Kind::Cluster)
+                .filter(|resource| resource.kind == Kind::Cluster)
                 .count()
         };
         world.entry(resolver(json!({"v1": {"OnlyPassing": true}})));

@@ -121,9 +121,12 @@ impl World {
 
     pub(crate) fn try_serve(&self, service: &Service) -> Option<Served> {
         let (built, encoded) = self.build(service, &Encoder::default());
-        let resources = encoded
-            .iter()
-            .map(|one| ((one.kind, one.name.to_string()), decoded(one)));
+        let resources = encoded.iter().map(|resource| {
+            (
+                (resource.kind, resource.name.to_string()),
+                decoded(resource),
+            )
+        });
         built.config.is_some().then_some(Served {
             resources: resources.collect(),
             encoded,
@@ -156,7 +159,8 @@ impl World {
                     "an earlier pass logged a spurious warning"
                 );
                 let endpoints = config.assignments.iter();
-                let endpoints = endpoints.map(|(name, one)| one.resource(name, &facts));
+                let endpoints =
+                    endpoints.map(|(name, assignment)| assignment.resource(name, &facts));
                 let encoded = config.resources.iter().cloned().chain(endpoints).collect();
                 return (built, encoded);
             }
@@ -188,9 +192,9 @@ impl World {
                 Fact::Entries(self.find(kind, name).into_iter().collect())
             }
             Need::Entries(kind) => Fact::Entries(self.of_kind(kind)),
-            Need::IntentionsTo(name) => {
-                Fact::intentions(intentions().filter(|one| ["*", name].contains(&one.text("Name"))))
-            }
+            Need::IntentionsTo(name) => Fact::intentions(
+                intentions().filter(|entry| ["*", name].contains(&entry.text("Name"))),
+            ),
             Need::IntentionsFrom(_) => Fact::intentions(intentions()),
             Need::Chain(request) => match chain::compile(request, TRUST_DOMAIN, self) {
                 Ok(chain) => {
@@ -262,9 +266,9 @@ impl World {
         let destinations = self
             .entries
             .iter()
-            .filter(|one| group == ServiceGroup::Mesh && one["Destination"].is_object());
+            .filter(|entry| group == ServiceGroup::Mesh && entry["Destination"].is_object());
         let names: BTreeSet<_> = names
-            .chain(destinations.map(|one| one.text("Name").to_owned()))
+            .chain(destinations.map(|entry| entry.text("Name").to_owned()))
             .collect();
         names.into_iter().collect()
     }
@@ -314,7 +318,7 @@ impl Served {
     #[track_caller]
     pub(crate) fn assert_warns(&self, part: &str) {
         assert!(
-            self.warnings.iter().any(|one| one.contains(part)),
+            self.warnings.iter().any(|warning| warning.contains(part)),
             "{:?}",
             self.warnings
         );

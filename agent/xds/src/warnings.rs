@@ -125,10 +125,13 @@ fn of_proxy_defaults(ProxyDefaults { access_logs, .. }: &ProxyDefaults) -> Vec<S
 }
 
 fn of_service_defaults(defaults: &ServiceDefaults) -> Vec<String> {
-    let addresses = defaults.destination.iter().flat_map(|one| &one.addresses);
+    let addresses = defaults
+        .destination
+        .iter()
+        .flat_map(|destination| &destination.addresses);
     let invalid = addresses
         .enumerate()
-        .filter(|(_, one)| !mistakes::is_address(one));
+        .filter(|(_, address)| !mistakes::is_address(address));
     let warning = |(at, _)| {
         format!("Destination.Addresses[{at}] is left out: use an IP address or a whole host name")
     };
@@ -162,7 +165,7 @@ fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
     for (at, listener) in gateway.listeners.iter().enumerate() {
         let settings = listener.tls.or(&gateway.tls);
         let mut services = listener.services.iter();
-        let has_certificate = services.any(|one| one.tls.sds.cert_resource.is_some());
+        let has_certificate = services.any(|service| service.tls.sds.cert_resource.is_some());
         warnings.extend(of_listener_tls(at, &settings, has_certificate));
         if !ingress::has_complete_sds(&settings, listener) {
             warnings.push(format!("Listeners[{at}] {}", ingress::INCOMPLETE_SDS));
@@ -248,13 +251,13 @@ fn of_http_route(route: &GatewayRoute) -> Vec<String> {
 /// Warns about TLS versions and cipher suites that are invalid or have no effect. `has_certificate` is whether the listener has a
 /// certificate apart from those in `settings`.
 fn of_listener_tls(at: usize, settings: &Tls, has_certificate: bool) -> Option<String> {
-    let problem = match has_certificate || settings.enabled || settings.sds.cert_resource.is_some()
-    {
-        true => tls::problem(settings)?,
-        false if settings.has_parameters() => {
-            "TLS versions and cipher suites have no effect, because it serves plaintext: set TLS.Enabled"
-        }
-        false => return None,
+    let has_tls = has_certificate || settings.enabled || settings.sds.cert_resource.is_some();
+    let problem = if has_tls {
+        tls::problem(settings)?
+    } else if settings.has_parameters() {
+        "TLS versions and cipher suites have no effect, because it serves plaintext: set TLS.Enabled"
+    } else {
+        return None;
     };
     Some(format!("Listeners[{at}]: {problem}"))
 }
@@ -327,7 +330,10 @@ mod tests {
         let found = warnings(
             json!({"Kind": "service-defaults", "Name": "a", "EnvoyExtensions": extensions, "RateLimits": {}}),
         );
-        let denies: Vec<bool> = found.iter().map(|one| one.contains("deny")).collect();
+        let denies: Vec<bool> = found
+            .iter()
+            .map(|warning| warning.contains("deny"))
+            .collect();
         assert_eq!(denies, [false, true, true]);
 
         let rewritten = json!({"Name": "a", "Filters": {"URLRewrite": {"Path": "/"}}});
@@ -343,7 +349,7 @@ mod tests {
         let places = |entry: Value| -> Vec<String> {
             let found = warnings(entry).into_iter();
             found
-                .map(|one| one.split([':', ' ']).next().unwrap().to_owned())
+                .map(|warning| warning.split([':', ' ']).next().unwrap().to_owned())
                 .collect()
         };
         let tls =

@@ -55,7 +55,9 @@ pub(crate) enum Scope {
 impl ServiceIntentions {
     /// The sources that can match a client.
     pub(crate) fn local_sources(&self) -> impl Iterator<Item = &Source> {
-        self.sources.iter().filter(|one| *one.scope == Scope::Local)
+        self.sources
+            .iter()
+            .filter(|source| *source.scope == Scope::Local)
     }
 }
 

@@ -173,7 +173,7 @@ impl Limits {
     pub(crate) fn lowest(own: &[&Self], defaults: &Self) -> Self {
         let lowest = |limit: fn(&Self) -> Option<u32>| {
             let set = |of: &Self| limit(of).filter(|most| *most > 0);
-            let own = own.iter().filter_map(|one| set(one));
+            let own = own.iter().filter_map(|limits| set(limits));
             own.min().or(set(defaults))
         };
         Self {

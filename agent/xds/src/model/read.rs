@@ -102,7 +102,7 @@ impl<T> Deref for Flat<T> {
 
 /// Returns a block's object: the value itself, or the first element if the value is a list.
 pub(super) fn block(json: &Value) -> Option<&Value> {
-    Some(json.get(0).unwrap_or(json)).filter(|one| one.is_object())
+    Some(json.get(0).unwrap_or(json)).filter(|value| value.is_object())
 }
 
 impl<T: Read> Read for Flat<T> {

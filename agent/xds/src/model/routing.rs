@@ -142,7 +142,10 @@ impl ServiceResolver {
             filter: String::new(),
             only_passing: false,
         };
-        let subsets = self.subsets.iter().map(|(name, one)| (name.as_str(), one));
+        let subsets = self
+            .subsets
+            .iter()
+            .map(|(name, subset)| (name.as_str(), subset));
         [("", &ALL)].into_iter().chain(subsets)
     }
 }

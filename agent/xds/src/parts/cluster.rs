@@ -196,18 +196,20 @@ impl Builder<'_> {
             }
         }
 
-        if instances.iter().all(|one| one.has_ip(network)) {
+        if instances.iter().all(|instance| instance.has_ip(network)) {
             return None;
         }
         let worst = match assignment.behind {
             Some(_) => CheckStatus::Warning,
             None => assignment.worst,
         };
-        let healthy = instances.into_iter().filter(|one| one.is_healthy(worst));
-        let endpoints = healthy.map(|one| {
-            let (host, port) = one.address(network);
+        let healthy = instances
+            .into_iter()
+            .filter(|instance| instance.is_healthy(worst));
+        let endpoints = healthy.map(|instance| {
+            let (host, port) = instance.address(network);
             let address = socket_address(host, port.into());
-            json!({"endpoint": {"address": address}, "load_balancing_weight": one.weight()})
+            json!({"endpoint": {"address": address}, "load_balancing_weight": instance.weight()})
         });
         Some(endpoints.collect())
     }

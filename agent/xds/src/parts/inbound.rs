@@ -94,7 +94,8 @@ impl Builder<'_> {
         name: &str,
         intentions: &Intentions<'_>,
     ) {
-        let has_rbac = (manager.list("http_filters").iter()).any(|one| one["name"] == HTTP_RBAC);
+        let has_rbac =
+            (manager.list("http_filters").iter()).any(|filter| filter["name"] == HTTP_RBAC);
         if has_rbac || !manager["route_config"].is_object() {
             return;
         }
@@ -143,8 +144,9 @@ impl Builder<'_> {
             });
             self.route_config(inbound.routes, vec![host])
         };
-        let (routes, fallback) = (routes(Layer::Requests), routes(Layer::Connections));
-        self.add_with_intentions(Kind::Route, routes, fallback);
+        let config = routes(Layer::Requests);
+        let fallback = routes(Layer::Connections);
+        self.add_with_intentions(Kind::Route, config, fallback);
 
         let mut filter = self.http_proxy(inbound.stat_prefix, inbound.routes, inbound.protocol);
         let manager = &mut filter["typed_config"];

@@ -161,11 +161,13 @@ impl<'a> Builder<'a> {
         let binds_tagged = settings.envoy_gateway_bind_tagged_addresses;
         if binds_tagged.unwrap_or(settings.envoy_mesh_gateway_bind_tagged_addresses) {
             let tagged = service.tagged_addresses.iter();
-            all.extend(tagged.map(|(name, one)| (&**name, &*one.address, one.port.into())));
+            all.extend(
+                tagged.map(|(name, tagged)| (&**name, &*tagged.address, tagged.port.into())),
+            );
         }
         let named = settings.envoy_gateway_bind_addresses.as_ref();
-        for (name, one) in named.unwrap_or(&settings.envoy_mesh_gateway_bind_addresses) {
-            all.push((name, &one.address, one.port));
+        for (name, bind) in named.unwrap_or(&settings.envoy_mesh_gateway_bind_addresses) {
+            all.push((name, &bind.address, bind.port));
         }
 
         let mut unique = BTreeMap::new();

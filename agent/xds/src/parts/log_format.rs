@@ -68,8 +68,8 @@ fn find_unknown(format: &Value) -> Option<String> {
         Value::String(text) => match variables(text) {
             Some(all) => all
                 .into_iter()
-                .find(|one| !is_known(one))
-                .map(|one| format!("%{one}%")),
+                .find(|variable| !is_known(variable))
+                .map(|variable| format!("%{variable}%")),
             None => Some("a single `%`".to_owned()),
         },
         _ => None,
@@ -77,7 +77,7 @@ fn find_unknown(format: &Value) -> Option<String> {
 }
 
 fn is_known(variable: &str) -> bool {
-    let has = |list: &str, name: &str| list.split(' ').any(|one| one == name);
+    let has = |list: &str, name: &str| list.split(' ').any(|known| known == name);
     if let Some((name, rest)) = variable.split_once('(') {
         let (argument, length) = rest.rsplit_once(')').unwrap_or_default();
         return !argument.is_empty()

@@ -33,15 +33,17 @@ const COMMON_VARIABLES: [&str; 10] = [
 /// Why Envoy would reject a match, if so.
 pub(crate) fn in_match(http: &HttpMatch) -> Option<String> {
     let values = || http.header.iter().chain(&http.query_param);
-    let mut patterns = values().flat_map(|one| &one.regex).chain(&http.path_regex);
+    let mut patterns = values()
+        .flat_map(|matcher| &matcher.regex)
+        .chain(&http.path_regex);
     let invalid = patterns.find_map(|pattern| {
         let why = check_regex(pattern).err()?;
         Some(format!(
             "{pattern:?} is not a valid regular expression: {why}"
         ))
     });
-    let has_bad_name = http.header.iter().any(|one| !is_one_line(&one.name))
-        || (http.query_param.iter()).any(|one| one.name.len() > PARAMETER_BYTES_MAX);
+    let has_bad_name = http.header.iter().any(|header| !is_one_line(&header.name))
+        || (http.query_param.iter()).any(|param| param.name.len() > PARAMETER_BYTES_MAX);
     invalid.or_else(|| {
         has_bad_name.then(|| "the name of a header or query parameter is not valid".to_owned())
     })
@@ -154,19 +156,22 @@ pub(crate) fn of_chain(chain: &Chain) -> impl Iterator<Item = String> {
         let splits = of_splits(node.splits.iter().map(|split| &split.definition));
         [routes, splits, of_balancer(&node.load_balancer)].concat()
     });
-    found.map(|one| format!("in the discovery chain of {:?}, {one}", chain.service_name))
+    found.map(|mistake| {
+        format!(
+            "in the discovery chain of {:?}, {mistake}",
+            chain.service_name
+        )
+    })
 }
 
 /// Why access logs are off, if they are enabled but cannot be written.
 pub(crate) fn in_logs(logs: &AccessLogs) -> Option<&'static str> {
-    let text = logs
-        .text_format
-        .as_ref()
-        .filter(|_| logs.json_format.is_none());
+    let text = logs.text_format.as_ref();
     if logs.enabled && logs.r#type == "file" && logs.path.is_none() {
         return Some("AccessLogs has no effect: set its Path");
     }
-    (logs.enabled && text.is_some_and(|text| variables(text).is_none()))
+    let uses_text = logs.enabled && logs.json_format.is_none();
+    (uses_text && text.is_some_and(|text| variables(text).is_none()))
         .then_some("AccessLogs has no effect: write `%%` for `%` in its TextFormat")
 }
 
@@ -180,16 +185,17 @@ pub(crate) fn remove_doubtful(value: &mut Value) {
         let Some(Value::Array(added)) = value.get_mut(format!("{of}_headers_to_add")) else {
             continue;
         };
-        let is_doubtful = |one: &mut Value| has_uncommon_variable(one["header"].text("value"));
+        let is_doubtful =
+            |option: &mut Value| has_uncommon_variable(option["header"].text("value"));
         let doubtful: Vec<Value> = added.extract_if(.., is_doubtful).collect();
-        for one in doubtful
+        for option in doubtful
             .iter()
-            .filter(|one| one["append_action"] == super::route::SET)
+            .filter(|option| option["append_action"] == super::route::SET)
         {
             super::route::append(
                 value,
                 &format!("{of}_headers_to_remove"),
-                json!(one["header"]["key"]),
+                json!(option["header"]["key"]),
             );
         }
     }
@@ -206,7 +212,7 @@ fn has_doubtful_regex(value: &Value) -> bool {
         Value::Object(fields) => {
             [r"\p", r"\P", r"\Q"]
                 .iter()
-                .any(|one| value.text("regex").contains(one))
+                .any(|escape| value.text("regex").contains(escape))
                 || fields.values().any(has_doubtful_regex)
         }
         _ => false,

@@ -53,12 +53,15 @@ impl<'a> Builder<'a> {
             trust_domain: self.trust_domain,
         };
         let entries = self.view.intentions(Need::IntentionsTo(service.to_owned()));
-        let Some(entries) = entries.filter(|_| self.can_skip(service, extensions)) else {
+        let Some(entries) = entries else {
             return intentions;
         };
+        if !self.can_skip(service, extensions) {
+            return intentions;
+        }
 
         // The service's own entry has precedence over the one for all destinations, and a name over the wildcard.
-        let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|one| one.name == ANY);
+        let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.name == ANY);
         let mut seen = std::collections::BTreeSet::new();
         for entry in own.into_iter().chain(wild) {
             if entry.jwt.is_required() && entry.sources.is_empty() {
@@ -113,7 +116,11 @@ impl<'a> Builder<'a> {
         let from = &source.name;
         let to = &entry.name;
         let permissions = source.permissions.as_slice();
-        if entry.jwt.is_required() || permissions.iter().any(|one| one.jwt.is_required()) {
+        if entry.jwt.is_required()
+            || permissions
+                .iter()
+                .any(|permission| permission.jwt.is_required())
+        {
             self.warn_of_jwt(to);
         }
         if permissions.len() > PERMISSIONS_MAX {
@@ -124,7 +131,7 @@ impl<'a> Builder<'a> {
         }
         if let Some(why) = permissions
             .iter()
-            .find_map(|one| mistakes::in_match(&one.http))
+            .find_map(|permission| mistakes::in_match(&permission.http))
         {
             self.view.warn(format!(
                 "the intention from {from:?} to {to:?} denies all requests, because {why}"

@@ -106,7 +106,9 @@ pub(crate) fn weighted_clusters(chain: &Chain, node: &Node) -> Vec<Value> {
 pub(crate) fn set_resolver_options(action: &mut Value, chain: &Chain, node: &Node) {
     // A route has one timeout for all its clusters.
     let splits = node.splits.iter().map(|split| chain.node(&split.next_node));
-    let timeout = splits.chain([node]).map(|one| one.resolver.request_timeout);
+    let timeout = splits
+        .chain([node])
+        .map(|node| node.resolver.request_timeout);
     let timeout = timeout.max().flatten().map(seconds);
     let hash_policy = hash_policies(&node.load_balancer);
     extend(
@@ -160,7 +162,7 @@ pub(crate) fn hash_policies(balancer: &LoadBalancer) -> Option<Vec<Value>> {
         hash
     };
     let policies = balancer.hash_policies.iter();
-    let policies = policies.filter(|one| !mistakes::lacks_name(one));
+    let policies = policies.filter(|policy| !mistakes::lacks_name(policy));
     balancer
         .is_hashing()
         .then(|| policies.map(policy).collect())
@@ -224,7 +226,7 @@ pub(crate) fn header_matchers(http: &HttpMatch) -> Vec<Value> {
     let methods = http
         .methods
         .iter()
-        .map(|one| regex_lite::escape(&one.to_uppercase()));
+        .map(|method| regex_lite::escape(&method.to_uppercase()));
     let methods = methods.collect::<Vec<_>>().join("|");
     let methods = (!methods.is_empty())
         .then(|| json!({"name": ":method", "string_match": {"safe_regex": regex(&methods)}}));

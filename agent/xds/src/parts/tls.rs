@@ -193,7 +193,7 @@ pub(crate) fn problem(settings: &Tls) -> Option<&'static str> {
 
 fn valid_parameters(settings: &Tls) -> Option<Value> {
     let [min, max] = [&settings.tls_min_version, &settings.tls_max_version]
-        .map(|one| one.as_deref().filter(|one| *one != "TLS_AUTO"));
+        .map(|version| version.as_deref().filter(|version| *version != "TLS_AUTO"));
     // As a client, Envoy offers TLS 1.3 only if it is told to.
     let max = max.unwrap_or(NEWEST);
     let is_ordered =
@@ -201,7 +201,7 @@ fn valid_parameters(settings: &Tls) -> Option<Value> {
     let suites: Vec<String> = settings
         .cipher_suites
         .iter()
-        .map(|one| suite_name(one))
+        .map(|suite| suite_name(suite))
         .collect();
     (is_ordered && suites.iter().all(|suite| is_known_suite(suite))).then(|| {
         json!({"tls_minimum_protocol_version": min, "tls_maximum_protocol_version": max, "cipher_suites": suites})

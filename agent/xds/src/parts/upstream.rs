@@ -31,8 +31,11 @@ impl<'a> Builder<'a> {
         }
 
         // For gateways, as in Consul, each target's own mode applies.
-        let own = self.proxy.mesh_gateway.mode.as_ref();
-        let own = own.filter(|_| self.service.kind == "connect-proxy");
+        let own = if self.service.kind == "connect-proxy" {
+            self.proxy.mesh_gateway.mode.as_ref()
+        } else {
+            None
+        };
         let mode = upstream.mesh_gateway.mode.as_ref().or(own);
         let datacenter = upstream.datacenter.as_deref().unwrap_or(self.datacenter());
         let timeout = settings.connect_timeout_ms.map(Into::into);

@@ -53,7 +53,10 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
 
     let chains = add_clusters(builder, gateway, &listeners);
     let lacks_extension = !builder.can_skip(name, &builder.proxy.envoy_extensions);
-    for listener in listeners.iter().filter(|one| !one.routes.is_empty()) {
+    for listener in listeners
+        .iter()
+        .filter(|listener| !listener.routes.is_empty())
+    {
         let settings = listener.settings;
         let needs_jwt = settings.default.jwt.is_required() || settings.r#override.jwt.is_required();
         if needs_jwt {
@@ -118,7 +121,7 @@ fn add_clusters<'a: 'b, 'b>(
     listeners: &'b [Listener<'_>],
 ) -> Chains<'b> {
     let mut limits: BTreeMap<&str, Vec<&GatewayLimits>> = BTreeMap::new();
-    let routes = listeners.iter().flat_map(|one| &one.routes);
+    let routes = listeners.iter().flat_map(|listener| &listener.routes);
     for service in routes.flat_map(|(route, _)| route.all_services()) {
         limits
             .entry(&service.name)
@@ -188,7 +191,7 @@ impl Served<'_> {
         let addresses = builder.bind_addresses();
         for host in addresses
             .iter()
-            .map(|one| one.host)
+            .map(|address| address.host)
             .collect::<BTreeSet<_>>()
         {
             let address = (host, self.port);
@@ -221,7 +224,10 @@ impl Served<'_> {
     }
 
     fn tcp_chain(&self, builder: &mut Builder<'_>) -> Option<Value> {
-        let (route, _) = self.listener.routes.first().filter(|_| !self.denies)?;
+        if self.denies {
+            return None;
+        }
+        let (route, _) = self.listener.routes.first()?;
         let chain = self.chains.get(&*route.services.first()?.name)?;
         let tls = match route.certificate() {
             Some(sds) => Some(self.tls.socket_with(builder, sds, Protocol::Tcp)?),
@@ -294,7 +300,10 @@ impl Served<'_> {
 /// and the denial applies to them too.
 fn name_by_denials(hosts: &[Value]) -> Option<String> {
     let denials = hosts.iter().flat_map(|host| {
-        let denying = host.list("routes").iter().filter(|one| rules::denies(one));
+        let denying = host
+            .list("routes")
+            .iter()
+            .filter(|route| rules::denies(route));
         denying.map(|route| json!([host["name"], route["match"]]))
     });
     let denials: Vec<Value> = denials.collect();

@@ -18,14 +18,14 @@ pub fn sidecar_conflict(sidecar: &Service, other: &Service, datacenter: &str) ->
     if sidecar.id == other.id || sidecar.address != other.address {
         return None;
     }
-    let [own, theirs] = [sidecar, other].map(|one| Proxy::from_json(&topology::proxy(one)));
+    let [own, theirs] = [sidecar, other].map(|service| Proxy::from_json(&topology::proxy(service)));
     if own.config.bind_port.is_some() || theirs.config.bind_port.is_some() {
         return None;
     }
     let conflict = own
         .upstreams
         .iter()
-        .find_map(|one| taken_address(one, &theirs.upstreams, datacenter))?;
+        .find_map(|upstream| taken_address(upstream, &theirs.upstreams, datacenter))?;
     Some(format!(
         "if the sidecar {:?} runs in the same network namespace, requests reach the wrong service, because {conflict}",
         other.id
@@ -42,10 +42,10 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
         return false;
     }
 
-    let of_cluster = |one: &Upstream| UpstreamSettings {
+    let of_cluster = |upstream: &Upstream| UpstreamSettings {
         balance_outbound_connections: String::new(),
         envoy_listener_json: None,
-        ..one.config.clone()
+        ..upstream.config.clone()
     };
     let name = &upstream.destination_name;
     if name.is_empty() {
@@ -53,10 +53,12 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
             .view
             .warn("an upstream has no destination service: set its DestinationName");
     }
-    let mut same_name = earlier.iter().filter(|one| one.destination_name == *name);
-    if same_name.any(|one| {
-        id_of(one, datacenter) == id_of(upstream, datacenter)
-            && of_cluster(one) != of_cluster(upstream)
+    let mut same_name = earlier
+        .iter()
+        .filter(|other| other.destination_name == *name);
+    if same_name.any(|other| {
+        id_of(other, datacenter) == id_of(upstream, datacenter)
+            && of_cluster(other) != of_cluster(upstream)
     }) {
         builder.view.warn(format!(
             "two upstreams lead to {name:?}, and may share a cluster with the limits and health checks of the first: give them the same Config"
@@ -69,26 +71,26 @@ fn taken_address(upstream: &Upstream, others: &[Upstream], datacenter: &str) -> 
     let port = upstream.local_bind_port;
     let socket = &upstream.local_bind_socket_path;
     // A custom listener has an address of its own.
-    let is_custom = |one: &Upstream| one.config.envoy_listener_json.is_some();
+    let is_custom = |upstream: &Upstream| upstream.config.envoy_listener_json.is_some();
     let other = others
         .iter()
-        .filter(|one| one.local_bind_port == port)
-        .find(|one| {
+        .filter(|other| other.local_bind_port == port)
+        .find(|other| {
             let is_same = match port {
-                0 => socket.is_some() && one.local_bind_socket_path == *socket,
-                _ => bind_host(one) == bind_host(upstream),
+                0 => socket.is_some() && other.local_bind_socket_path == *socket,
+                _ => bind_host(other) == bind_host(upstream),
             };
             is_same
-                && !is_custom(one)
+                && !is_custom(other)
                 && !is_custom(upstream)
-                && id_of(one, datacenter) != id_of(upstream, datacenter)
+                && id_of(other, datacenter) != id_of(upstream, datacenter)
         })?;
 
     let address = match socket {
         Some(path) if port == 0 => format!("LocalBindSocketPath {path}"),
         _ => format!("LocalBindPort {port}"),
     };
-    let [first, second] = [other, upstream].map(|one| id_of(one, datacenter));
+    let [first, second] = [other, upstream].map(|upstream| id_of(upstream, datacenter));
     Some(format!(
         "the upstreams {first:?} and {second:?} both have {address}: change one"
     ))

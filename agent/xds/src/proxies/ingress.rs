@@ -75,7 +75,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
         let hosts: BTreeSet<&str> = builder
             .bind_addresses()
             .iter()
-            .map(|one| one.host)
+            .map(|address| address.host)
             .collect();
         for host in hosts {
             let mut listener =
@@ -107,7 +107,7 @@ pub(crate) fn has_complete_sds(settings: &Tls, listener: &IngressListener) -> bo
 /// The names that the gateway's certificate needs, if a listener shows it to clients.
 fn certified_hosts(builder: &Builder<'_>, entry: &IngressGateway) -> Vec<String> {
     let listeners = &entry.listeners;
-    if !entry.tls.enabled && !listeners.iter().any(|one| one.tls.enabled) {
+    if !entry.tls.enabled && !listeners.iter().any(|listener| listener.tls.enabled) {
         return Vec::new();
     }
     let mut hosts = BTreeSet::new();
@@ -136,7 +136,9 @@ fn backends<'a: 'b, 'b>(
     listener: &'b IngressListener,
 ) -> Vec<Backend<'b>> {
     let listed = listener.services.iter();
-    let mut services: Vec<_> = listed.map(|one| (one.name.as_str(), one)).collect();
+    let mut services: Vec<_> = listed
+        .map(|service| (service.name.as_str(), service))
+        .collect();
     if let Some(at) = services.iter().position(|(name, _)| *name == ANY) {
         let (_, wildcard) = services.remove(at);
         let rows = builder.view.gateway_services(builder.identity()).iter();

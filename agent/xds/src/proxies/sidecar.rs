@@ -96,7 +96,11 @@ fn add_local_app(builder: &mut Builder<'_>, protocol: Protocol) {
 
 fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions: &Intentions<'_>) {
     let settings = builder.settings();
-    let timeout = settings.local_request_timeout_ms;
+    let timeout = if protocol.is_http() {
+        settings.local_request_timeout_ms
+    } else {
+        None
+    };
     let mut chain = builder.inbound_chain(Inbound {
         stat_prefix: PUBLIC_LISTENER,
         routes: PUBLIC_LISTENER,
@@ -105,7 +109,7 @@ fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions
         protocol,
         intentions,
         options: json!({
-            "timeout": timeout.filter(|_| protocol.is_http()).map(seconds),
+            "timeout": timeout.map(seconds),
             "idle_timeout": settings.local_idle_timeout_ms.map(seconds),
         }),
     });
@@ -178,13 +182,13 @@ fn add_custom_public_listener(
                 && config.text("@type").ends_with(".HttpConnectionManager")
                 && upgrades.all(|upgrade| upgrade.list("filters").is_empty())
         });
-        match manager.filter(|_| protocol.is_http()) {
-            Some(manager) => {
+        match manager {
+            Some(manager) if protocol.is_http() => {
                 let manager = &mut manager["typed_config"];
                 builder.move_routes(manager, &format!("{PUBLIC_LISTENER}~{id}"), intentions);
                 builder.guard_requests(manager, intentions.rules(layer));
             }
-            None => prepend_filter(chain, builder.connection_filter(intentions)),
+            _ => prepend_filter(chain, builder.connection_filter(intentions)),
         }
     };
 

@@ -60,7 +60,7 @@ fn add_service(
     }
 
     let name = if linked.from_wildcard { ANY } else { service };
-    let listed = entry.services.iter().find(|one| one.name == name);
+    let listed = entry.services.iter().find(|listed| listed.name == name);
     let keeps_host = listed.is_some_and(|listed| listed.disable_auto_host_rewrite);
     let destination = view
         .entry::<ServiceDefaults>(service)
@@ -121,7 +121,7 @@ fn add_clusters(
         for address in destination
             .addresses
             .iter()
-            .filter(|one| mistakes::is_address(one))
+            .filter(|address| mistakes::is_address(address))
         {
             let name = builder.destination_sni(service, address);
             if !builder.has_cluster(&name) {

@@ -107,7 +107,7 @@ fn has_ipv6(builder: &Builder<'_>) -> bool {
     let tagged = service
         .tagged_addresses
         .get("lan_ipv6")
-        .map(|one| &one.address);
+        .map(|tagged| &tagged.address);
     let mut own = [&service.address]
         .into_iter()
         .chain(tagged)
@@ -123,10 +123,10 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let entries = view.intentions(Need::IntentionsFrom(source.to_owned()));
     let mut allowed = BTreeMap::new();
     for entry in entries.unwrap_or_default() {
-        for one in entry.local_sources() {
+        for intention in entry.local_sources() {
             allowed.insert(
-                (entry.name.to_lowercase(), &*one.name),
-                one.action != Some(Action::Deny),
+                (entry.name.to_lowercase(), &*intention.name),
+                intention.action != Some(Action::Deny),
             );
         }
     }
@@ -238,7 +238,7 @@ fn add_destination(
     for address in destination
         .addresses
         .iter()
-        .filter(|one| mistakes::is_address(one))
+        .filter(|address| mistakes::is_address(address))
     {
         let name = builder.destination_sni(service, address);
         let mut cluster = cluster::new(&name, settings.connect_timeout_ms, protocol);
@@ -289,7 +289,7 @@ impl Chains {
         let rule = |port: &u32| json!({"destination_port_range": {"start": port, "end": port + 1}});
         let is_needed = match ports.iter().map(rule).collect::<Vec<_>>().as_slice() {
             [] => return None,
-            [one] => one.clone(),
+            [only] => only.clone(),
             several => json!({"or_match": {"rules": several}}),
         };
         let mut inspector = listener::tls_inspector();

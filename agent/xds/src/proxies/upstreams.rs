@@ -72,7 +72,7 @@ pub(super) fn warn_of_shared_port(builder: &Builder<'_>, (host, port): (&str, u3
     for upstream in &builder.proxy.upstreams {
         let hosts = [host, bind_host(upstream)];
         let overlaps =
-            hosts[0] == hosts[1] || hosts.iter().any(|one| matches!(*one, "0.0.0.0" | "::"));
+            hosts[0] == hosts[1] || hosts.iter().any(|host| matches!(*host, "0.0.0.0" | "::"));
         if port != 0 && upstream.local_bind_port == port && overlaps {
             let name = &upstream.destination_name;
             builder.view.warn(format!(

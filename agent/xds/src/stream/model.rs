@@ -250,9 +250,14 @@ impl Run {
             for name in &route.unwrap_or(&listener.body).clusters {
                 let cluster = self.envoy.active.get(&(Cluster, name.clone()));
                 // A new stream does not know the members of an aggregate whose replacement is rejected.
-                let cluster =
-                    cluster.filter(|_| !(self.has_reconnected && self.excused.contains(name)));
-                all.extend(cluster.iter().flat_map(|one| one.body.clusters.clone()));
+                let has_unknown_members = self.has_reconnected && self.excused.contains(name);
+                if !has_unknown_members {
+                    all.extend(
+                        cluster
+                            .iter()
+                            .flat_map(|cluster| cluster.body.clusters.clone()),
+                    );
+                }
                 all.push(name.clone());
             }
         }
@@ -291,8 +296,8 @@ impl Run {
         assert!(is_flawed || !self.stream.has_rejection());
 
         let mut has = BTreeMap::new();
-        for (key, one) in envoy.active.iter().chain(&envoy.warming) {
-            has.insert(key.clone(), one.body.clone());
+        for (key, instance) in envoy.active.iter().chain(&envoy.warming) {
+            has.insert(key.clone(), instance.body.clone());
         }
         for (key, body) in &wanted {
             if matches!(key.0, Cluster | Listener) && body.flaw.is_none() {
@@ -354,8 +359,8 @@ fn story(flawed_percent: u32, reconnects: u32) -> impl Strategy<Value = (Mesh, V
     let upstreams = upstream(flawed_percent).boxed();
     let services = service(flawed_percent).boxed();
     let event = prop_oneof![
-        5 => (0..2usize, upstreams.clone()).prop_map(|(at, one)| Event::SetUpstream(at, one)),
-        5 => (0..2usize, services.clone()).prop_map(|(at, one)| Event::SetService(at, one)),
+        5 => (0..2usize, upstreams.clone()).prop_map(|(at, new)| Event::SetUpstream(at, new)),
+        5 => (0..2usize, services.clone()).prop_map(|(at, new)| Event::SetService(at, new)),
         15 => Just(Event::Response),
         15 => Just(Event::Request),
         3 => Just(Event::Resolve),

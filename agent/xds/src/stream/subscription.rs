@@ -118,7 +118,9 @@ impl Slot {
                     .as_ref()
                     .is_some_and(|old| old.version == resource.version);
                 self.record_change(generation);
-                self.trouble = self.trouble.filter(|_| is_same);
+                if !is_same {
+                    self.trouble = None;
+                }
             }
         }
         self.wanted = Some(resource);
@@ -128,7 +130,9 @@ impl Slot {
         if self.wanted.is_some() {
             self.record_change(generation);
         }
-        (self.wanted, self.trouble, self.is_stale) = (None, None, true);
+        self.wanted = None;
+        self.trouble = None;
+        self.is_stale = true;
     }
 
     fn record_change(&mut self, generation: u64) {
@@ -234,11 +238,11 @@ impl Subscription {
     pub(super) fn backlog(&self, is_relevant: impl Fn(&Resource) -> bool) -> Backlog {
         let unsent = || {
             self.unsent()
-                .filter(|(_, one)| is_relevant(one))
+                .filter(|(_, resource)| is_relevant(resource))
                 .map(|(slot, _)| slot)
         };
         let in_flight = self.in_flight.iter().flat_map(|batch| &batch.resources);
-        let mut in_flight = in_flight.map(|one| self.slots.get(&one.name));
+        let mut in_flight = in_flight.map(|resource| self.slots.get(&resource.name));
         let since = self.is_in_flight().then_some(self.in_flight_since);
         Backlog {
             oldest: unsent().map(|slot| slot.behind_since).chain(since).min(),
@@ -308,7 +312,8 @@ impl Subscription {
         let since = batch.resources.iter().map(|resource| {
             let slot = self.slot(&resource.name);
             slot.sent = Some(resource.version);
-            (slot.is_inherited, slot.is_stale) = (false, false);
+            slot.is_inherited = false;
+            slot.is_stale = false;
             slot.behind_since
         });
         self.in_flight_since = since.min().unwrap_or(0);
@@ -342,7 +347,8 @@ impl Subscription {
 
         for name in &request.resource_names_unsubscribe {
             let slot = self.slot(name);
-            (slot.is_subscribed, slot.sent) = (false, None);
+            slot.is_subscribed = false;
+            slot.sent = None;
             if !slot.is_in_use() {
                 self.slots.remove(name.as_str());
             }
@@ -350,7 +356,8 @@ impl Subscription {
         let names = &request.resource_names_subscribe;
         for name in names {
             let slot = self.slot(name);
-            (slot.is_subscribed, slot.sent) = (true, None);
+            slot.is_subscribed = true;
+            slot.sent = None;
             // A new subscription gets a response, even one that was rejected before.
             slot.retry();
         }
@@ -365,7 +372,8 @@ impl Subscription {
             for (name, version) in &request.initial_resource_versions {
                 let slot = self.slot(name);
                 if kind == Kind::Cluster {
-                    (slot.is_inherited, slot.behind_since) = (true, 0);
+                    slot.is_inherited = true;
+                    slot.behind_since = 0;
                 }
                 slot.is_stale = true;
                 slot.sent = Some(match kind {
@@ -388,7 +396,7 @@ impl Subscription {
                 let is_wanted = slot
                     .wanted
                     .as_ref()
-                    .is_some_and(|one| one.version == resource.version);
+                    .is_some_and(|wanted| wanted.version == resource.version);
                 slot.trouble
                     .take_if(|trouble| is_wanted && *trouble == Trouble::Retried);
             }
@@ -399,11 +407,13 @@ impl Subscription {
     fn reject(&mut self, kind: Kind, batch: &Batch, message: &str) -> Option<Rejection> {
         let Batch { resources, .. } = batch;
         // Resend the removals, unless the rejected response contained only removals.
-        for name in batch.removed.iter().filter(|_| !resources.is_empty()) {
-            if self.is_wildcard {
-                self.slot(name).sent = Some(OUTDATED);
-            } else if let Some(slot) = self.slots.get_mut(name) {
-                slot.sent = None;
+        if !resources.is_empty() {
+            for name in &batch.removed {
+                if self.is_wildcard {
+                    self.slot(name).sent = Some(OUTDATED);
+                } else if let Some(slot) = self.slots.get_mut(name) {
+                    slot.sent = None;
+                }
             }
         }
 
@@ -414,7 +424,7 @@ impl Subscription {
             };
             let is_current = |wanted: &Arc<Resource>| {
                 let mut versions = [wanted].into_iter().chain(&wanted.fallback);
-                versions.any(|one| one.version == resource.version)
+                versions.any(|candidate| candidate.version == resource.version)
             };
             slot.outdate();
             slot.behind_since = slot.behind_since.min(self.in_flight_since);
@@ -432,7 +442,7 @@ impl Subscription {
 
         (resources.len() < 2).then(|| Rejection {
             kind,
-            name: (resources.first().map(|one| one.name.clone())).unwrap_or_default(),
+            name: (resources.first().map(|resource| resource.name.clone())).unwrap_or_default(),
             message: message.to_owned(),
             has_fallback,
         })

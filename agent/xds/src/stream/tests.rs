@@ -92,13 +92,13 @@ impl Proxy {
         while let Some(response) = self.stream.next_response() {
             let kind = Kind::of(&response.type_url).unwrap();
             self.nonces.insert(kind, response.nonce);
-            let content = |one: &discovery::Resource| {
-                String::from_utf8(one.resource.clone().unwrap().value.into()).unwrap()
+            let content = |sent: &discovery::Resource| {
+                String::from_utf8(sent.resource.clone().unwrap().value.into()).unwrap()
             };
             let names = response
                 .resources
                 .iter()
-                .map(|one| format!(" {}{}", one.name, content(one)));
+                .map(|sent| format!(" {}{}", sent.name, content(sent)));
             let removed = response
                 .removed_resources
                 .iter()
@@ -228,13 +228,18 @@ fn after_a_reconnect_only_differences_and_endpoints_are_sent() {
         resource(Endpoints, "remote", "known"),
     ]);
     for kind in [Route, Listener, Endpoints, Cluster] {
-        let versions = has.iter().filter(|one| one.kind == kind).map(on_the_wire);
-        let versions: BTreeMap<_, _> = versions.map(|one| (one.name, one.version)).collect();
-        let names = versions
-            .keys()
-            .filter(|_| matches!(kind, Route | Endpoints))
-            .cloned()
+        let versions = has
+            .iter()
+            .filter(|resource| resource.kind == kind)
+            .map(on_the_wire);
+        let versions: BTreeMap<_, _> = versions
+            .map(|resource| (resource.name, resource.version))
             .collect();
+        let names = if matches!(kind, Route | Endpoints) {
+            versions.keys().cloned().collect()
+        } else {
+            Vec::new()
+        };
         let first = DeltaDiscoveryRequest {
             resource_names_subscribe: names,
             initial_resource_versions: versions,

@@ -17,12 +17,12 @@ fn endpoints(served: &Served) -> Vec<String> {
         .iter()
         .find(|(key, _)| key.0 == Kind::Endpoints)
         .unwrap();
-    let line = |one: &Value| {
-        let address = one["endpoint"]["address"]["socket_address"].text("address");
+    let line = |endpoint: &Value| {
+        let address = endpoint["endpoint"]["address"]["socket_address"].text("address");
         format!(
             "{address} {} {}",
-            one.text("health_status"),
-            one["load_balancing_weight"]
+            endpoint.text("health_status"),
+            endpoint["load_balancing_weight"]
         )
     };
     assignment["endpoints"][0]
@@ -102,9 +102,14 @@ fn unreachable_datacenter_blocks_nothing_and_keeps_existing_endpoints() {
         "dc2",
         "",
     );
-    let placeholders = served.encoded.iter().filter(|one| one.is_placeholder);
+    let placeholders = served
+        .encoded
+        .iter()
+        .filter(|resource| resource.is_placeholder);
     assert_eq!(
-        placeholders.map(|one| one.kind).collect::<Vec<_>>(),
+        placeholders
+            .map(|resource| resource.kind)
+            .collect::<Vec<_>>(),
         [Kind::Cluster, Kind::Endpoints]
     );
     assert_eq!(served.names(Kind::Listener).len(), 2);
@@ -135,9 +140,9 @@ fn host_names_are_resolved_by_envoy() {
     let endpoints = served
         .encoded
         .iter()
-        .filter(|one| one.kind == Kind::Endpoints);
+        .filter(|resource| resource.kind == Kind::Endpoints);
     assert_eq!(
-        Vec::from_iter(endpoints.map(|one| one.is_placeholder)),
+        Vec::from_iter(endpoints.map(|resource| resource.is_placeholder)),
         [true]
     );
 }
@@ -153,9 +158,9 @@ fn a_failing_instance_changes_only_endpoints_which_all_proxies_share() {
     });
     assert!(before != after && !before.changes_config(&after));
     let facts: BTreeMap<Need, Fact> = BTreeMap::from([(need, after)]);
-    let [one, other] =
+    let [first, second] =
         [(); 2].map(|()| Assignment::of(selection.clone(), Network::Lan).resource("api", &facts));
-    assert!(Arc::ptr_eq(&one, &other));
+    assert!(Arc::ptr_eq(&first, &second));
 }
 
 #[test]

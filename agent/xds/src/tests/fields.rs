@@ -90,7 +90,7 @@ impl Example {
         (service.tagged_addresses).insert("wan".to_owned(), ServiceAddress { address, port });
         let (built, resources) = world.build(&service, encoder);
         let effect = Effect {
-            versions: resources.iter().map(|one| one.version).collect(),
+            versions: resources.iter().map(|resource| resource.version).collect(),
             needs: built.needs,
             warnings: built.warnings,
             exposes_checks: built.config.is_some_and(|config| config.exposes_checks),
@@ -133,7 +133,10 @@ fn is_warned_about(kind: &str, path: &str) -> bool {
 fn every_entry_field_is_applied_or_warned_about_or_irrelevant_to_proxies() {
     let examples = examples();
     let encoder = Encoder::default();
-    let unchanged: Vec<_> = examples.iter().map(|one| one.effect(&encoder)).collect();
+    let unchanged: Vec<_> = examples
+        .iter()
+        .map(|example| example.effect(&encoder))
+        .collect();
     for (effect, _) in &unchanged {
         assert!(!effect.versions.is_empty(), "{:?}", effect.warnings);
     }
@@ -141,7 +144,10 @@ fn every_entry_field_is_applied_or_warned_about_or_irrelevant_to_proxies() {
         let path: Vec<&str> = path.split('.').collect();
         examples.iter().zip(&unchanged).any(|(example, before)| {
             let mut example = example.clone();
-            let of_kind = example.entries.iter_mut().filter(|one| one["Kind"] == kind);
+            let of_kind = example
+                .entries
+                .iter_mut()
+                .filter(|entry| entry["Kind"] == kind);
             let changed: Vec<bool> = of_kind.map(|entry| change(entry, &path)).collect();
             changed.contains(&true) && example.effect(&encoder).0 != before.0
         })
@@ -184,7 +190,7 @@ fn each_setting_of_a_registration_is_applied() {
     let encoder = Encoder::default();
     for example in examples()
         .iter()
-        .filter(|one| one.entries.is_empty() || one.proxy["Config"].is_object())
+        .filter(|example| example.entries.is_empty() || example.proxy["Config"].is_object())
     {
         let before = example.effect(&encoder);
         for pointer in leaves(&example.proxy, String::new()) {

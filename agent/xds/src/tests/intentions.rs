@@ -91,7 +91,9 @@ fn rbac_rules_agree_with_authorize_for_every_combination_of_wildcards() {
         let all = intentions::all(&stored);
         for source in ["web", "other"] {
             let deciding = intentions::deciding(&all, source, "api");
-            let expected = deciding.map_or(!world.denies_by_default, |one| one.action() == "allow");
+            let expected = deciding.map_or(!world.denies_by_default, |intention| {
+                intention.action() == "allow"
+            });
             assert_eq!(
                 allow(rules(&served), source, "/"),
                 expected,
@@ -205,7 +207,7 @@ fn the_fallback_for_rejected_permissions_denies_only_their_source() {
     let route = served
         .encoded
         .iter()
-        .find(|one| one.kind == Kind::Route)
+        .find(|resource| resource.kind == Kind::Route)
         .unwrap();
     let fallback = decoded(route.fallback.as_ref().unwrap());
     assert_eq!(
@@ -231,7 +233,7 @@ fn an_http_intention_changes_the_routes_and_drains_only_the_chain_of_its_service
         after.get(Kind::Route, "api")
     );
     let [before, after] =
-        [&before, &after].map(|one| one.get(Kind::Listener, "").list("filter_chains"));
+        [&before, &after].map(|served| served.get(Kind::Listener, "").list("filter_chains"));
     assert_eq!([0, 1].map(|at| before[at] == after[at]), [false, true]);
 }
 

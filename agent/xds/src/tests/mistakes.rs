@@ -108,9 +108,10 @@ fn gateway_fallback_omits_values_that_only_envoy_can_validate() {
     let routes = served
         .encoded
         .iter()
-        .find(|one| one.kind == Kind::Route)
+        .find(|resource| resource.kind == Kind::Route)
         .unwrap();
-    let (routes, fallback) = (decoded(routes), decoded(routes.fallback.as_ref().unwrap()));
+    let fallback = decoded(routes.fallback.as_ref().unwrap());
+    let routes = decoded(routes);
     assert_eq!(routes["virtual_hosts"][0], fallback["virtual_hosts"][0]);
     let typos = |config: &Value| config.to_string().to_lowercase().matches("typo").count();
     assert_eq!([typos(&routes), typos(&fallback)], [2, 0]);
@@ -178,9 +179,9 @@ fn every_listener_has_a_fallback_without_access_logs() {
     let listener = served
         .encoded
         .iter()
-        .find(|one| one.kind == Kind::Listener)
+        .find(|resource| resource.kind == Kind::Listener)
         .unwrap();
-    let has_typo = |one| decoded(one).to_string().contains("TYPO");
+    let has_typo = |resource| decoded(resource).to_string().contains("TYPO");
     assert!(has_typo(listener) && !has_typo(listener.fallback.as_deref().unwrap()));
 }
 

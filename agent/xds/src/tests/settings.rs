@@ -129,7 +129,7 @@ fn the_fallback_of_a_public_listener_lacks_only_its_logs() {
     let listener = served
         .encoded
         .iter()
-        .find(|one| one.kind == Kind::Listener)
+        .find(|resource| resource.kind == Kind::Listener)
         .unwrap();
     let plain = World::default().serve(&sidecar("web", json!({})));
     assert_eq!(

@@ -53,7 +53,7 @@ pub(super) fn unknown(entry: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
     for (_, path, known) in CHOICES.iter().filter(|row| entry["Kind"] == row.0) {
         for (place, value) in places(entry, path) {
-            if !known.split(' ').any(|one| value == one) {
+            if !known.split(' ').any(|choice| value == choice) {
                 // List only the first values, because the length of a warning is limited.
                 let known = known.split(' ').take(9).collect::<Vec<_>>().join(", ");
                 warnings.push(format!(

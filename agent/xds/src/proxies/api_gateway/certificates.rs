@@ -78,7 +78,9 @@ pub(super) fn certified_hosts(
 ) -> Vec<String> {
     let mut hosts = BTreeSet::new();
     let listeners = listeners.iter();
-    for listener in listeners.filter(|one| shows_leaf(&gateway.tls_of(one.settings), one)) {
+    for listener in
+        listeners.filter(|listener| shows_leaf(&gateway.tls_of(listener.settings), listener))
+    {
         for domain in &builder.agent.domains {
             hosts.insert(format!("*.api-gateway.{domain}"));
             hosts.insert(format!("*.api-gateway.{}.{domain}", builder.datacenter()));

@@ -29,10 +29,10 @@ pub(super) fn routes(
                 [] => &all_requests,
                 conditions => conditions,
             };
-            let of_services = rule.services.iter().map(|one| &one.filtering);
+            let of_services = rule.services.iter().map(|service| &service.filtering);
             let denies = of_services
                 .chain([&rule.filtering])
-                .any(|one| one.filters.jwt.is_required());
+                .any(|filtering| filtering.filters.jwt.is_required());
             if denies {
                 view.warn(format!(
                     "JWT providers are not supported, so rules of the http-route {:?} that need a JWT deny all requests: remove JWT from their Filters",
@@ -42,10 +42,12 @@ pub(super) fn routes(
 
             for condition in conditions {
                 let rank = Reverse(precedence(condition));
-                for step in router::routes(rule, chains).filter(|_| !denies) {
-                    if let Some(mut route) = forward(rule, condition, chains, Some(step)) {
-                        router::apply(&mut route, matcher(condition), &step.definition);
-                        routes.push((rank, route));
+                if !denies {
+                    for step in router::routes(rule, chains) {
+                        if let Some(mut route) = forward(rule, condition, chains, Some(step)) {
+                            router::apply(&mut route, matcher(condition), &step.definition);
+                            routes.push((rank, route));
+                        }
                     }
                 }
                 let mut route = if denies {
@@ -108,7 +110,7 @@ fn matcher(condition: &Condition) -> Value {
         _ => json!({"prefix": prefix(condition)}),
     };
     let method = condition.method.as_deref().map(str::to_uppercase);
-    let method = method.map(|one| json!({"name": ":method", "string_match": {"exact": one}}));
+    let method = method.map(|verb| json!({"name": ":method", "string_match": {"exact": verb}}));
     matcher["headers"] = condition
         .headers
         .iter()
@@ -150,7 +152,11 @@ fn forward(
     let mut action = json!({});
     let mut clusters = Vec::new();
     // An action has one timeout and one hash policy: those of the first service that has them.
-    for service in services.iter().rev().filter(|one| weight(one) > 0.0) {
+    for service in services
+        .iter()
+        .rev()
+        .filter(|service| weight(service) > 0.0)
+    {
         let chain = chains.get(&*service.name)?;
         let node = step.map_or_else(|| behind_router(chain), |step| chain.node(&step.next_node));
         route::set_resolver_options(&mut action, chain, node);

@@ -52,7 +52,8 @@ fn matches_have_the_precedence_of_the_gateway_api() {
         json!({}),
     ];
     let rules = ranked.iter().enumerate().rev();
-    let rules = rules.map(|(at, one)| json!({"Matches": [one], "Services": [{"Name": at}]}));
+    let rules =
+        rules.map(|(at, condition)| json!({"Matches": [condition], "Services": [{"Name": at}]}));
     let served = serve(&world(json!({}), rules.collect()));
     let clusters = routes(&served)
         .iter()
@@ -74,7 +75,12 @@ fn weights_multiply_with_those_of_splitters_and_the_lowest_limit_applies() {
         .list("clusters")
         .iter();
     let weights: Vec<_> = clusters
-        .map(|one| (&one.text("name")[..3], one["weight"].as_u64().unwrap()))
+        .map(|cluster| {
+            (
+                &cluster.text("name")[..3],
+                cluster["weight"].as_u64().unwrap(),
+            )
+        })
         .collect();
     assert_eq!(
         weights,
@@ -105,7 +111,7 @@ fn a_listener_with_tls_settings_is_never_served_in_plaintext() {
         "inline-certificate~c"
     );
     let mut secrets = served.encoded.iter();
-    let secret = secrets.find(|one| &*one.name == "inline-certificate~c");
+    let secret = secrets.find(|resource| &*resource.name == "inline-certificate~c");
     assert!(secret.unwrap().fallback.is_some());
     let kind = "inline-certificate";
     let name = "c".to_owned();

@@ -78,22 +78,23 @@ impl Envoy {
 
     pub(super) fn receive(&mut self, response: DeltaDiscoveryResponse) {
         let kind = Kind::of(&response.type_url).unwrap();
-        let resources = response.resources.into_iter().map(|one| {
-            let body: Body = serde_json::from_slice(&one.resource.unwrap().value).unwrap();
-            ((kind, one.name), one.version, body)
+        let resources = response.resources.into_iter().map(|resource| {
+            let body: Body = serde_json::from_slice(&resource.resource.unwrap().value).unwrap();
+            ((kind, resource.name), resource.version, body)
         });
         let is_wildcard = matches!(kind, Cluster | Listener);
         let resources = resources.filter(|(key, ..)| is_wildcard || self.subscribed.contains(key));
         let resources: Vec<_> = resources.collect();
-        let flaws: Vec<Flaw> = resources.iter().filter_map(|one| one.2.flaw).collect();
+        let flaws: Vec<Flaw> = resources
+            .iter()
+            .filter_map(|(_, _, body)| body.flaw)
+            .collect();
 
         let is_applied = !flaws.contains(&Flaw::Invalid);
-        for name in response
-            .removed_resources
-            .into_iter()
-            .filter(|_| is_applied)
-        {
-            self.remove((kind, name), flaws.is_empty());
+        if is_applied {
+            for name in response.removed_resources {
+                self.remove((kind, name), flaws.is_empty());
+            }
         }
         for (key, version, body) in resources {
             self.unanswered.remove(&key);
@@ -121,7 +122,8 @@ impl Envoy {
     pub(super) fn resolve(&mut self) {
         for cluster in self.warming.values_mut() {
             if cluster.is_resolving && cluster.body.discovery == Some(Discovery::Dns) {
-                (cluster.is_resolving, cluster.endpoints) = (false, Some(Body::default()));
+                cluster.is_resolving = false;
+                cluster.endpoints = Some(Body::default());
             }
         }
         self.settle();
@@ -139,7 +141,8 @@ impl Envoy {
             if let Some(Some(cached)) = self.received.get(&(Endpoints, name.clone()))
                 && cluster.is_resolving
             {
-                (cluster.is_resolving, cluster.endpoints) = (false, Some(cached.clone()));
+                cluster.is_resolving = false;
+                cluster.endpoints = Some(cached.clone());
             }
         }
         self.settle();
@@ -197,11 +200,13 @@ impl Envoy {
             let mut names = name.iter();
             names.all(|name| self.received.contains_key(&(kind, name.clone())))
         };
-        let warm = self.warming.extract_if(.., |_, one| {
-            !one.is_resolving && has(Route, &one.body.route) && has(Secret, &one.body.secret)
+        let warm = self.warming.extract_if(.., |_, instance| {
+            !instance.is_resolving
+                && has(Route, &instance.body.route)
+                && has(Secret, &instance.body.secret)
         });
-        for (key, one) in warm {
-            let old = self.active.insert(key, one);
+        for (key, instance) in warm {
+            let old = self.active.insert(key, instance);
             self.draining.extend(old.and_then(|old| old.body.route));
         }
         let is_warming = self.warming.keys().any(|(kind, _)| *kind == Cluster);
@@ -231,17 +236,17 @@ impl Envoy {
     /// The endpoints, routes and secrets that Envoy's clusters and listeners refer to.
     fn needed(&self) -> BTreeSet<(Kind, String)> {
         // During startup, EDS clusters wait until all other clusters are initialised.
-        let is_first = |one: &Instance| one.body.discovery == Some(Discovery::Dns);
+        let is_first = |instance: &Instance| instance.body.discovery == Some(Discovery::Dns);
         let asks_for_endpoints = self.is_running || !self.warming.values().any(is_first);
         let mut needed =
             BTreeSet::from_iter(self.draining.iter().map(|name| (Route, name.clone())));
-        for ((_, name), one) in self.active.iter().chain(&self.warming) {
-            if one.body.discovery == Some(Discovery::Eds) && asks_for_endpoints {
+        for ((_, name), instance) in self.active.iter().chain(&self.warming) {
+            if instance.body.discovery == Some(Discovery::Eds) && asks_for_endpoints {
                 needed.insert((Endpoints, name.clone()));
             }
-            if !one.is_resolving {
-                needed.extend(one.body.route.clone().map(|name| (Route, name)));
-                needed.extend(one.body.secret.clone().map(|name| (Secret, name)));
+            if !instance.is_resolving {
+                needed.extend(instance.body.route.clone().map(|name| (Route, name)));
+                needed.extend(instance.body.secret.clone().map(|name| (Secret, name)));
             }
         }
         needed
