@@ -19,7 +19,7 @@ pub async fn publish(recorder: &Recorder, reference: &ObjectReference, event: &C
         },
         reason: event.reason.to_owned(),
         note: Some(short(NOTE_CHARS_MAX)),
-        // Kubernetes combines Events with the same action. Without the message, the second server's
+        // Kubernetes aggregates Events with the same action, so the action includes the message. Otherwise a second server's
         // Event would only increase the count of the first one.
         action: short(100),
         secondary: None,

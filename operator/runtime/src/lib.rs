@@ -1,4 +1,4 @@
-//! What all controllers share: their settings, watches, the queue of reconciles, metrics and Events.
+//! Infrastructure that all controllers share: settings, watches, the reconcile queue, metrics and Events.
 
 mod events;
 pub mod metrics;
@@ -33,7 +33,7 @@ pub struct Options {
     pub identity: String,
     /// Whether this operator is still the leader.
     pub leads: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// What catalog syncs may do.
+    /// Permissions of catalog syncs.
     pub catalog_sync: Policy,
 }
 
@@ -48,7 +48,7 @@ pub struct Context {
     pub metrics: Arc<Metrics>,
 }
 
-/// Locks a mutex, also after a panic of its last holder.
+/// Locks a mutex, ignoring poisoning.
 pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -92,7 +92,7 @@ const CLUSTER_GAUGES: [(&str, &str, ClusterValue); 11] = [
     ),
 ];
 
-/// The same of a schedule.
+/// Name, help text and value of the gauges of a schedule.
 const SCHEDULE_GAUGES: [(&str, &str, ScheduleValue); 6] = [
     (
         "operator_backup_last_success_timestamp_seconds",
@@ -143,7 +143,7 @@ pub struct Metrics {
     pub status_writes: IntCounter,
     /// Number of known clusters.
     pub clusters: IntGauge,
-    /// Seconds between reconciliations that had to wait and the next one that could continue.
+    /// Total seconds between a reconcile that had to wait and the next one that made progress.
     pub waited: Counter,
     /// Metrics of the catalog syncs.
     pub catalog_sync: SyncMetrics,
@@ -312,7 +312,7 @@ impl Metrics {
         locked(&self.resources).clusters.remove(place);
     }
 
-    /// Removes the gauges of all other clusters.
+    /// Removes the gauges of the clusters that are not in `known`.
     pub fn retain_clusters(&self, known: &BTreeSet<Place>) {
         let mut resources = locked(&self.resources);
         resources.clusters.retain(|place, _| known.contains(place));
@@ -340,7 +340,7 @@ impl Metrics {
         locked(&self.resources).schedules.remove(&place);
     }
 
-    /// Removes the gauges of all other schedules.
+    /// Removes the gauges of the schedules that are not in `known`.
     pub fn retain_schedules(&self, known: &BTreeSet<Place>) {
         let mut resources = locked(&self.resources);
         resources.schedules.retain(|place, _| known.contains(place));
@@ -359,6 +359,7 @@ impl Metrics {
         ] {
             counter.with_label_values(&[""]).inc();
         }
+
         let text = metrics.text(false);
         let series = text.lines().filter(|line| !line.starts_with('#'));
         let names = series.filter_map(|line| line.split(['{', ' ']).next());
@@ -374,6 +375,7 @@ impl Metrics {
         self.leader.set(leads.into());
         let resources = locked(&self.resources);
         self.gauges.values().for_each(GaugeVec::reset);
+
         let set = |gauges: &Gauges, labels: &[&String]| {
             for (name, value) in gauges {
                 if let Some(value) = value {
@@ -381,12 +383,14 @@ impl Metrics {
                 }
             }
         };
+
         for ((namespace, cluster), gauges) in &resources.clusters {
             set(gauges, &[namespace, cluster]);
         }
         for ((namespace, schedule), (cluster, gauges)) in &resources.schedules {
             set(gauges, &[namespace, schedule, cluster]);
         }
+
         let text = TextEncoder::new().encode_to_string(&self.registry.gather());
         text.expect("gathered metrics have a name and a series")
     }

@@ -1,4 +1,4 @@
-//! Tells the deletion of one resource from the removal of the operator's CRDs, which must delete no data in Consul.
+//! Distinguishes the deletion of a single resource from the removal of the operator's CRDs, which must not delete data in Consul.
 //!
 //! Kubernetes deletes the resources of a CRD before the CRD, and they look like any deleted resource. The operator may
 //! not read CRDs. But API discovery, which every client may read, drops the verb `create` of a CRD that is terminating.
@@ -14,21 +14,21 @@ use serde::de::DeserializeOwned;
 use operator_api::crd::ConsulCluster;
 use operator_kube::{Error, Shared, patch_params};
 
-/// Age of a deletion from which it is carried out in Consul. Discovery follows a CRD with the delay of a watch, and
-/// `kubectl delete -f` may delete the cluster a moment after the resource. Timestamps have whole seconds.
+/// Delay before a deletion is carried out in Consul. Discovery lags behind a CRD by the latency of a watch, and `kubectl delete
+/// -f` may delete the cluster a moment after the resource. Timestamps have a resolution of one second.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// How long to wait until a deletion can be judged. Never longer than [`SETTLE_TIME`], whatever the clocks say.
+/// How long to wait before acting on a deletion. Never longer than [`SETTLE_TIME`], even with clock skew.
 pub fn time_to_settle(deleted: &ObjectMeta, now: Timestamp) -> Option<Duration> {
     let age = now.duration_since(deleted.deletion_timestamp.as_ref()?.0);
     let age = Duration::try_from(age).ok()?;
     SETTLE_TIME.checked_sub(age).filter(|left| !left.is_zero())
 }
 
-/// Whether the CRD with this plural, or that of clusters, is being deleted.
+/// Whether the CRD with this plural, or the ConsulCluster CRD, is being deleted.
 ///
 /// # Errors
-/// The API server's, if it may pass.
+/// Transient API errors.
 pub async fn is_crd_deleted(client: &Client, plural: &str) -> Result<bool, Error> {
     let version = ConsulCluster::api_version(&());
     let served = client.list_api_group_resources(&version).await;
@@ -36,7 +36,7 @@ pub async fn is_crd_deleted(client: &Client, plural: &str) -> Result<bool, Error
         Ok(served) => Ok([plural, &ConsulCluster::plural(&())]
             .iter()
             .any(|plural| is_terminating(&served, plural))),
-        // Otherwise no resource could be deleted where discovery is forbidden.
+        // If discovery is forbidden, assume that the CRD stays. Otherwise no resource could ever be deleted.
         Err(error) if error.refusal().is_some() => Ok(false),
         Err(error) => Err(error),
     }

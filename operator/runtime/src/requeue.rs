@@ -6,24 +6,23 @@ use rand::RngExt as _;
 
 use operator_plan::plan::{Step, Waiting};
 
-/// After a step, whose result is usually visible immediately.
+/// Delay after a step, whose result is usually visible immediately.
 const AFTER_STEP: Duration = Duration::from_millis(50);
 /// Initial delay while waiting for agents. They do not report changes, and every delay adds to the
 /// time until a cluster is ready.
 const WAIT_MIN: Duration = Duration::from_millis(150);
 /// Maximum delay while waiting for agents.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// While an agent is on trial. Watches report changes of its pod.
+/// Delay while an agent is in a rollout trial. Watches report changes of its pod.
 const TRIAL: Duration = Duration::from_secs(1);
 
-/// For a steady or hibernated cluster. Watches report most problems earlier, through the readiness
-/// probes.
+/// Delay for a steady or hibernated cluster. Watches report most problems earlier, through the readiness probes.
 const STEADY: Duration = Duration::from_secs(60);
-/// While the operator is stalled, paused or waiting to retry a change, or something is impossible.
+/// Delay while the cluster is stalled, paused or waiting to retry a change, or an object cannot be applied.
 const IDLE: Duration = Duration::from_secs(20);
 /// First and maximum delay after an error.
 const FAILED: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
-/// First and maximum delay after an error that is expected to pass.
+/// First and maximum delay after a transient error.
 const PASSING: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// First and maximum delay after an error of a watch. Two attempts fit into 5 s, because an API server
 /// that has just started refuses the first one while it fills its cache.
@@ -44,7 +43,7 @@ pub fn failed(times: u32) -> Duration {
     jitter(grow(FAILED, times))
 }
 
-/// Delay after the nth consecutive error that is expected to pass, counted from 0.
+/// Delay after the nth consecutive transient error, counted from 0.
 pub fn passing(times: u32) -> Duration {
     jitter(grow(PASSING, times))
 }
@@ -62,7 +61,7 @@ pub fn after(step: &Step, same: u32) -> Duration {
         | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_) | Waiting::Retry(_)) => {
             jitter(IDLE)
         }
-        // Watches report most of what Kubernetes does about the cause.
+        // A long delay is enough, because watches report most of Kubernetes' progress on the cause.
         Step::Wait(Waiting::Blocked(_)) => jitter(WAIT_MAX),
         Step::Wait(Waiting::Trial { .. }) if same < 200 => TRIAL,
         // Short delays for half a minute, then longer ones.
@@ -75,12 +74,12 @@ pub fn after(step: &Step, same: u32) -> Duration {
     }
 }
 
-/// Delay while an agent awaits its verdict. No watch reports a deadline, or a server that falls silent.
+/// Caps the delay during a rollout trial, because no watch reports a deadline or an unresponsive server.
 pub fn in_trial(delay: Duration) -> Duration {
     delay.min(WAIT_MAX)
 }
 
-/// Delay while something is impossible. No watch reports when it has become possible.
+/// Caps the delay while an object cannot be applied, because no watch reports when the cause is resolved.
 pub fn with_problems(delay: Duration) -> Duration {
     delay.min(jitter(IDLE))
 }

@@ -32,7 +32,7 @@ pub type ObjectMetadata = PartialObjectMeta<DynamicObject>;
 pub type Events = BoxStream<'static, watcher::Result<watcher::Event<ObjectMetadata>>>;
 type Prune = dyn Fn(&BTreeSet<Key>) + Send;
 
-/// Where watches get their objects, and report their failures.
+/// The client and namespace that watches use, and the metrics that count their failures.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
     client: &'a Client,
@@ -51,7 +51,7 @@ pub struct Runner<'a> {
 }
 
 impl<'a> Scope<'a> {
-    /// The scope of one namespace, or with None of all.
+    /// A scope for one namespace, or for all namespaces if `namespace` is `None`.
     pub fn new(shared: &'a Shared, namespace: Option<&'a str>, metrics: &'a Metrics) -> Self {
         Scope {
             client: &shared.client,
@@ -129,7 +129,7 @@ impl<'a> Runner<'a> {
         );
 
         let known = store.clone();
-        // A task of its own, so that an event of one controller does not poll all the others.
+        // Use a separate task, so that an event of one controller does not poll all the others.
         let mut work = spawn(results.for_each(move |result| {
             if let (Err(controller::Error::ObjectNotFound(_)), Some(prune)) = (result, &self.prune)
             {
@@ -142,8 +142,8 @@ impl<'a> Runner<'a> {
             () = shutdown => {}
         }
 
-        // Nothing is reconciled before the first list is complete. kube-runtime stops reading that list
-        // at a shutdown, but would go on waiting for it.
+        // Nothing is reconciled before the first list is complete, so only wait for the work in that case. At shutdown,
+        // kube-runtime stops reading that list but would keep waiting for it.
         if store.wait_until_ready().now_or_never().is_some() {
             work.await;
         }
@@ -155,7 +155,7 @@ pub fn key(object: &ObjectMetadata) -> Key {
     (object.namespace().unwrap_or_default(), object.name_any())
 }
 
-/// The owner of each object that was created, changed or deleted, also while the watch was broken.
+/// Yields the owner of each object that was created, changed or deleted, including changes while the watch was broken.
 pub fn owners(
     events: Events,
     owner_name: fn(&ObjectMetadata) -> Option<String>,
@@ -165,7 +165,7 @@ pub fn owners(
     })
 }
 
-/// As [`owners`], for objects that concern several resources. Includes those that an object no longer concerns.
+/// Like [`owners`], for objects that relate to several resources. Also yields the resources that an object no longer relates to.
 pub fn dependents(
     events: Events,
     resources: impl Fn(&ObjectMetadata) -> Vec<Key> + Send + 'static,

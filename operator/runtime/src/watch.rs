@@ -1,4 +1,4 @@
-//! Watches that recover by themselves. Every watch of the operator is made here.
+//! Watches that recover from errors automatically. All of the operator's watches are created here.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -16,16 +16,17 @@ use super::{Metrics, requeue};
 use operator_catalog_sync::{Change, Key};
 use operator_kube::client::watch_settings;
 
-/// Maximum number of objects in one page of a list. A page is held in memory whole.
+/// Maximum number of objects in one page of a list. A whole page is held in memory.
 const PAGE_SIZE: u32 = 200;
-/// Time without an error that ends a series of errors. It exceeds the time limit of a request.
+/// Time without an error after which the error count is reset. It exceeds the time limit of a request.
 const HEALTHY_TIME: Duration = Duration::from_secs(30);
-/// Consecutive errors that are not reported. A move to another API server causes a reset and an expired version.
+/// Number of consecutive errors that are not reported. Switching to another API server causes a connection reset and an expired
+/// resource version.
 const ERRORS_TOLERATED: u32 = 2;
 /// Interval between two warnings about one watch.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Lists and watches the objects with these labels, without end.
+/// Lists and watches the objects with these labels. The stream never ends.
 ///
 /// Errors are already logged and counted. After each error in the stream, the objects are listed again.
 pub fn events<K>(
@@ -61,7 +62,8 @@ where
                     // The watcher resumes after a lost connection, and lists again after an expired version.
                     Error::WatchFailed(_) => continue,
                     Error::WatchError(status) if status.code == 410 => continue,
-                    // The watcher would insist on its version, which the API server may never accept again.
+                    // Start a new watcher. The old one would keep using its resource version, which the API server may never
+                    // accept again.
                     _ => events = start(),
                 }
             }
@@ -71,7 +73,7 @@ where
     .boxed()
 }
 
-/// Turns events into changes of what `read` keeps of each object. A list is reported once it is complete.
+/// Turns watch events into changes of the value that `read` extracts from each object. A list is reported once it is complete.
 pub fn changes<K: Resource, T>(
     events: impl Stream<Item = Result<Event<K>, Error>>,
     read: impl Fn(K) -> Option<T>,

@@ -8,7 +8,7 @@ use operator_catalog_sync::Key;
 /// Values of the label `direction`.
 pub const DIRECTIONS: [&str; 2] = ["toConsul", "toKubernetes"];
 
-/// One series of each for every direction of every sync.
+/// Metrics of the catalog syncs. Each has one series per sync and direction.
 #[derive(Debug)]
 pub struct SyncMetrics {
     /// Seconds since the sync was last up to date.
@@ -73,7 +73,7 @@ impl SyncMetrics {
     /// Removes the series of a direction that is off.
     pub fn forget_direction(&self, sync: &Key, direction: &str) {
         let labels = [sync.namespace.as_str(), &sync.name, direction];
-        // It fails only for a series that does not exist.
+        // Ignore errors: removal only fails if the series does not exist.
         for gauge in [&self.lag, &self.objects, &self.failed] {
             let _ = gauge.remove_label_values(&labels);
         }
