@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_that_cannot_be_applied_are_reported_once_that_is_known() {
+    fn objects_applied_gauge_is_absent_until_the_condition_exists() {
         let metrics = Metrics::default();
         let place = ("prod".to_owned(), "demo".to_owned());
         let value = |conditions: Value| -> Option<i32> {
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn no_series_is_printed_without_its_metric() {
+    fn names_lists_every_exported_metric() {
         let metrics = Metrics::default();
         let spec = serde_json::json!({"cluster": "c", "schedule": "* * * * *", "destination": {}});
         let schedule = ConsulSnapshotSchedule::new("s", serde_json::from_value(spec).unwrap());

@@ -51,7 +51,7 @@ impl SyncMetrics {
                 objects,
                 "Instances that a sync has in the catalog, or Services that it has in Kubernetes.",
             ),
-            failed: gauge(failed, "Services that are not synced as they ask for."),
+            failed: gauge(failed, "Services that could not be fully synced."),
             writes: counter(
                 writes,
                 "Transactions sent to Consul, or write requests sent to the API server.",
