@@ -43,7 +43,10 @@ pub async fn is_crd_deleted(client: &Client, plural: &str) -> Result<bool, Error
 }
 
 fn is_terminating(served: &APIResourceList, plural: &str) -> bool {
-    let found = served.resources.iter().find(|one| one.name == plural);
+    let found = served
+        .resources
+        .iter()
+        .find(|resource| resource.name == plural);
     !found.is_some_and(|found| found.verbs.iter().any(|verb| verb == "create"))
 }
 
