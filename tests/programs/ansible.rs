@@ -1,4 +1,4 @@
-//! Ansible's modules create ACL objects, a service and a key, and find them in a second run.
+//! Ansible's modules create ACL objects, a service and a key. A second run finds that they already exist.
 
 use crate::page::Section;
 use crate::secure::Secure;
@@ -33,6 +33,6 @@ fn playbook_finds_its_objects_in_a_second_run() {
     secure.kill_leader();
     secure.wait_for_passing("web", &["web1"]);
     let second = run(&mut command).success();
-    // The modules always rewrite a role and a token with links by name, also in Consul.
+    // The modules always rewrite a role or token that links to other objects by name. They do the same against Consul.
     assert!(second.contains("changed=2"), "{second}");
 }

@@ -1,7 +1,7 @@
-//! Consul's own command line prints the same against this agent as against Consul.
+//! Checks that the Consul CLI prints the same output against this agent as against Consul.
 //!
-//! `cli/commands.txt` has the commands, `cli/masks.sed` what varies between runs, and `cli/differences.sed` the known
-//! differences with their reasons.
+//! `cli/commands.txt` lists the commands. `cli/masks.sed` masks output that varies between runs, and `cli/differences.sed` masks
+//! the known differences and gives their reasons.
 
 use std::fmt::Write as _;
 use std::os::unix::fs::symlink;
@@ -18,20 +18,20 @@ use crate::{consul, run, source};
 
 const COMMANDS: &str = include_str!("cli/commands.txt");
 
-/// What every command can use. Both streams go to stdout, in order.
+/// Shell definitions that precede every command. Redirects stderr to stdout, which preserves the order of the output.
 const PRELUDE: &str = r#"set -o pipefail; exec 2>&1; PATH=$HOME/bin:$PATH
 field() { sed -nE "s/^$1:? +//p"; }
 JWT=eyJhbGciOiJIUzI1NiJ9.e30.c2lnbmF0dXJl"#;
 
-/// A command that has run.
+/// A command and its output.
 struct Entry {
     line: &'static str,
     output: Output,
-    /// The output without what varies or is known to differ.
+    /// The output with variable parts and known differences masked.
     masked: String,
 }
 
-/// Answers like a Kubernetes API for which every token is that of the service account `default/web`.
+/// A mock Kubernetes API that authenticates every token as the service account `default/web`.
 fn kubernetes_api(request: &Request) -> (u16, String) {
     let uid = "76091af4-4b56-11e9-ac4b-708b11801cbe";
     let answer = if request.line.contains("/tokenreviews") {
@@ -50,11 +50,12 @@ fn transcript(mut secure: Secure) -> Vec<Entry> {
     symlink(consul(), secure.cluster.path("bin/consul")).expect("a new link");
     let kubernetes = HttpsServer::new(kubernetes_api);
     secure.write_file("kubernetes.pem", &kubernetes.ca);
+
     let mut killed = String::new();
     let mut entries = Vec::new();
     for line in COMMANDS.lines() {
         let bash = |line: &str| {
-            // A command that hangs must end the test, too.
+            // The timeout keeps a hanging command from blocking the test.
             let mut command = secure.command("timeout", &token);
             command.args(["120", "bash", "-c", &format!("{PRELUDE}\n{line}")]);
             command.env("A", secure.cluster.address("A"));
@@ -73,7 +74,7 @@ fn transcript(mut secure: Secure) -> Vec<Entry> {
                 .strip_prefix("! ")
                 .map_or((line, false), |rest| (rest, true));
             let output = bash(command);
-            // Two clusters that both refuse everything would be equal, too.
+            // Check the exit code, because two clusters that both reject every command would also have equal output.
             assert_eq!(output.code != Some(0), must_fail, "{line}: {output:?}");
             let masked = masked(&secure, &output.stdout);
             entries.push(Entry {
@@ -83,6 +84,7 @@ fn transcript(mut secure: Secure) -> Vec<Entry> {
             });
         }
     }
+
     let (code, _) = secure.cluster[CLIENT].wait_for_exit();
     assert_eq!(code, Some(0), "the last command makes the client leave");
     entries
@@ -110,6 +112,7 @@ fn consuls_command_line_prints_the_same_as_against_consul() {
         (transcript(Secure::start()), theirs.join())
     });
     let theirs = theirs.expect("the commands work against Consul");
+
     let mut report = String::new();
     for (ours, theirs) in ours.iter().zip(&theirs) {
         if (ours.output.code, &ours.masked) != (theirs.output.code, &theirs.masked) {

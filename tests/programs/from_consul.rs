@@ -1,4 +1,5 @@
-//! The data of a real Consul cluster moves to this agent: what is written there, and the check that it has arrived.
+//! Tests that migrate the data of a real Consul cluster to this agent. This file has the helpers that write the test data and
+//! verify it after the migration.
 
 mod back;
 mod checks;
@@ -16,15 +17,15 @@ use tests::{Output, eventually};
 use crate::secure::{Secure, text};
 use crate::{consul, equal, run};
 
-/// The common prefix of the first two is `app/.`, for which Consul answers with a redirect.
+/// The first two keys have the common prefix `app/.`, for which Consul responds with a redirect.
 const KEYS: [&str; 4] = ["app/.env", "app/.gitignore", "app/a b/ü?", "other"];
 
-/// Runs Consul's command line against a cluster.
+/// Runs the Consul CLI against a cluster.
 fn cli(secure: &Secure, token: &str, arguments: &[&str]) -> Output {
     run(secure.command(consul(), token).args(arguments))
 }
 
-/// What [`fill`] has created.
+/// Identifies the objects that [`fill`] has created.
 struct Data {
     /// Secret of a token that can read the keys below `app/`.
     token: String,

@@ -1,4 +1,4 @@
-//! Instances of the service `web`: HTTP servers that answer with their number, for load balancers to find.
+//! Instances of the service `web` for load balancers to discover. Each is an HTTP server that responds with its instance number.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,11 +12,11 @@ use tokio::runtime::{Builder, Runtime};
 use crate::equal;
 use crate::secure::Secure;
 
-/// Last byte of the address of instance 0. The agents have lower ones.
+/// Last byte of the address of instance 0. The agents use lower addresses.
 const FIRST_HOST: u8 = 100;
 
-/// The running instances. They listen until this is dropped, also those whose check fails: only the catalog can tell a
-/// load balancer to avoid them.
+/// The running instances. They all listen until this is dropped, even if their check fails, so a load balancer can learn only
+/// from the catalog which ones to avoid.
 pub(crate) struct Instances {
     runtime: Runtime,
     tags: &'static [&'static str],
@@ -24,7 +24,7 @@ pub(crate) struct Instances {
 }
 
 impl Instances {
-    /// No instances yet. Each will have these tags.
+    /// Creates an empty set. Each instance added later gets these tags.
     pub(crate) fn new(tags: &'static [&'static str]) -> Self {
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_io().build();
@@ -35,7 +35,7 @@ impl Instances {
         }
     }
 
-    /// Starts an instance with an address of its own, and registers it with a passing check.
+    /// Starts an instance on its own address, and registers it with a passing check.
     pub(crate) fn add(&mut self, secure: &Secure, number: u8) {
         let any_port = secure.cluster.block.socket(FIRST_HOST + number, 0);
         let listener = self.runtime.block_on(TcpListener::bind(any_port));

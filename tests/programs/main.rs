@@ -1,7 +1,7 @@
-//! Programs that people run against Consul, unchanged, against three servers and a client agent with TLS and ACLs.
+//! Runs unmodified third-party programs that use Consul against three servers and a client agent, with TLS and ACLs.
 //!
-//! Each program has the configuration and the ACL policy of docs/start/works-with.md, and must go on working when the leader
-//! is killed. All tests are ignored: `make test-all` runs them.
+//! Each program uses the configuration and the ACL policy from docs/start/works-with.md, and must keep working when the leader is
+//! killed. All tests are marked `#[ignore]`; `make test-all` runs them.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ fn installed(name: &str) -> PathBuf {
     PathBuf::from(directory.trim_end())
 }
 
-/// The binary of Consul: that in the environment variable `CONSUL`, or the pinned one.
+/// Returns the path of the Consul binary: the environment variable `CONSUL` if it is set, otherwise the pinned version.
 fn consul() -> PathBuf {
     match std::env::var_os("CONSUL").filter(|path| !path.is_empty()) {
         Some(path) => Path::new(&path)
@@ -64,7 +64,7 @@ fn consul() -> PathBuf {
     }
 }
 
-/// A command without the caller's proxies, Consul settings and home directory, and without update checks.
+/// Builds a command that does not inherit the caller's proxies, Consul settings or home directory. Update checks are disabled.
 fn isolated(program: impl AsRef<Path>, home: &Path) -> Command {
     let mut command = Command::new(program.as_ref());
     command.env_clear().current_dir(home).env("HOME", home);
@@ -73,7 +73,7 @@ fn isolated(program: impl AsRef<Path>, home: &Path) -> Command {
     command
 }
 
-/// Under root, makes a command run as `nobody`, who then owns `home`.
+/// If the test runs as root, makes the command run as the user `nobody` and makes that user the owner of `home`.
 fn without_root(command: &mut Command, home: &Path) {
     const NOBODY: u32 = 65534;
     if rustix::process::geteuid().is_root() {
@@ -83,7 +83,7 @@ fn without_root(command: &mut Command, home: &Path) {
     }
 }
 
-/// A condition for `eventually`: `seen` is `wanted`.
+/// A condition for `eventually` that succeeds if `seen` equals `wanted`.
 fn equal<T: PartialEq<U> + std::fmt::Debug, U>(seen: T, wanted: U) -> Result<(), String> {
     if seen == wanted {
         Ok(())

@@ -10,7 +10,7 @@ use crate::page::Section;
 use crate::secure::{Secure, text};
 use crate::{equal, installed, isolated, without_root};
 
-/// A server and client of Nomad with one running allocation. Both end when this is dropped.
+/// A Nomad agent (server and client) with one running allocation. The agent and the allocation stop when this is dropped.
 pub(crate) struct Nomad {
     process: Process,
     http: Http,
@@ -29,10 +29,11 @@ impl Nomad {
         )
         .expect("a copy");
         fs::copy(secure.ca_file(), home.path().join("ca.pem")).expect("a copy");
+
         let consul = section
             .config("hcl nomad", secure, &section.token(secure))
             .replace(&secure.ca_file(), "ca.pem");
-        // It must neither look for a cloud's metadata service nor for Docker.
+        // Nomad must not probe for a cloud metadata service or for Docker.
         let config = format!(
             r#"{consul}
 bind_addr = "{ip}"
@@ -48,6 +49,7 @@ client {{
 "#
         );
         fs::write(home.path().join("nomad.hcl"), config).expect("room");
+
         let mut command = isolated(home.path().join("nomad"), home.path());
         command
             .args(["agent", "-dev", "-log-level=info", "-config=nomad.hcl"])
@@ -107,7 +109,7 @@ client {{
 
 impl Drop for Nomad {
     fn drop(&mut self) {
-        // In development mode, this ends the tasks too.
+        // In development mode, SIGINT also stops the tasks.
         self.process.signal(Signal::INT);
         self.process.drain();
     }

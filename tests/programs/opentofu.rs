@@ -1,4 +1,4 @@
-//! OpenTofu keeps its state and lock in keys, and manages objects with Consul's provider.
+//! OpenTofu stores its state and lock in the KV store, and manages objects with the Consul provider.
 
 use std::fs;
 
@@ -37,7 +37,7 @@ fn opentofu_keeps_its_lock_and_finishes_an_apply() {
     let after = run(&mut tofu(&["plan"]));
     eventually("the apply pauses", || fs::remove_file(home.join("paused")));
     assert!(apply.wait().success());
-    // Only now: a panic would kill the apply, and leave its provider running.
+    // Assert only after the apply has ended: a panic would kill the apply and leave its provider running.
     for plan in [before, after] {
         let error = plan.failure();
         assert!(error.contains("OperationTypeApply"), "not locked: {error}");
@@ -46,7 +46,7 @@ fn opentofu_keeps_its_lock_and_finishes_an_apply() {
     assert_eq!(secure.get("/v1/kv/app/port?raw"), Ok(5432.into()));
     let found = secure.get("/v1/query/database/execute").expect("a query");
     assert_eq!(found["Nodes"][0]["Service"]["Port"], 5432, "{found}");
-    // Exit code 0: the state was saved, and the provider reads every object as it wrote it.
+    // Exit code 0 means that the state was saved, and that the provider reads every object back unchanged.
     run(&mut tofu(&["plan", "-detailed-exitcode"])).success();
 
     run(&mut tofu(&["destroy", "-auto-approve"])).success();

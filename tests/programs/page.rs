@@ -1,10 +1,10 @@
-//! The policies and configurations of docs/start/works-with.md. The tests use them, so that the page stays true.
+//! Extracts the policies and configurations from docs/start/works-with.md. The tests use them, which keeps that page correct.
 
 use crate::secure::{CLIENT, Secure};
 
 const PAGE: &str = include_str!("../../docs/start/works-with.md");
 
-/// The section of one program.
+/// The section of the page that describes one program.
 pub(crate) struct Section(&'static str);
 
 impl Section {
@@ -23,7 +23,7 @@ impl Section {
         secure.create_token(program.expect("a heading"), self.block("hcl policy"))
     }
 
-    /// The block with this info string, with the client agent's address and CA in place of the page's.
+    /// Returns the code block with this info string, with the example address, CA file and token replaced by those of the test.
     #[track_caller]
     pub(crate) fn config(&self, info: &str, secure: &Secure, token: &str) -> String {
         self.block(info)

@@ -37,12 +37,12 @@ pub(crate) fn start_primary(secure: &Secure) -> Member {
     member
 }
 
-/// Asserts that a member goes on renewing its lock, and was never demoted.
+/// Asserts that a member keeps renewing its lock and was never demoted.
 #[track_caller]
 pub(crate) fn assert_stays_primary(member: &Member) {
     let renewed = "the leader with the lock";
     let before = member.count(renewed);
-    // The first of these rounds may have begun under the old leader.
+    // Wait for two renewals, because the first may have begun under the old Raft leader.
     eventually("the primary renews its lock twice", || {
         equal(member.count(renewed) >= before + 2, true)
     });

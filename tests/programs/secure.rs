@@ -1,4 +1,4 @@
-//! Three servers and a client agent with TLS and ACLs that deny by default: of this project, or of Consul.
+//! A cluster of three servers and a client agent, with TLS and default-deny ACLs. It runs either this project's agent or Consul.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,8 @@ const AGENTS: [&str; 4] = ["A", "B", "C", CLIENT];
 /// The management token of this project's clusters.
 const MANAGEMENT_TOKEN: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
 
-/// The configured management token of Consul's clusters. It differs, so that a test sees which of them is accepted.
+/// The configured management token of Consul clusters. It differs from `MANAGEMENT_TOKEN`, so that a test can tell which token is
+/// accepted.
 pub(crate) const CONSUL_MANAGEMENT_TOKEN: &str = "9c0d2b7a-51e4-4c38-8f6b-2e7a4d9b1c53";
 
 /// Where the management token of a Consul cluster comes from.
@@ -29,7 +30,7 @@ pub(crate) enum Management {
     Bootstrapped,
 }
 
-/// A running cluster. Programs get its HTTPS port; plain HTTP is only for the test's own requests.
+/// A running cluster. The programs under test use HTTPS; plain HTTP is only for the test's own requests.
 pub(crate) struct Secure {
     pub(crate) cluster: Cluster,
     /// Secret of the management token, which the test's own requests carry.
@@ -37,12 +38,12 @@ pub(crate) struct Secure {
 }
 
 impl Secure {
-    /// Starts a cluster of this project.
+    /// Starts a cluster of this project's agents.
     pub(crate) fn start() -> Self {
         Self::form(Cluster::new(), Some(MANAGEMENT_TOKEN))
     }
 
-    /// Starts a cluster of Consul, with the same configuration.
+    /// Starts a Consul cluster with the same configuration.
     pub(crate) fn start_consul(management: Management) -> Self {
         let mut cluster = Cluster::new();
         let program = consul();
@@ -64,6 +65,7 @@ impl Secure {
             management,
         };
         secure.tls(&["ca", "create"]);
+
         let join = format!("-retry-join={}", secure.cluster.address("A"));
         for name in AGENTS {
             let config = format!("-config-file={}", secure.write_config(name, token));
@@ -76,11 +78,13 @@ impl Secure {
                 secure.wait_for_client(&flags);
             }
         }
+
         secure.cluster.leader_among(&SERVERS);
         if token.is_none() {
             let token = secure.write("PUT", "/v1/acl/bootstrap", &Value::Null);
             secure.management = text(&token["SecretID"]);
         }
+
         for name in AGENTS {
             eventually(&format!("{name} knows three voters, and ACLs"), || {
                 secure.request(name, "GET", "/v1/acl/policies", "")?;
@@ -91,7 +95,7 @@ impl Secure {
         secure
     }
 
-    /// Waits until the client responds. Consul 1.7.3 can crash in a race at its start, and is then started again.
+    /// Waits until the client responds. Consul 1.7.3 can crash at startup because of a race; it is then restarted.
     fn wait_for_client(&mut self, flags: &[&str]) {
         let client = &mut self.cluster[CLIENT];
         eventually("the client responds", || {
@@ -116,7 +120,8 @@ impl Secure {
         self.write_file(&format!("{name}.json"), &config.to_string())
     }
 
-    /// Issues the certificate with this number among those of its role, and returns a configuration with the keys of Consul 1.7.
+    /// Issues a certificate and returns an agent configuration that uses Consul 1.7 keys. `number` is the index of the
+    /// certificate among those of its role (server or client).
     pub(crate) fn config(
         &self,
         address: &str,
@@ -166,7 +171,7 @@ impl Secure {
         format!("https://{}:8501", self.cluster.address(CLIENT))
     }
 
-    /// A command whose environment points Consul's command line to the client agent.
+    /// Builds a command whose environment points the Consul CLI to the client agent.
     pub(crate) fn command(&self, program: impl AsRef<Path>, token: &str) -> Command {
         let mut command = isolated(program, self.cluster.folder());
         command.env("CONSUL_HTTP_ADDR", self.url());
@@ -193,7 +198,7 @@ impl Secure {
         serde_json::from_str(&body).map_err(|error| format!("{error} in {body}"))
     }
 
-    /// Repeats a write through the client agent until it succeeds. Returns the JSON of the answer, if it has any.
+    /// Retries a write through the client agent until it succeeds. Returns the JSON body of the response, if there is one.
     #[track_caller]
     pub(crate) fn write(&self, method: &str, path: &str, body: &Value) -> Value {
         let body = match body {
@@ -214,7 +219,8 @@ impl Secure {
         text(&self.write("PUT", "/v1/acl/token", &token)["SecretID"])
     }
 
-    /// Waits until the passing instances of a service, which may be followed by `?tag=TAG`, have these IDs.
+    /// Waits until the passing instances of a service have exactly these IDs. `service` is a name, optionally followed by
+    /// `?tag=TAG`.
     #[track_caller]
     pub(crate) fn wait_for_passing(&self, service: &str, ids: &[&str]) {
         let (name, query) = service.split_once('?').unwrap_or((service, ""));

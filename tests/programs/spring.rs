@@ -17,6 +17,7 @@ fn application_finds_itself_and_follows_its_configuration() {
         "application.properties",
         &section.config("properties", &secure, &section.token(&secure)),
     );
+
     let address = secure.cluster.block.socket(41, 8080);
     let home = secure.cluster.folder();
     let import = "-importcert -noprompt -keystore trust -storepass public -file".split(' ');
@@ -26,6 +27,7 @@ fn application_finds_itself_and_follows_its_configuration() {
         .arg(libraries.join("*"))
         .arg(source("spring/Shop.java")))
     .success();
+
     let mut java = isolated("java", home);
     java.args([
         "-XX:TieredStopAtLevel=1",
@@ -37,6 +39,7 @@ fn application_finds_itself_and_follows_its_configuration() {
     secure.write("PUT", "/v1/kv/config/shop/greeting", &json!("first"));
     let application = Process::start("spring", java);
     application.wait_for_line("Started Shop");
+
     let follows = |secure: &Secure, greeting: &str| {
         secure.write("PUT", "/v1/kv/config/shop/greeting", &json!(greeting));
         eventually("the property and the instance", || {

@@ -1,4 +1,4 @@
-//! Vault stores its data in keys, elects the active instance with a lock, and registers itself.
+//! Vault stores its data in the KV store, elects the active instance with a lock, and registers itself as a service.
 
 use serde_json::{Value, json};
 use tests::{Http, Output, Process, Signal, eventually};
@@ -12,7 +12,7 @@ pub(crate) struct Vault {
     process: Process,
     http: Http,
     storage: String,
-    /// The response to its initialization, with the unseal key and the root token.
+    /// The response to the init request, with the unseal key and the root token.
     secrets: Value,
 }
 
@@ -82,7 +82,7 @@ impl Vault {
             .args(arguments))
     }
 
-    /// Asserts that it stores a secret, and has never lost its lock.
+    /// Asserts that Vault can store a secret and has never lost its lock.
     #[track_caller]
     pub(crate) fn assert_stays_active(&self) {
         eventually("Vault stores a secret", || {

@@ -1,4 +1,5 @@
-//! `agent takeover back` in a federation, beside a client that was not swapped, and after Consul or the new cluster has lost data.
+//! Tests `agent takeover back` in a federation, with a client that was not swapped, and after Consul or the new cluster has lost
+//! data.
 
 use std::fs;
 
@@ -55,7 +56,7 @@ fn a_federation_goes_back_one_datacenter_at_a_time() {
         [hosts.address(absent), hosts.address(SECONDARY)]
     );
 
-    // The secondary's copy must not delete what only the primary has.
+    // Copying the secondary's data must not delete objects that exist only in the primary.
     succeed(&hosts, PRIMARY, "agent acl policy create -name=newer");
     hosts.on(SECONDARY, back).success();
     assert_eq!(blocked(SECONDARY), "");
@@ -92,7 +93,7 @@ fn a_client_that_was_not_swapped_cannot_write_until_the_copy_has_finished() {
         .success();
     succeed(&hosts, PRIMARY, "agent kv put app/after 1");
 
-    // The way back stops just before the copy, because it cannot store Consul's snapshot.
+    // The rollback stops just before the copy, because it cannot store Consul's snapshot.
     let obstacle = hosts.path(PRIMARY, "opt/consul/before-takeover/consul.snap.tmp");
     fs::create_dir(&obstacle).unwrap();
     assert_refused(hosts.on(PRIMARY, "agent takeover back"), "consul.snap");
@@ -172,7 +173,7 @@ fn a_cluster_that_has_lost_its_quorum_goes_back_only_with_a_confirmation() {
     };
     wait_for_refusal("", "add -ignore-servers");
 
-    // The flag does not apply to a server that runs.
+    // `-ignore-servers` does not apply to a running server.
     hosts.on(lost, "systemctl boot").success();
     eventually("the lost server runs", || hosts.product(lost));
     wait_for_refusal("-ignore-servers", "host3 may have later writes");

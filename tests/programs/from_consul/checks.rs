@@ -1,4 +1,4 @@
-//! Each step of `agent takeover` checks the host as it is now, before it stops anything.
+//! Each step of `agent takeover` checks the current state of the host before it stops anything.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -13,7 +13,7 @@ use crate::consul;
 const SERVER: u8 = 1;
 const SWAP: &str = "agent takeover swap";
 
-/// A configuration file that Consul does not read until its next start, and that `prepare` reports as an error.
+/// Adds a configuration file that Consul does not read until its next start, and that `prepare` reports as an error.
 const CHANGE: &str = "echo 'ports { dns = 8653 }' >/etc/consul.d/change.hcl";
 const REVERT: &str = "rm /etc/consul.d/change.hcl";
 
@@ -27,7 +27,7 @@ fn a_client_keeps_consul_until_the_new_agent_can_start() {
     let unusable = r#"echo 'log_file = "/missing/a.log"' >/etc/consul.d/change.hcl"#;
     hosts.on(FIRST_CLIENT, unusable).success();
 
-    // The command names the late client after it has waited for it.
+    // The command waits for the client that has not swapped, and then reports its name.
     hosts.on(SERVER, SWAP);
     assert_refused(hosts.on(FIRST_CLIENT, SWAP), "Consul keeps running");
 
@@ -75,7 +75,7 @@ fn swap_does_not_trust_an_outdated_arming() {
         .success();
     hosts.wait_for_product(Product::Agent);
 
-    // A playbook can be repeated.
+    // The steps are idempotent, so a playbook can be run again.
     for host in hosts.all() {
         hosts.on(host, &format!("{ARM} && {SWAP}")).success();
     }
@@ -95,7 +95,7 @@ fn links_are_kept_and_checked_until_consul_is_removed() {
     for host in hosts.all() {
         succeed(&hosts, host, ARM);
     }
-    // The unit gets the path that `arm` has checked, whichever binary runs `swap`.
+    // The unit gets the binary path that `arm` has checked, regardless of which binary runs `swap`.
     hosts.on(SERVER, "$ROOT/agent takeover arm").success();
     hosts.on(SERVER, SWAP).success();
     let unit = hosts.on(SERVER, "systemctl cat consul").success();

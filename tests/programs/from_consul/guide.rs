@@ -1,4 +1,4 @@
-//! Both procedures of docs/start/migration.md, and their ways back.
+//! Tests both procedures of docs/start/migration.md and their rollbacks.
 
 use std::fs;
 
@@ -74,7 +74,7 @@ fn assert_changed(secure: &Secure, data: &Data, token: &str) {
     }
 }
 
-/// The holders of all locks, the mesh's root, and the IDs of the nodes.
+/// Returns the ID of the mesh's active CA root, the sessions that hold locks, and the node IDs.
 fn identities(secure: &Secure) -> Vec<Value> {
     let read = |path| eventually(path, || secure.get(path));
     let mut found = vec![read("/v1/connect/ca/roots")["ActiveRootID"].take()];
@@ -187,7 +187,7 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     secure.wait_for_passing("filed", &["filed"]);
     maintain(secure, "filed", true);
 
-    // Nothing is stopped if Consul could not take over.
+    // The rollback stops no agent if Consul would be unable to take over.
     let own_key = hosts.path(1, "etc/consul.d/own.hcl");
     fs::write(&own_key, r#"limits { state_quota = "warn" }"#).unwrap();
     assert_refused(hosts.on(1, "agent takeover back"), "Consul would not start");
@@ -198,7 +198,7 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     assert_refused(hosts.on(1, without_data), "was deleted");
     hosts.wait_for_product(Product::Agent);
 
-    // The way back begins without a server, which follows later.
+    // The rollback starts while one server is down. That server is rolled back later.
     let writer = Writer::through(&hosts, "back");
     hosts.on(3, "systemctl poweroff").success();
     hosts.servers.pop();

@@ -1,4 +1,5 @@
-//! Servers and clients of Consul, with TLS and ACLs, on which the commands of the guide run as they are printed.
+//! Simulated hosts that run Consul servers and clients with TLS and ACLs. The commands of the migration guide run on them
+//! unmodified.
 
 use std::fs;
 use std::path::PathBuf;
@@ -23,7 +24,7 @@ pub(super) enum Product {
     Agent,
 }
 
-/// The blocks `sh hosts` from a heading of the guide on.
+/// Returns all `sh hosts` code blocks that follow this heading in the guide.
 pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
     let (_, section) = GUIDE
         .split_once(&format!("# {heading}\n"))
@@ -34,12 +35,12 @@ pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
         .collect()
 }
 
-/// The hosts, by the last number of their address. Their agents are killed when this is dropped.
+/// The hosts, identified by the last byte of their address. Their agents are killed when this is dropped.
 pub(super) struct Hosts {
     pub(super) secure: Secure,
     pub(super) servers: Vec<u8>,
     pub(super) clients: Vec<u8>,
-    /// Assignments that precede each script.
+    /// Shell variable assignments that are prepended to each script.
     pub(super) variables: String,
 }
 
@@ -71,7 +72,7 @@ impl Hosts {
         hosts
     }
 
-    /// Boots a host with the only server of the secondary datacenter `dc2`. It belongs to neither group.
+    /// Boots a host that runs the only server of the secondary datacenter `dc2`. The host is not added to `servers` or `clients`.
     pub(super) fn start_secondary(&self, host: u8) {
         let address = self.address(host);
         let alias = format!("-additional-ipaddress={address}");
@@ -189,7 +190,7 @@ impl Hosts {
         }
     }
 
-    /// Waits until all servers vote, and all agents are healthy in the catalog.
+    /// Waits until all servers are voters and all agents are healthy in the catalog.
     pub(super) fn wait_for_agents(&self) {
         eventually("all agents are healthy", || {
             let raft = self
@@ -208,7 +209,7 @@ impl Hosts {
         });
     }
 
-    /// A shell on the workstation, whose variables lead to the first server.
+    /// Builds a shell command on the simulated workstation. Its environment points to the first server.
     pub(super) fn shell(&self, script: &str) -> Command {
         let mut command = self.secure.command("bash", &self.secure.management);
         let stand_ins = source("from_consul/bin");

@@ -1,4 +1,4 @@
-//! `agent takeover prepare` accepts a working cluster of Consul, and refuses a host on which the swap would fail.
+//! `agent takeover prepare` accepts a working Consul cluster, and refuses a host on which the swap would fail.
 
 use std::fs;
 use std::thread;
@@ -56,7 +56,7 @@ fn prepare_reports_only_what_the_swap_would_change() {
         warnings.push_str(&output.stderr);
         output.success();
     }
-    // Only the comparison on the leader finds this.
+    // Only the data comparison, which runs on the leader, reports this warning.
     assert!(
         warnings.contains("'warning': \"external/odd\""),
         "{warnings}"
@@ -71,7 +71,7 @@ fn prepare_reports_only_what_the_swap_would_change() {
         "{warnings}"
     );
 
-    // Consul keeps running with its former configuration.
+    // Consul keeps running with its original configuration while the file is changed.
     let original = fs::read_to_string(secure.cluster.path("A.json")).unwrap();
     let with = |key: &str, value: Value| {
         let mut config: Value = serde_json::from_str(&original).unwrap();

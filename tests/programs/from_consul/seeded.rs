@@ -1,7 +1,8 @@
 //! Repeats, skips, reorders and interrupts the steps of a takeover, while every host accepts writes.
 //!
-//! Afterwards the commands of the guide must bring all hosts to one product, which has every acknowledged write.
-//! `SEEDS` seeds run (default 1); `SEED=N` runs one. A seed fixes the steps and faults, but not their exact timing.
+//! Afterwards, the commands of the guide must bring all hosts to the same product (Consul or this agent), with every acknowledged
+//! write preserved. `SEEDS` sets the number of seeds (default 1), and `SEED=N` runs a single seed. A seed determines the steps
+//! and faults, but not their exact timing.
 
 use std::thread;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::writer::Writer;
 
 const VERBS: [&str; 5] = ["prepare", "arm", "swap", "cancel", "back"];
 
-/// A step can fail while Consul elects a leader, and then says that it must be repeated.
+/// A step can fail while Consul elects a leader. It then asks the user to run it again.
 const ATTEMPTS_MAX: usize = 5;
 
 #[test]

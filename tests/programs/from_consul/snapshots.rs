@@ -1,4 +1,4 @@
-//! Snapshots of Consul restore here, and Consul refuses those of this agent without harm.
+//! This agent can restore Consul's snapshots. Consul rejects this agent's snapshots and keeps its data.
 
 use serde_json::Value;
 use tests::Output;
@@ -6,7 +6,7 @@ use tests::Output;
 use super::{assert_has, cli, fill};
 use crate::secure::{Management, Secure};
 
-/// Saves a snapshot of `from` and restores it into `to`, both with Consul's command line.
+/// Saves a snapshot of `from` and restores it into `to`, both with the Consul CLI.
 fn copy_by_snapshot(from: &Secure, to: &Secure) -> Output {
     let file = from.cluster.path("saved.snap").display().to_string();
     cli(from, &from.management, &["snapshot", "save", &file]).success();
@@ -48,7 +48,7 @@ fn consul_refuses_a_snapshot_of_this_agent_and_keeps_its_data() {
     let error = copy_by_snapshot(&Secure::start(), &old).failure();
     assert!(error.contains("unsupported snapshot version"), "{error}");
     assert_has(&old, &data);
-    // A new leader and a write need both other servers.
+    // Electing a leader and committing a write shows that both remaining servers still work.
     old.kill_leader();
     old.write("PUT", "/v1/kv/afterwards", &Value::Null);
 }

@@ -1,4 +1,4 @@
-//! Writes new keys all the time, and remembers which of them were acknowledged.
+//! Writes new keys continuously, and records which writes were acknowledged.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use super::hosts::Hosts;
 use crate::equal;
 use crate::secure::{CLIENT, Secure};
 
-/// Keeps the load low.
+/// The pause between writes, which keeps the load low.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A writer that stops when it is dropped.
@@ -21,7 +21,7 @@ pub(super) struct Writer {
     threads: Vec<JoinHandle<()>>,
 }
 
-/// The keys that a stopped writer has written, with the times.
+/// The keys that a stopped writer has written, each with the time of its acknowledgement.
 pub(super) struct Written(Vec<(String, Instant)>);
 
 impl Writer {
@@ -75,7 +75,7 @@ impl Writer {
         eventually("writes succeed", || equal(count() > before + 10, true));
     }
 
-    /// Stops after some more writes.
+    /// Waits for some more writes to succeed, then stops the writer.
     pub(super) fn stop(self) -> Written {
         self.wait_for_writes();
         let written = Written(self.acknowledged.lock().expect("no panic").clone());

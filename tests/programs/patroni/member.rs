@@ -1,4 +1,4 @@
-//! One Patroni with its PostgreSQL, as a user other than root.
+//! Runs one Patroni instance and its PostgreSQL server as a non-root user.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -23,11 +23,11 @@ impl Member {
     pub(super) fn start(secure: &Secure, environment: &Path, config: &str, host: u8) -> Self {
         let address = secure.cluster.block.ip(host);
         let home = tempfile::tempdir().expect("a temporary directory");
-        // Copies, because another user may be unable to read the cache and the directory of the test.
+        // Copy the files, because the non-root user may be unable to read the cache and the test directory.
         copy_data(environment, &home.path().join("python"));
         fs::copy(secure.ca_file(), home.path().join("ca.pem")).expect("a copy");
         let config = config.replace(&secure.ca_file(), "ca.pem");
-        // The times are long enough for the slowest machine. The test never waits for one to expire.
+        // The timeouts are long enough for the slowest machine. The test never waits for one to expire.
         let config = format!(
             "{config}
 name: member-{host}
@@ -48,6 +48,7 @@ postgresql:
             binaries = binaries(),
             data = home.path().join("data"),
         );
+
         fs::write(home.path().join("patroni.yaml"), config).expect("room");
         let mut command = isolated(home.path().join("python/bin/python"), home.path());
         command.args(["-m", "patroni", "patroni.yaml"]);
@@ -80,7 +81,7 @@ impl Drop for Member {
             self.patroni.wait();
             return;
         }
-        // PostgreSQL outlives a killed Patroni, and a running one would restart it.
+        // PostgreSQL outlives a killed Patroni, so it must be stopped too. Kill Patroni first, or it would restart PostgreSQL.
         self.patroni.signal(Signal::KILL);
         let file = fs::read_to_string(self.home.path().join("data/postmaster.pid"));
         let pid = file.ok().and_then(|text| text.lines().next()?.parse().ok());
