@@ -102,7 +102,7 @@ fn masked(secure: &Secure, output: &str) -> String {
 
 #[test]
 #[ignore = "make test-all"]
-fn consuls_command_line_prints_the_same_as_against_consul() {
+fn consul_cli_prints_the_same_output_as_against_consul() {
     let theirs = thread::Builder::new().name("Consul".to_owned());
     let (ours, theirs) = thread::scope(|scope| {
         let theirs = theirs.spawn_scoped(scope, || {

@@ -10,7 +10,7 @@ use crate::secure::Secure;
 
 #[test]
 #[ignore = "make test-all"]
-fn haproxy_follows_a_hundred_instances_through_dns() {
+fn haproxy_tracks_a_hundred_instances_through_dns() {
     let mut secure = Secure::start();
     let section = Section::of("HAProxy");
     let token = section.token(&secure);

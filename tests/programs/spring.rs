@@ -9,7 +9,7 @@ use crate::{equal, installed, isolated, run, source};
 
 #[test]
 #[ignore = "make test-all"]
-fn application_finds_itself_and_follows_its_configuration() {
+fn application_discovers_itself_and_reloads_its_configuration() {
     let libraries = installed("spring");
     let mut secure = Secure::start();
     let section = Section::of("Spring Cloud Consul");

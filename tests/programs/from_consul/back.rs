@@ -35,7 +35,7 @@ pub(super) fn succeed(hosts: &Hosts, host: u8, script: &str) -> String {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_federation_goes_back_one_datacenter_at_a_time() {
+fn a_federation_rolls_back_one_datacenter_at_a_time() {
     let mut hosts = Hosts::start(1, 2);
     hosts.start_secondary(SECONDARY);
     let absent = hosts.clients.pop().unwrap();
@@ -117,7 +117,7 @@ fn a_client_that_was_not_swapped_cannot_write_until_the_copy_has_finished() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_consul_that_has_lost_its_log_gets_all_data() {
+fn rollback_restores_all_data_after_consul_has_lost_its_log() {
     let hosts = Hosts::start(1, 1);
     succeed(&hosts, PRIMARY, "agent kv put app/before 1");
     swap(&hosts);
@@ -142,7 +142,7 @@ fn a_consul_that_has_lost_its_log_gets_all_data() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_cluster_that_has_lost_its_quorum_goes_back_only_with_a_confirmation() {
+fn rollback_after_quorum_loss_requires_ignore_servers() {
     let emptied = 2;
     let lost = 3;
     let mut hosts = Hosts::start(3, 1);

@@ -19,7 +19,7 @@ const REVERT: &str = "rm /etc/consul.d/change.hcl";
 
 #[test]
 #[ignore = "make test-all"]
-fn a_client_keeps_consul_until_the_new_agent_can_start() {
+fn a_client_keeps_running_consul_until_the_new_agent_can_start() {
     let hosts = Hosts::start(1, 1);
     for host in hosts.all() {
         succeed(&hosts, host, ARM);
@@ -37,7 +37,7 @@ fn a_client_keeps_consul_until_the_new_agent_can_start() {
 
 #[test]
 #[ignore = "make test-all"]
-fn swap_does_not_trust_an_outdated_arming() {
+fn swap_rechecks_a_host_whose_configuration_changed_after_arming() {
     let hosts = Hosts::start(1, 1);
     for host in hosts.all() {
         succeed(&hosts, host, ARM);
@@ -83,7 +83,7 @@ fn swap_does_not_trust_an_outdated_arming() {
 
 #[test]
 #[ignore = "make test-all"]
-fn links_are_kept_and_checked_until_consul_is_removed() {
+fn symlinks_to_binaries_are_kept_and_checked_until_consul_is_removed() {
     let hosts = Hosts::start(1, 1);
     let agent_link = hosts.path(SERVER, "agent");
     let consul_link = hosts.path(SERVER, "consul");

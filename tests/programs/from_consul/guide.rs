@@ -92,7 +92,7 @@ fn identities(secure: &Secure) -> Vec<Value> {
 
 #[test]
 #[ignore = "make test-all"]
-fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
+fn snapshot_and_swap_keeps_writes_and_locks_and_can_be_rolled_back() {
     let mut hosts = Hosts::start(3, 3);
     let data = fill(&hosts.secure);
     register(&hosts.secure);
@@ -255,7 +255,7 @@ fn cancel_works_when_the_leader_is_lost_after_the_followers_were_swapped() {
 
 #[test]
 #[ignore = "make test-all"]
-fn swap_by_hand_keeps_writes_and_is_undone_only_with_force() {
+fn manual_swap_keeps_writes_and_undo_requires_force() {
     const REPLACE: &str = "systemctl kill consul && sed -i 's/=[^ ]* agent/=agent agent/' $ROOT/lib/systemd/system/consul.service && systemctl boot";
     let hosts = Hosts::start(3, 1);
     let writer = Writer::through(&hosts, "by-hand");
@@ -293,7 +293,7 @@ fn leader_in(output: &str) -> u8 {
 
 #[test]
 #[ignore = "make test-all"]
-fn gradual_way_keeps_writes_and_maintenance_and_has_a_way_back() {
+fn gradual_migration_keeps_writes_and_maintenance_mode_and_can_be_rolled_back() {
     let mut hosts = Hosts::start(3, 2);
     let new = Secure::start();
     let [sides, copy, host, verify, back] = blocks("The gradual way")[..] else {

@@ -19,7 +19,7 @@ const ATTEMPTS_MAX: usize = 5;
 
 #[test]
 #[ignore = "make test-all"]
-fn disturbed_steps_end_on_one_side_with_every_write() {
+fn takeover_with_random_faults_converges_and_keeps_every_write() {
     let number = |name| {
         std::env::var(name)
             .ok()

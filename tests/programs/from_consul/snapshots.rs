@@ -30,13 +30,13 @@ fn restore_snapshot_of_consul(management: Management) {
 
 #[test]
 #[ignore = "make test-all"]
-fn snapshot_of_consul_keeps_its_configured_management_token() {
+fn restored_consul_snapshot_keeps_its_configured_management_token() {
     restore_snapshot_of_consul(Management::Configured);
 }
 
 #[test]
 #[ignore = "make test-all"]
-fn snapshot_of_consul_keeps_its_bootstrap_token() {
+fn restored_consul_snapshot_keeps_its_bootstrap_token() {
     restore_snapshot_of_consul(Management::Bootstrapped);
 }
 
