@@ -16,7 +16,9 @@ fn wait_for_role(secure: &Secure, role: &str, member: &Member) {
     eventually(&format!("{} is the {role}", member.address), || {
         let found = secure.get(&format!("/v1/health/service/postgres?passing&tag={role}"))?;
         let found = found.as_array().expect("a list").iter();
-        let addresses: Vec<_> = found.map(|one| text(&one["Service"]["Address"])).collect();
+        let addresses: Vec<_> = found
+            .map(|entry| text(&entry["Service"]["Address"]))
+            .collect();
         equal(addresses, [member.address.to_string()])
     });
 }

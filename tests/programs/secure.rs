@@ -115,7 +115,10 @@ impl Secure {
 
     /// Writes the configuration of an agent, and returns the path.
     fn write_config(&self, name: &str, token: Option<&str>) -> String {
-        let number = SERVERS.iter().position(|one| *one == name).unwrap_or(0);
+        let number = SERVERS
+            .iter()
+            .position(|server| *server == name)
+            .unwrap_or(0);
         let config = self.config(&self.cluster.address(name), name != CLIENT, number, token);
         self.write_file(&format!("{name}.json"), &config.to_string())
     }
@@ -228,7 +231,7 @@ impl Secure {
             let found = self.get(&format!("/v1/health/service/{name}?passing&{query}"))?;
             let found = found.as_array().expect("a list").iter();
             equal(
-                Vec::from_iter(found.map(|one| text(&one["Service"]["ID"]))),
+                Vec::from_iter(found.map(|entry| text(&entry["Service"]["ID"]))),
                 ids,
             )
         });
