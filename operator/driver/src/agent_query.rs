@@ -26,14 +26,14 @@ pub trait Fetch {
 /// Path of the readiness check, which needs no token.
 pub const READY: &str = "/v1/agent/ready";
 
-/// Path of the servers' health. Unlike `health`, it answers with 200 whatever that is.
+/// Path of the servers' autopilot state. Unlike `health`, it returns 200 even if servers are unhealthy.
 const AUTOPILOT_STATE: &str = "/v1/operator/autopilot/state?stale";
 
-/// Time limit for it. It is optional, and a local agent has one second for all answers.
+/// Time limit for the autopilot state. The query is optional, and a local agent has one second for all answers.
 const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// How long a server is unhealthy before that counts. Autopilot says so after 200 ms without contact,
-/// which happens on any busy machine.
+/// How long a server must be unhealthy before it is reported. Autopilot marks it unhealthy after 200 ms without contact, which
+/// happens on any busy machine.
 const UNHEALTHY_TIME_MIN: SignedDuration = SignedDuration::from_secs(5);
 
 /// Path of the autopilot settings.
@@ -45,18 +45,20 @@ const SETTINGS_TIME_MAX: Duration = Duration::from_secs(1);
 /// Queries the agent with that node name.
 ///
 /// # Errors
-/// Why there is no answer.
+/// The agent did not respond, another agent responded, or the response cannot be parsed.
 pub async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, String> {
     let (own, members, configuration) = questions(agent).await.map_err(|error| {
         tracing::trace!(node = name, %error, "no answer");
         error.to_string()
     })?;
+
     // Another agent may use the address by now.
     let found = &own["Config"]["NodeName"];
     if found.as_str() != Some(name) {
         tracing::debug!(node = name, %found, "a different agent responds at this address");
         return Err(format!("the agent {found} responds at its address"));
     }
+
     let peers = configuration.as_ref().and_then(|read| read.as_ref().ok());
     let mut answers = answers(&own, &members, peers).map_err(|error| {
         tracing::warn!(node = name, %error, "unreadable answer");
@@ -69,9 +71,9 @@ pub async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, String> {
             None => answers.peers_error = operator_plan::problem::one_line(&error),
         }
     }
+
     if leads(&answers) {
-        // Stale read: a leader without a quorum would block on a consistent one and then
-        // count as silent.
+        // Use a stale read: a leader without a quorum would block on a consistent read and then count as unresponsive.
         let path = format!("{AUTOPILOT}?stale");
         let (settings, health) = futures::join!(
             timeout(SETTINGS_TIME_MAX, agent.fetch(&path)),
@@ -83,6 +85,7 @@ pub async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, String> {
         let settings = settings.ok().and_then(Result::ok);
         answers.min_quorum = settings.as_ref().and_then(min_quorum);
     }
+
     if answers.raft.is_some()
         && let Ok((StatusCode::SERVICE_UNAVAILABLE, why)) = agent.readiness().await
     {
@@ -95,7 +98,7 @@ fn leads(answers: &Answers) -> bool {
     answers.raft.as_ref().map(|raft| raft.role) == Some(RaftRole::Leader)
 }
 
-/// The agent's words, if an error is about the token. The API server's proxy passes on only the text.
+/// The agent's message, if the error is an ACL denial. Matches on text, because the API server's proxy passes on nothing else.
 fn denial(error: &str) -> Option<String> {
     let known = [
         "ACL not found",
@@ -143,7 +146,7 @@ type Fetched<E> = (Value, Value, Option<Result<Value, E>>);
 async fn questions<F: Fetch>(agent: &F) -> Result<Fetched<F::Error>, F::Error> {
     let own = agent.fetch("/v1/agent/self").await?;
     let members = agent.fetch("/v1/agent/members").await?;
-    // Clients, and servers without a configuration, have none.
+    // Only servers have a Raft configuration.
     let configuration = match own["Config"]["Server"].as_bool() {
         Some(true) => Some(agent.fetch("/v1/operator/raft/configuration?stale").await),
         _ => None,

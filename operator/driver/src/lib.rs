@@ -1,3 +1,3 @@
-//! What the drivers for pods and for local processes share.
+//! Code that the Kubernetes driver and the local process driver share.
 
 pub mod agent_query;
