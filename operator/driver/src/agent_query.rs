@@ -189,7 +189,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_without_a_quorum_can_be_queried() {
-        let answers = ask("a", &Alone).await.expect("it answers");
+        let answers = ask("a", &Alone).await.expect("the leader responds");
         assert_eq!(answers.raft.map(|raft| raft.role), Some(RaftRole::Leader));
         assert_eq!(answers.min_quorum, None);
         assert_eq!(answers.not_ready.unwrap().text, "no contact with a quorum");
