@@ -47,7 +47,7 @@ const SETTINGS_TIME_MAX: Duration = Duration::from_secs(1);
 /// # Errors
 /// The agent did not respond, another agent responded, or the response cannot be parsed.
 pub async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, String> {
-    let (own, members, configuration) = questions(agent).await.map_err(|error| {
+    let (own, members, configuration) = fetch_state(agent).await.map_err(|error| {
         tracing::trace!(node = name, %error, "no answer");
         error.to_string()
     })?;
@@ -115,7 +115,10 @@ fn unhealthy(state: &Value, now: Timestamp) -> Vec<String> {
     let name = |server: &Value| {
         let since: Timestamp = server["StableSince"].as_str()?.parse().ok()?;
         let lasts = server["Healthy"] == false && now.duration_since(since) >= UNHEALTHY_TIME_MIN;
-        server["Name"].as_str().filter(|_| lasts).map(str::to_owned)
+        if !lasts {
+            return None;
+        }
+        server["Name"].as_str().map(str::to_owned)
     };
     let servers = state["Servers"].as_object().into_iter().flatten();
     servers.filter_map(|(_, server)| name(server)).collect()
@@ -143,7 +146,7 @@ pub fn leader(all: &BTreeMap<String, Answers>) -> Option<String> {
 /// The agent's answers about itself and the members, and the result for the Raft configuration if it is a server.
 type Fetched<E> = (Value, Value, Option<Result<Value, E>>);
 
-async fn questions<F: Fetch>(agent: &F) -> Result<Fetched<F::Error>, F::Error> {
+async fn fetch_state<F: Fetch>(agent: &F) -> Result<Fetched<F::Error>, F::Error> {
     let own = agent.fetch("/v1/agent/self").await?;
     let members = agent.fetch("/v1/agent/members").await?;
     // Only servers have a Raft configuration.
