@@ -1,5 +1,4 @@
-//! Reads how far the Job for `spec.bootstrap.from` is, and what the cluster's status says about it.
-//! Pure.
+//! Reads the progress of the Job for `spec.bootstrap.from`, and builds its record in the cluster's status. Pure.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +14,13 @@ use operator_api::names;
 use operator_plan::observe::CopyState;
 use operator_plan::status::completed_copy;
 
-/// Time after which a failed Job is followed by another one. About as long as the last delay between
-/// the pods of one Job.
+/// Delay before a failed Job is replaced by a new one. It roughly equals the Job's last backoff between pods.
 const RETRY_SECONDS: i64 = 300;
 
-/// Time after which a Job without a pod gets none, for example because of a quota.
+/// Time after which a Job without a pod is assumed never to get one, for example because of a quota.
 const POD_SECONDS: i64 = 10;
 
-/// Time after which the pod of a completed Job is taken for deleted.
+/// Time after which the missing pod of a completed Job is assumed to be deleted.
 const REPORT_SECONDS: i64 = 10;
 
 /// Limits of the lists and texts in the status.
@@ -52,8 +50,8 @@ pub fn is_open(cluster: &ConsulCluster) -> bool {
     cluster.spec.copies_from().is_some() && completed_copy(cluster.status.as_ref()).is_none()
 }
 
-/// The record for servers that have data from an earlier resource, which is not mixed with that of
-/// another cluster. None if this resource has formed the cluster, or has yet to do so.
+/// The record of a skipped copy, for servers that have data from an earlier resource. That data must not be mixed with another
+/// cluster's. `None` if this resource has formed the cluster or has yet to do so.
 pub fn skipped(status: Option<&ConsulClusterStatus>) -> Option<Copied> {
     let status = status?;
     let is_adopted = status.cluster_id.is_some() && status.bootstrap_server.is_none();
@@ -83,12 +81,13 @@ pub fn state(
     let completed = job.status.as_ref();
     let completed = completed.and_then(|status| status.completion_time.as_ref());
     let is_recent = completed.is_some() && !is_past(completed, REPORT_SECONDS);
+
     match job_status::read(Some(job), pods, cluster_uid) {
-        // The pods were read before the Job, and the next look finds the report.
+        // The pods were read before the Job, so the report may be missing. The next reconcile finds it.
         JobStatus::Succeeded { .. } if is_recent && !job_status::has_successful_pod(job, pods) => {
             CopyState::Running(String::new())
         }
-        // Whatever the spec says now.
+        // A successful copy is final, even if the spec has changed since.
         JobStatus::Succeeded { .. } => CopyState::Done,
         JobStatus::Foreign => CopyState::Failed(format!(
             "Job \"{name}\" already exists and is not owned by this resource: delete it"
@@ -122,6 +121,7 @@ pub fn record(from: &str, state: &CopyState, job: Option<(&Job, &[Pod])>) -> Cop
     let report = job.and_then(|(job, pods)| job_status::newest_report(job, pods));
     let report = report.and_then(|text| serde_json::from_str::<Report>(text).ok());
     let report = report.unwrap_or_default();
+
     let (phase, message) = match state {
         CopyState::Due => (
             JobPhase::Pending,
@@ -136,6 +136,7 @@ pub fn record(from: &str, state: &CopyState, job: Option<(&Job, &[Pod])>) -> Cop
         CopyState::Done if report.message.is_empty() => (JobPhase::Completed, "copied".to_owned()),
         CopyState::Done => (JobPhase::Completed, report.message),
     };
+
     let kind = |(kind, count): (String, Count)| CopiedKind {
         kind: kind.chars().take(KIND_CHARS_MAX).collect(),
         total: count.total,
@@ -240,7 +241,7 @@ mod tests {
             .collect();
         assert_eq!(numbers, [("keys", 5, 4, 1), ("nodes", 2, 2, 0)]);
         assert_eq!(copied.left_out, ["key a/b: larger than 512 KiB"]);
-        // Its pod is gone.
+        // Without the pod, there is no report.
         assert_eq!(with(&[]).message.as_deref(), Some("copied"));
     }
 }

@@ -16,7 +16,7 @@ pub fn is_open(cluster: &ConsulCluster) -> bool {
     cluster.spec.restore_from.is_some() && !ended
 }
 
-/// The source in the spec, while the cluster lacks its data: also after a failed restore.
+/// The spec's restore source, as long as the cluster lacks its data. This includes the time after a failed restore.
 pub(crate) fn missing_source(cluster: &ConsulCluster) -> Option<&RestoreSource> {
     let is_done = recorded(cluster).is_some_and(|restored| restored.phase == JobPhase::Completed);
     cluster.spec.restore_from.as_ref().filter(|_| !is_done)
@@ -45,7 +45,7 @@ pub struct Decision {
     pub is_stalled: bool,
 }
 
-/// Decides what to do. `status` is the one about to be written.
+/// Decides the next action. `status` is the cluster status that is about to be written.
 pub fn decide(
     cluster: &ConsulCluster,
     status: &ConsulClusterStatus,
@@ -60,6 +60,7 @@ pub fn decide(
             is_stalled: false,
         }
     };
+
     if let Some(found) = found {
         let summary = found.status.clone().unwrap_or_default();
         return Decision {
@@ -68,7 +69,7 @@ pub fn decide(
         };
     }
     if recorded(cluster).is_some_and(|before| before.by.is_some()) {
-        // It was created once and then deleted.
+        // The ConsulRestore was created earlier and has been deleted.
         let message = "the ConsulRestore was deleted before it completed";
         return only(JobPhase::Failed, Some(name), Some(message));
     }
@@ -79,6 +80,7 @@ pub fn decide(
     if !condition::is_true(&status.conditions, condition::BOOTSTRAPPED) {
         return only(JobPhase::Pending, None, Some("waiting for the bootstrap"));
     }
+
     let own = cluster.metadata.name.as_deref().unwrap_or_default();
     let restore = |source| ConsulRestore {
         metadata: cluster.child_metadata(&name),
@@ -91,8 +93,8 @@ pub fn decide(
     }
 }
 
-/// Keeps the cluster from being `Ready` until the restore is complete. Removing the field from the
-/// spec accepts the cluster as it is. `is_stalled` is that of the [`Decision`].
+/// Keeps the cluster from being `Ready` until the restore is complete. Removing `restoreFrom` from the spec accepts the cluster
+/// as it is. `is_stalled` comes from the [`Decision`].
 pub fn qualify(
     cluster: &ConsulCluster,
     status: &mut ConsulClusterStatus,
@@ -102,6 +104,7 @@ pub fn qualify(
     let (Some(restored), true) = (&status.restored, cluster.spec.restore_from.is_some()) else {
         return;
     };
+
     let (reason, stalled) = match restored.phase {
         JobPhase::Completed => return,
         JobPhase::Failed => ("RestoreFailed", true),
@@ -115,6 +118,7 @@ pub fn qualify(
             "; remove the field to continue without the snapshot, and create a ConsulRestore to try again",
         );
     }
+
     let before = cluster.status.as_ref();
     let before = before.map(|status| status.conditions.as_slice());
     let before = before.unwrap_or_default();
@@ -128,6 +132,7 @@ pub fn qualify(
         found.message.clone_from(&text);
         found.last_transition_time = condition::transition_time(before, name, value, now);
     };
+
     set(condition::READY, "False", "True");
     if stalled {
         set(condition::STALLED, "True", "False")

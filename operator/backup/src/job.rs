@@ -39,11 +39,11 @@ pub enum Recipient<'a> {
 pub struct JobOwner<'a> {
     /// `ConsulSnapshot`, `ConsulRestore`, or `SCHEDULE_KIND` for a restore test.
     pub kind: &'static str,
-    /// Its name.
+    /// Name of the resource.
     pub name: &'a str,
-    /// Its UID.
+    /// UID of the resource.
     pub uid: &'a str,
-    /// Name of its schedule.
+    /// Name of the resource's schedule, if any.
     pub schedule: Option<&'a str>,
 }
 
@@ -120,7 +120,7 @@ pub fn job(request: &JobRequest<'_>) -> Box<Manifest<Job>> {
         name: job_owner.name,
         uid: job_owner.uid,
         controller: true,
-        // It needs a permission for the owner's finalizers on OpenShift.
+        // Not for schedules: on OpenShift, this field needs a permission for the owner's finalizers.
         block_owner_deletion: job_owner.kind != SCHEDULE_KIND,
     }};
     let common = &request.cluster.spec.common_metadata;
@@ -148,7 +148,7 @@ pub fn job(request: &JobRequest<'_>) -> Box<Manifest<Job>> {
     Box::new(job)
 }
 
-/// Lets a Job of this cluster use the operator's own token, to which no limit on the shared one applies.
+/// Makes a Job of this cluster use the operator's own token, which is not subject to limits on the shared token.
 pub fn use_operator_token(job: &mut Job, cluster: &str) {
     let shared = token_variable(cluster, agent_files::TOKEN);
     let pod = job.spec.as_mut().and_then(|job| job.template.spec.as_mut());
@@ -158,7 +158,7 @@ pub fn use_operator_token(job: &mut Job, cluster: &str) {
     }
 }
 
-/// A reference, so that only the Secret contains the token.
+/// The token variable. It refers to the Secret, so that the Job's spec does not contain the token.
 fn token_variable(cluster: &str, key: &str) -> EnvVar {
     let name = names::agent_secrets(cluster, true);
     let value_from = typed! { EnvVarSource { secret_key_ref: SecretKeySelector { name, key } } };
@@ -168,8 +168,9 @@ fn token_variable(cluster: &str, key: &str) -> EnvVar {
 fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Template {
     let mut volumes = Vec::new();
     let mut mounts = Vec::new();
-    // The servers are in the same cluster, whatever proxy the platform gives to its pods.
+    // The servers are in the same Kubernetes cluster, so bypass any proxy that the platform injects into pods.
     let mut env = vec![variable("NO_PROXY", "*")];
+
     let cluster = request.cluster.metadata.name.as_deref().unwrap_or_default();
     let is_for_cluster = matches!(request.recipient, Recipient::Cluster);
     if is_for_cluster && security::has_https(request.cluster) {
@@ -179,7 +180,7 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Templ
         mounts.push(read_only_mount("authorities", agent_files::MOUNT));
         let file = format!("{}/{}", agent_files::MOUNT, agent_files::AUTHORITIES);
         env.push(variable("CONSUL_CACERT", file));
-        // A certificate of the user has this name, but perhaps not that of the Service.
+        // A user-provided certificate has this name, but may lack the name of the Service.
         let name = security::certificate_name(request.cluster, true);
         env.push(variable("CONSUL_TLS_SERVER_NAME", name));
     }
@@ -192,6 +193,7 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Templ
     {
         env.push(variable(SERVER_MEMORY_VARIABLE, limit.to_string()));
     }
+
     let destination = &request.location.destination;
     if let Some(claim) = &destination.pvc {
         let read_only = request.verb == "restore";
@@ -211,6 +213,7 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Templ
             env.push(variable("SSL_CERT_FILE", format!("{CA_MOUNT}/ca.crt")));
         }
     }
+
     let args = arguments(request);
     let pod = Pod {
         kind: PodKind::Job(request.resources.cloned()),
@@ -230,8 +233,8 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Templ
     template
 }
 
-/// Adds a server as a sidecar, which the kubelet stops when the agent's command has ended. It has no ACLs and gets every
-/// secret of the snapshot, so it listens on the loopback address alone. It knows no other agent.
+/// Adds a temporary server as a sidecar, which the kubelet stops when the restore command has exited. The server has no ACLs and
+/// holds every secret of the snapshot, so it listens only on the loopback address and joins no other agent.
 fn add_temporary_server(
     template: &mut Template,
     cluster: &ConsulCluster,

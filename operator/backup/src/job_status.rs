@@ -35,13 +35,13 @@ pub struct Report {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NotDeleted {
-    /// Its location.
+    /// Location of the snapshot.
     pub location: String,
     /// The error.
     pub error: String,
 }
 
-/// The part that all reports of a longer piece of work have, whether it succeeded or not.
+/// The fields that every progress report of a long-running command has, whether it succeeded or not.
 #[derive(Deserialize)]
 struct Progress {
     phase: String,
@@ -53,7 +53,7 @@ struct Progress {
 pub enum JobStatus {
     /// The Job does not exist.
     Absent,
-    /// A Job with that name exists but belongs to somebody else.
+    /// A Job with that name exists but has another owner.
     Foreign,
     /// Created and not started.
     Suspended {
@@ -106,9 +106,10 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
     if !owners.any(|owner| owner.uid == job_owner) {
         return JobStatus::Foreign;
     }
+
     let uid = job.metadata.uid.clone().unwrap_or_default();
     let pods = pods_of(job, pods);
-    // A sidecar that the platform has added may keep the pod running, or fail.
+    // An injected sidecar may keep the pod running or fail, so the agent's own success is enough.
     let beside_sidecar = |pod: &&Pod| sidecars(pod).next().is_some() && has_succeeded(pod);
     if condition(job, "Complete").is_some() || pods.iter().any(beside_sidecar) {
         let report = pods
@@ -117,6 +118,7 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
             .find_map(|pod| parse_report(last_words(pod)?));
         return JobStatus::Succeeded { uid, report };
     }
+
     if let Some(failed) = failed_condition(job) {
         let platform = failed.message.clone().unwrap_or_default();
         let summary = pods.iter().rev().find_map(|pod| failure(pod));
@@ -131,7 +133,9 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
         };
         return JobStatus::Failed { uid, why };
     }
-    // The Job would not notice it until its time limit. One that may retry does so if the sidecar ends.
+
+    // While a sidecar runs, the Job would not notice the agent's failure until its time limit. A Job with retries is left alone,
+    // because it retries if the sidecar exits.
     let spec = job.spec.as_ref();
     let runs_once = spec.is_some_and(|spec| spec.backoff_limit == Some(0));
     if runs_once
@@ -142,9 +146,11 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
         let why = failure(pod).unwrap_or_else(ended);
         return JobStatus::Failed { uid, why };
     }
+
     if spec.and_then(|spec| spec.suspend) == Some(true) {
         return JobStatus::Suspended { uid };
     }
+
     let problem = pods.iter().rev().find_map(|pod| {
         problem(pod).or_else(|| {
             let summary = failure(pod)?;
@@ -155,13 +161,13 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
             })
         })
     });
-    // A pod has succeeded a moment before its Job is complete.
+    // A pod succeeds a moment before its Job is complete, so do not report earlier failures then.
     let problem = problem.filter(|_| !pods.iter().any(|pod| has_succeeded(pod)));
     JobStatus::Running { uid, problem }
 }
 
-/// Keeps the problem in the conditions of its owner for a Job without a pod: Kubernetes deletes the pod at the time
-/// limit, and with it the cause.
+/// For a Job without a pod, carries over the problem from the owner's previous conditions. Kubernetes deletes the pod at the time
+/// limit, which would lose the cause.
 pub fn keep_problem(status: &mut JobStatus, job: &Job, before: &[Condition]) {
     let Some(last) = before.iter().find(|one| one.reason == POD_PROBLEM) else {
         return;
@@ -195,7 +201,7 @@ fn pods_of<'a>(job: &Job, pods: &'a [Pod]) -> Vec<&'a Pod> {
     pods
 }
 
-/// The statuses of the containers beside the agent's.
+/// The statuses of all containers other than the agent.
 fn sidecars(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     let all = pod
         .status
@@ -213,12 +219,12 @@ fn has_succeeded(pod: &Pod) -> bool {
     terminated(pod).is_some_and(|end| end.exit_code == 0)
 }
 
-/// Whether the pod that has completed the Job is among these.
+/// Whether `pods` includes a successful pod of the Job.
 pub(crate) fn has_successful_pod(job: &Job, pods: &[Pod]) -> bool {
     pods_of(job, pods).into_iter().any(has_succeeded)
 }
 
-/// What the newest pod that has ended said last.
+/// The termination message of the Job's newest pod that has one.
 pub(crate) fn newest_report<'a>(job: &Job, pods: &'a [Pod]) -> Option<&'a str> {
     let pods = pods_of(job, pods);
     pods.into_iter().rev().find_map(last_words)
@@ -236,7 +242,7 @@ fn failed_condition(job: &Job) -> Option<&JobCondition> {
     condition(job, "Failed").or_else(|| condition(job, "FailureTarget"))
 }
 
-/// When the Job failed for good.
+/// When the Job failed permanently.
 pub fn failed_at(job: &Job) -> Option<&Time> {
     failed_condition(job)?.last_transition_time.as_ref()
 }
@@ -246,9 +252,8 @@ pub fn is_finished(job: &Job) -> bool {
     condition(job, "Complete").is_some() || condition(job, "Failed").is_some()
 }
 
-/// Reads the agent's report. Agents of release 0.1.0 write longer ones than the kubelet passes on.
-/// Of those, all that arrived whole counts, as long as the checksum is there: it comes after the
-/// index and the size.
+/// Parses the agent's report. Agents of release 0.1.0 write reports that the kubelet truncates. The complete part of a truncated
+/// report is accepted if it has the checksum, which comes after the index and the size.
 fn parse_report(text: &str) -> Option<Report> {
     if let Ok(report) = serde_json::from_str(text) {
         return Some(report);
@@ -257,8 +262,7 @@ fn parse_report(text: &str) -> Option<Report> {
     (!report.sha256.is_empty()).then_some(report)
 }
 
-/// A cut JSON text up to its last comma, with its brackets closed. What follows that comma may be
-/// incomplete.
+/// Repairs truncated JSON by cutting it at its last comma and closing its brackets. The text after that comma may be incomplete.
 fn close_cut_json(text: &str) -> Option<String> {
     let mut brackets = Vec::new();
     let mut last_comma = None;
@@ -309,7 +313,7 @@ fn failure(pod: &Pod) -> Option<String> {
     };
     Some(match progress.phase.as_str() {
         "failed" => progress.message,
-        // Killed, for example because it needed too much memory.
+        // The agent was killed, for example for using too much memory.
         _ => format!(
             "the pod exited with code {} ({}) after it had reported: {}",
             end.exit_code,
@@ -392,7 +396,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// As release 0.1.0 writes it, with names that are too long together.
+    /// Uses a report as release 0.1.0 writes it, whose lists of names exceed the size limit.
     #[test]
     fn a_cut_report_is_understood_from_the_checksum_on() {
         let name = |number: usize| format!("s3://keep/\"{}\\/{number}.snap", "ü, ]}".repeat(20));
@@ -421,7 +425,7 @@ pub(crate) mod tests {
             }
             lists.insert((report.deleted.len(), report.not_deleted.len()));
         }
-        // Names count as soon as they are whole.
+        // Each name is included as soon as it is complete.
         let expected = [(0, 0), (1, 0), (2, 0), (3, 0), (3, 1), (3, 2), (3, 3)];
         assert_eq!(lists, BTreeSet::from(expected));
         for none in ["", "{", "Error, not JSON", "{\"Index\":1,", "[1,2", "]},{"] {

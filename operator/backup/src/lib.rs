@@ -58,7 +58,8 @@ pub fn not_serving(name: &str, cluster: Option<&ConsulCluster>) -> Option<(&'sta
     None
 }
 
-/// How a resource is doing whose cluster is [`not_serving`]. A cluster that exists reports its own problems.
+/// The readiness of a resource whose cluster is [`not_serving`]. If the cluster exists, it reports its own problems, so the
+/// resource only waits.
 pub fn awaiting_cluster(cluster: Option<&ConsulCluster>) -> Readiness {
     match cluster {
         Some(_) => Readiness::Waiting,
@@ -79,7 +80,7 @@ fn ready_for_jobs<'a>(
             ..pending(reason, why)
         });
     }
-    // Jobs reach the servers through this Service, and would send their token to somebody else.
+    // Jobs reach the servers through this Service, so a foreign Service would receive their token.
     if let Some(problem) = foreign_service {
         return Err(blocked("ServiceForeign", problem.to_string()));
     }
@@ -89,7 +90,7 @@ fn ready_for_jobs<'a>(
     })
 }
 
-/// Somebody else's Job has the name of this owner's.
+/// The summary for a Job that has the name of this owner's Job but another owner.
 fn foreign_job(owner: &job::JobOwner<'_>) -> Summary {
     let name = job::name(owner);
     let text =
@@ -97,8 +98,8 @@ fn foreign_job(owner: &job::JobOwner<'_>) -> Summary {
     blocked("JobForeign", text)
 }
 
-/// Whether the agents of a cluster are stopped by `spec.hibernate`, or may be at any moment. A
-/// cluster that has to heal before can still be saved.
+/// Whether the cluster's agents are stopped by `spec.hibernate`, or may stop at any moment. False while the cluster has to heal
+/// before it hibernates, so that snapshots are still possible.
 pub fn hibernates(cluster: &ConsulCluster) -> bool {
     let Some(status) = &cluster.status else {
         return cluster.spec.hibernate;
@@ -108,7 +109,7 @@ pub fn hibernates(cluster: &ConsulCluster) -> bool {
     cluster.spec.hibernate && (stops || !seen)
 }
 
-/// Message for what has to wait until a cluster wakes up.
+/// Message for a resource that has to wait until the cluster wakes up.
 fn hibernated(name: &str) -> String {
     format!("the cluster \"{name}\" is hibernated; set its spec.hibernate to false to wake it")
 }

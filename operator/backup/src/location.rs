@@ -40,7 +40,7 @@ impl Location {
     }
 }
 
-/// Whether both are the same folder or bucket and prefix, whatever gives access to them.
+/// Whether both destinations are the same directory, or the same bucket and prefix. Credentials are ignored.
 pub(crate) fn is_same_place(a: &Destination, b: &Destination) -> bool {
     match (&a.s3, &b.s3) {
         (Some(a), Some(b)) => {
@@ -68,7 +68,7 @@ pub fn flags(destination: &Destination) -> Vec<String> {
     flags
 }
 
-/// Flags of `snapshot save` for the encryption. S3 decrypts without being asked.
+/// Encryption flags of `snapshot save`. A restore needs none, because S3 decrypts automatically.
 pub(crate) fn encryption_flags(s3: &S3Destination) -> impl Iterator<Item = String> {
     let algorithm = s3.server_side_encryption.map(|algorithm| match algorithm {
         ServerSideEncryption::Aes256 => "-aws-s3-server-side-encryption".to_owned(),

@@ -1,5 +1,5 @@
-//! Records of finished snapshots and started restores outside of their status, which Velero and Argo CD drop when
-//! they create a resource again. Pure.
+//! Records finished snapshots and started restores in annotations, because Velero and Argo CD drop the status when they recreate
+//! a resource. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,14 @@ pub const RESULT: &str = "consulcluster.dev/result";
 /// first, as `HASH=UID` with the hash of name and source.
 pub const RESTORES: &str = "consulcluster.dev/restores";
 
-/// Annotation with which a `ConsulRestore` runs again. Its value is the start of the UID, so that it has no effect
-/// when it is kept in git or in a backup.
+/// Annotation that confirms that a `ConsulRestore` may run again. Its value is the start of the resource's UID, so a copy in git
+/// or in a backup has no effect.
 const CONFIRM: &str = "consulcluster.dev/confirm";
 
 /// Label of the objects that Velero has restored.
 const VELERO: &str = "velero.io/restore-name";
 
-/// Most restores in a record.
+/// Maximum number of restores in the annotation [`RESTORES`].
 const RESTORES_MAX: usize = 256;
 
 fn annotation<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a str> {
@@ -43,7 +43,7 @@ pub fn missing_result(snapshot: &ConsulSnapshot) -> Option<String> {
     is_missing.then(|| json!(short).to_string())
 }
 
-/// The status that a resource with this name had when it was finished. A copy with another name is a new snapshot.
+/// The final status recorded in the annotation [`RESULT`]. Ignored in a copy with another name, which is a new snapshot.
 pub fn recorded_result(snapshot: &ConsulSnapshot) -> Option<ConsulSnapshotStatus> {
     let text = annotation(&snapshot.metadata, RESULT)?;
     let status: ConsulSnapshotStatus = serde_json::from_str(text).ok()?;
@@ -84,8 +84,8 @@ pub fn missing_entries(object: &ObjectMeta, all: &[String]) -> Option<String> {
     (!is_whole).then(|| newest.join(" "))
 }
 
-/// Why a restore waits for a confirmation, if it may have run before under another UID, or if the restore `later` has
-/// overtaken it.
+/// Why a restore needs a confirmation: it may have run before under another UID, or the restore `later` has overtaken it. `None`
+/// if it may run.
 pub(crate) fn unconfirmed(
     restore: &ConsulRestore,
     started: &[String],
@@ -97,6 +97,7 @@ pub(crate) fn unconfirmed(
     if annotation(metadata, CONFIRM) == Some(uid) {
         return None;
     }
+
     let is_earlier = |one: &String| *one != own && one.split('=').next() == Some(hash);
     let has_label = |labels: &BTreeMap<String, String>| labels.contains_key(VELERO);
     let why = if started.iter().any(is_earlier) {
@@ -108,6 +109,7 @@ pub(crate) fn unconfirmed(
     } else {
         return None;
     };
+
     let name = metadata.name.as_deref().unwrap_or_default();
     let namespace = metadata.namespace.as_deref().unwrap_or_default();
     Some(format!(

@@ -5,8 +5,8 @@
 //! between, no other Job is ever started: if the recorded Job is gone, the restore has failed.
 //! A resource that is created again has no status; `once` recognises it.
 //!
-//! A Job can be held up for long, for example by a quota. It must not run once its cluster is deleted or another restore
-//! has started, because it would replace data that nobody meant it for.
+//! A Job can be delayed for a long time, for example by a quota. It must not run after its cluster was deleted or another restore
+//! has started, because it would then overwrite data that it was not meant for.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub struct Input<'a> {
     pub restore: &'a ConsulRestore,
     /// Its cluster.
     pub cluster: Option<&'a ConsulCluster>,
-    /// Set if the Service with the cluster's name belongs to somebody else.
+    /// Set if the Service with the cluster's name has another owner.
     pub foreign_service: Option<Problem>,
     /// The ConsulSnapshot in its source, if it exists.
     pub snapshot: Option<&'a ConsulSnapshot>,
@@ -151,10 +151,12 @@ pub fn decide(input: &Input<'_>) -> Decision {
             again: None,
         };
     }
+
     let (summary, action, again) = match status.job_uid.clone() {
         None => before_recorded(input, &mut status),
         Some(uid) => after_recorded(input, &mut status, uid),
     };
+
     let generation = input.restore.metadata.generation;
     if summary.phase.is_final() {
         status.completion_time = Some(Time(input.now));
@@ -170,7 +172,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
     }
 }
 
-/// No Job is recorded yet.
+/// Decides while no Job UID is recorded in the status.
 fn before_recorded(
     input: &Input<'_>,
     status: &mut ConsulRestoreStatus,
@@ -181,14 +183,14 @@ fn before_recorded(
             Err(summary) => (summary, JobAction::Nothing, AGAIN),
         };
     };
-    // Even if somebody has started the Job already, this is the restore.
+    // Record this Job as the restore, even if it was already started manually.
     status.job_uid = Some(uid);
     status.start_time = Some(Time(input.now));
     let summary = summary(JobPhase::Running, "Reserved", "starting the Job");
     (summary, JobAction::Nothing, SOON)
 }
 
-/// The creation of the Job, or what prevents it.
+/// The action that creates the Job, or the reason why it cannot be created.
 fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> Result<JobAction, Summary> {
     if input.job == JobStatus::Foreign {
         return Err(foreign_job(&job_owner(input.restore)));
@@ -199,6 +201,7 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> Result<JobActi
             ..pending("ConfirmationNeeded", why)
         });
     }
+
     let spec = &input.restore.spec;
     let (location, sha256) = source(&spec.source, input.snapshot)?;
     let service = input.foreign_service.as_ref();
@@ -228,7 +231,7 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> Result<JobActi
     Ok(JobAction::CreateSuspended(job::job(&request)))
 }
 
-/// Why the servers would run out of memory. Only a ConsulSnapshot has a known size; the Job checks that of a file.
+/// Why the servers would run out of memory. The size is only known for a ConsulSnapshot; for a file, the Job checks it.
 fn lacks_memory(
     snapshot: Option<&ConsulSnapshot>,
     cluster: &ConsulCluster,
@@ -239,6 +242,7 @@ fn lacks_memory(
     if let Some(why) = limit.and_then(|limit| lack_of_memory(size, limit.try_into().ok()?)) {
         return Some(blocked(NOT_ENOUGH_MEMORY, why));
     }
+
     let servers = cluster.status.as_ref()?;
     let is_changing = servers.observed_generation != cluster.metadata.generation
         || matches!(
@@ -253,7 +257,7 @@ fn lacks_memory(
     (has_waited && is_changing).then(|| pending(NOT_ENOUGH_MEMORY, text))
 }
 
-/// The name of a restore into the same cluster that has started since this one was started, or else created.
+/// The name of another restore into the same cluster that started after this one started (or was created, if it has not started).
 fn later_restore<'a>(input: &Input<'a>) -> Option<&'a str> {
     let started = |restore: &ConsulRestore| restore.status.as_ref()?.start_time.clone();
     let own = input.restore;
@@ -267,7 +271,7 @@ fn later_restore<'a>(input: &Input<'a>) -> Option<&'a str> {
     later?.metadata.name.as_deref()
 }
 
-/// Why a Job that was started must not go on.
+/// Why a started Job must be cancelled.
 fn superseded(input: &Input<'_>, started: Option<&Time>) -> Option<String> {
     let is_newer = |cluster: &ConsulCluster| cluster.metadata.creation_timestamp.as_ref() > started;
     if input.cluster.is_none_or(is_newer) {
@@ -279,7 +283,7 @@ fn superseded(input: &Input<'_>, started: Option<&Time>) -> Option<String> {
     later_restore(input).map(|name| format!("the ConsulRestore \"{name}\" was started later"))
 }
 
-/// Only the recorded Job may run.
+/// Decides once a Job UID is recorded. Only that Job may run.
 fn after_recorded(
     input: &Input<'_>,
     status: &mut ConsulRestoreStatus,
@@ -321,11 +325,12 @@ fn after_recorded(
     (result, JobAction::Nothing, AGAIN)
 }
 
-/// A restore is complete once the cluster's controller has revoked the tokens that the snapshot brought back.
+/// The summary of a successful Job. The restore is complete once the cluster's controller has revoked the old tokens that the
+/// snapshot brought back.
 fn restored(input: &Input<'_>, text: String) -> Summary {
     match input.cluster.filter(|_| input.has_former_tokens) {
         None => summary(JobPhase::Completed, "Restored", text),
-        // The user may wait for the restore before resuming the cluster.
+        // Do not wait for a paused cluster: the user may be waiting for the restore before resuming it.
         Some(cluster) if cluster.spec.paused => {
             let text =
                 format!("{text}; former management tokens may work until the cluster is resumed");

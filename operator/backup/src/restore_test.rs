@@ -1,7 +1,7 @@
 //! Decides when a schedule restores its newest snapshot into a temporary server, and what the result is. Pure.
 //!
-//! A schedule has at most one Job for this, which names its snapshot in an annotation. The Job is deleted only after its
-//! result is in the status. One that failed stays for its logs until the next test.
+//! A schedule has at most one test Job, which names its snapshot in an annotation. The Job is deleted only after its result is in
+//! the status. A failed Job is kept for its logs until the next test.
 //!
 //! The Job is an ordinary restore with a server as its sidecar, so it needs no command that older agents lack.
 
@@ -24,7 +24,8 @@ use operator_api::k8s::annotate;
 /// Annotation of the Job: name of the snapshot that it restores.
 pub const SNAPSHOT: &str = "consulcluster.dev/snapshot";
 
-/// Number of retries. Each pod has a new server, and an eviction says nothing about the snapshot.
+/// Number of retries. A retry is safe because each pod has a new server, and useful because an eviction does not mean that the
+/// snapshot is bad.
 const RETRIES: i32 = 1;
 /// Delay while a test is in progress. No watch reports its Job.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -58,7 +59,7 @@ pub fn job_owner(schedule: &ConsulSnapshotSchedule) -> JobOwner<'_> {
     }
 }
 
-/// Whether the schedule has tests, or may have a Job left of them.
+/// Whether the schedule has restore tests, or may have a leftover test Job.
 pub fn applies(schedule: &ConsulSnapshotSchedule) -> bool {
     schedule.spec.restore_test.is_some() || recorded(schedule).is_some()
 }
@@ -78,6 +79,7 @@ pub fn decide(input: &Input<'_>, decision: &mut schedule::Decision) -> JobAction
     if action != JobAction::Nothing || status.phase == JobPhase::Running {
         decision.again = Some(decision.again.map_or(AGAIN, |again| again.min(AGAIN)));
     }
+
     if status.failures > 0 && condition::is_true(&decision.status.conditions, condition::READY) {
         let why = status.message.as_deref().unwrap_or_default();
         let text = format!("the last restore test failed; {why}");
@@ -105,6 +107,7 @@ fn advance(input: &Input<'_>, settings: &RestoreTest, status: &mut RestoreTestSt
     let mut latest_first = in_order(input.made).into_iter();
     let newest = latest_first.find(|s| phase(s) == JobPhase::Completed);
     let is_outdated = newest.is_some_and(|newest| name(newest) != tested);
+
     let (next, message) = match &input.job {
         JobStatus::Absent => return start(input, settings, newest, status),
         JobStatus::Foreign => (JobPhase::Pending, foreign_job(&owner).message),
@@ -125,7 +128,7 @@ fn advance(input: &Input<'_>, settings: &RestoreTest, status: &mut RestoreTestSt
         }
         JobStatus::Failed { .. } if is_recorded && is_outdated => return delete(&input.job),
         JobStatus::Failed { .. } if is_recorded => return JobAction::Nothing,
-        // The retention has deleted its file, or may have with the snapshot that is being taken.
+        // Do not count the failure if retention has deleted the file, or if the running snapshot's Job may have.
         JobStatus::Failed { .. } if input.made.iter().all(|s| name(s) != tested) => {
             return delete(&input.job);
         }
@@ -140,6 +143,7 @@ fn advance(input: &Input<'_>, settings: &RestoreTest, status: &mut RestoreTestSt
             (JobPhase::Failed, text)
         }
     };
+
     status.phase = next;
     status.snapshot.clone_from(&input.tested);
     status.message = Some(message);
@@ -161,6 +165,7 @@ fn start(
     if status.phase == JobPhase::Completed && is_proven {
         return JobAction::Nothing;
     }
+
     let mut wait = |why: String| {
         status.phase = JobPhase::Pending;
         status.message = Some(why);
@@ -178,6 +183,7 @@ fn start(
     let Some(image) = input.image else {
         return wait("spec.image of the cluster is missing, and the operator was started without --agent-image".to_owned());
     };
+
     let checksum = newest.status.as_ref().and_then(|s| s.sha256.as_ref());
     let resources = settings.resources.as_ref();
     let mut job = job::job(&JobRequest {
@@ -194,6 +200,7 @@ fn start(
         suspended: false,
     });
     annotate(&mut job.typed.metadata, SNAPSHOT, name(newest));
+
     status.phase = JobPhase::Running;
     status.snapshot = Some(name(newest).to_owned());
     status.message = Some(format!("restoring {}", name(newest)));

@@ -26,7 +26,8 @@ use operator_api::readiness::Readiness;
 
 /// Number of failed snapshots that are kept for their logs.
 const FAILED_KEPT: usize = 3;
-/// Most failed snapshots while none succeeds. Up to here they wait for a Job that also deletes their files.
+/// Maximum number of failed snapshots while none succeeds. Up to this number, they are left for the next successful Job, which
+/// also deletes their files.
 const FAILED_MAX: usize = 10;
 /// Maximum number of snapshots that one Job deletes, because its report has a limited size. The
 /// next Job continues.
@@ -35,7 +36,7 @@ const RETIRED_AT_ONCE: usize = 10;
 const SLEEP_MAX: Duration = Duration::from_secs(600);
 /// Delay while the schedule is blocked. No watch reports the end of a refusal, or the deadline.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
-/// Maximum number of missed times to go through. After more than that, the current time is used.
+/// Maximum number of missed scheduled times to iterate over. Beyond that, the current time is used.
 const MISSED_MAX: usize = 1000;
 
 /// Input of the decision.
@@ -67,8 +68,8 @@ pub struct Decision {
 
 /// A cron expression and its time zone.
 struct Cron {
-    /// Always in UTC. In other zones, `cronexpr` skips times that a change of the clocks leaves out, and loops for ever
-    /// at a change by half an hour.
+    /// Always evaluated in UTC. In other zones, `cronexpr` skips times that fall into a DST gap, and loops forever at a half-hour
+    /// DST change.
     times: Crontab,
     zone: TimeZone,
 }
@@ -87,7 +88,7 @@ fn parse(schedule: &str, zone: Option<&str>) -> Result<Cron, String> {
     let invalid =
         |why: &str| format!("\"{schedule}\" in time zone {zone} is not a cron expression: {why}");
     let times = cronexpr::parse_crontab(&format!("{schedule} UTC")).map_err(|error| {
-        // The parser's error is a drawing; its last line is the message.
+        // The parser's error has several lines with a caret diagram. Only the last line is the message.
         let text = error.to_string();
         let why = text.lines().last().unwrap_or_default();
         invalid(why.trim().trim_start_matches(['^', ' ']))
@@ -98,7 +99,7 @@ fn parse(schedule: &str, zone: Option<&str>) -> Result<Cron, String> {
     Ok(Cron { times, zone })
 }
 
-/// The next scheduled time. One that the clocks skip is due when they change.
+/// The next scheduled time. A time that falls into a DST gap is due at the DST change.
 fn next(cron: &Cron, mut after: Timestamp) -> Option<Timestamp> {
     let mut offset = SignedDuration::from_secs(cron.zone.to_offset(after).seconds().into());
     let mut changes = cron.zone.following(after);
@@ -165,7 +166,7 @@ pub(super) fn name(snapshot: &ConsulSnapshot) -> &str {
     snapshot.metadata.name.as_deref().unwrap_or_default()
 }
 
-/// Latest first.
+/// The snapshots, latest first.
 pub(super) fn in_order(made: &[ConsulSnapshot]) -> Vec<&ConsulSnapshot> {
     let mut all: Vec<_> = made.iter().collect();
     all.sort_by_key(|snapshot| Reverse((scheduled_for(snapshot), name(snapshot))));
@@ -185,6 +186,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
         .filter(|s| phase(s).is_final())
         .take_while(|s| phase(s) == JobPhase::Failed)
         .count();
+
     status.observed_generation = metadata.generation;
     status.active = active.map(|s| name(s).to_owned());
     status.kept = i32::try_from(made.iter().filter(good).count()).unwrap_or(i32::MAX);
@@ -193,6 +195,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
         status.last_success = Some(name(last).to_owned());
         status.last_success_time = completed_at(last).map(Time);
     }
+
     let mut make = None;
     let mut again = None;
     let summary = match parse(&spec.schedule, spec.time_zone.as_deref()) {
@@ -205,8 +208,8 @@ pub fn decide(input: &Input<'_>) -> Decision {
             summary(JobPhase::Completed, "Suspended", "suspended")
         }
         Ok(cron) if input.hibernated => {
-            // The next reconciliation after the cluster has woken takes the snapshot that is due. No
-            // watch reports that.
+            // No watch reports that the cluster has woken, so requeue. The first reconcile after that takes the snapshot that is
+            // due.
             status.next_time = None;
             again = Some(until_next(&cron, input.now).unwrap_or(SLEEP_MAX));
             let text = format!("skipping snapshots: {}", hibernated(&spec.cluster));
@@ -218,7 +221,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
         }
         Ok(cron) => {
             let created = metadata.creation_timestamp.as_ref().map(|time| time.0);
-            // An operator that ended after creating a snapshot may not have written the status.
+            // The operator may have crashed after creating a snapshot and before writing the status.
             let recorded = status.last_schedule_time.as_ref().map(|time| time.0);
             let found = made.iter().filter_map(|s| scheduled_for(s)).max();
             let since = created.max(recorded).max(found).unwrap_or(input.now);
@@ -240,6 +243,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
             )
         }
     };
+
     status.message = Some(summary.message.clone());
     let generation = metadata.generation;
     status.conditions = conditions(&summary, &status.conditions, generation, input.now);
@@ -248,6 +252,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
     if awaits_deadline || input.refusal.is_some() {
         again = Some(again.map_or(RETRY_DELAY, |again| again.min(RETRY_DELAY)));
     }
+
     let failed = made.iter().filter(|s| phase(s) == JobPhase::Failed);
     Decision {
         make,
@@ -287,7 +292,8 @@ fn sentence(
     match latest {
         Some(failed) if phase(failed) == JobPhase::Failed => {
             let text = format!("{} failed: {}; {then}", name(failed), message(failed));
-            // One failure may be an outage. Each snapshot ends the wait, so a series would never reach the deadline.
+            // A single failure may be a brief outage. Repeated failures stall immediately, because each new snapshot would
+            // restart the deadline.
             if failures == 1 {
                 blocked("LastFailed", text)
             } else {
@@ -343,11 +349,13 @@ pub fn protected<'a>(
         .map(|one| &one.spec.source)
         .chain(clusters.iter().filter_map(initial_restore::missing_source))
         .collect();
+
     let last_restorable = restore_test::recorded(schedule)
         .filter(|test| test.failures > 0)
         .and_then(|test| test.last_success.as_deref());
     let own_id = own.and_then(|own| own.status.as_ref()?.cluster_id.as_deref());
     let mut cluster_ids: BTreeSet<&str> = own_id.into_iter().collect();
+
     let mut names = Vec::new();
     for one in in_order(made) {
         let id = match &one.status {
@@ -371,8 +379,8 @@ pub fn protected<'a>(
     names
 }
 
-/// Snapshots that expire when `current` is verified, which counts as one of those that are kept.
-/// Only those in the same place, because the Job has no access to others.
+/// The snapshots that expire once `current` is verified. `current` counts towards the retention count. Only snapshots in the same
+/// destination are returned, because the Job has no access to others.
 pub fn retire(
     retention: &SnapshotRetention,
     made: &[ConsulSnapshot],
@@ -387,6 +395,7 @@ pub fn retire(
             && is_same_place(&s.spec.destination, &current.spec.destination)
     });
     let (good, failed): (Vec<_>, Vec<_>) = others.partition(|s| phase(s) == JobPhase::Completed);
+
     let kept = usize::try_from(retention.count.max(1)).unwrap_or(1) - 1;
     let old = |snapshot: &ConsulSnapshot| {
         let (Some(hours), Some(at)) = (retention.max_age_hours, completed_at(snapshot)) else {
@@ -399,6 +408,7 @@ pub fn retire(
         .enumerate()
         .filter(|(location, s)| (*location >= kept || old(s)) && !protected.contains(&name(s)))
         .map(|(_, s)| s);
+
     let failed = failed.into_iter().skip(FAILED_KEPT);
     let mut gone: Vec<_> = good.chain(failed).collect();
     // Oldest first, because one Job may not delete all of them.
@@ -407,7 +417,7 @@ pub fn retire(
     gone.into_iter().map(expired).collect()
 }
 
-/// The snapshot as an expired one.
+/// Converts a snapshot into an [`ExpiredSnapshot`].
 pub fn expired(snapshot: &ConsulSnapshot) -> ExpiredSnapshot {
     ExpiredSnapshot {
         name: name(snapshot).to_owned(),

@@ -17,7 +17,7 @@ use operator_api::crd::{ConsulCluster, ConsulSnapshot, ConsulSnapshotStatus, Job
 use operator_plan::pods::Manifest;
 use operator_plan::problem::Problem;
 
-/// Number of retries, for problems that pass.
+/// Number of retries, for transient errors.
 const RETRIES: i32 = 2;
 /// Delay while waiting.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ pub struct Input<'a> {
     pub snapshot: &'a ConsulSnapshot,
     /// Its cluster.
     pub cluster: Option<&'a ConsulCluster>,
-    /// Set if the Service with the cluster's name belongs to somebody else.
+    /// Set if the Service with the cluster's name has another owner.
     pub foreign_service: Option<Problem>,
     /// State of its Job.
     pub job: JobStatus,
@@ -82,7 +82,7 @@ pub struct Decision {
 pub fn location(snapshot: &ConsulSnapshot) -> Location {
     let name = snapshot.metadata.name.as_deref().unwrap_or_default();
     let uid = snapshot.metadata.uid.as_deref().unwrap_or_default();
-    // A resource that was created again has another UID.
+    // Prefer the recorded file name, because a recreated resource has a different UID.
     let recorded = once::recorded_result(snapshot).and_then(|status| status.file);
     Location {
         destination: snapshot.spec.destination.clone(),
@@ -120,11 +120,13 @@ pub fn decide(input: &Input<'_>) -> Decision {
             again: None,
         };
     }
+
     let mut status = before;
     // The write of the status may have failed after the Job was created.
     if status.file.is_none() && !matches!(input.job, JobStatus::Absent | JobStatus::Foreign) {
         note_start(input, &mut status);
     }
+
     let mut forget = Vec::new();
     let mut action = JobAction::Nothing;
     let mut summary = match &input.job {
@@ -158,16 +160,19 @@ pub fn decide(input: &Input<'_>) -> Decision {
             summary(JobPhase::Failed, "Failed", why.clone())
         }
     };
+
     if summary.phase == JobPhase::Pending && blocks_schedule(input) {
         status.completion_time = Some(Time(input.now));
         let message = format!("not started within its time limit: {}", summary.message);
         summary = super::summary(JobPhase::Failed, summary.reason, message);
     }
+
     let generation = input.snapshot.metadata.generation;
     status.observed_generation = generation;
     status.phase = summary.phase;
     status.message = Some(summary.message.clone());
     status.conditions = conditions(&summary, &status.conditions, generation, input.now);
+
     // One more reconciliation to delete the Job; a watch reports everything else.
     let again = Some(match action {
         JobAction::Create(_) => Duration::from_secs(1),
@@ -182,7 +187,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
     }
 }
 
-/// Whether a snapshot of a schedule has waited for its time limit. The schedule takes no other one meanwhile, and
+/// Whether a scheduled snapshot has been pending for longer than its time limit. It blocks the schedule's next snapshot, and
 /// Kubernetes applies no deadline to a suspended Job.
 fn blocks_schedule(input: &Input<'_>) -> bool {
     let ConsulSnapshot { metadata, spec, .. } = input.snapshot;
@@ -195,12 +200,12 @@ fn blocks_schedule(input: &Input<'_>) -> bool {
         && !input.cluster.is_some_and(hibernates)
 }
 
-/// The creation of the Job, or what prevents it.
+/// The action that creates the Job, or the reason why it cannot be created.
 fn create(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> Result<JobAction, Summary> {
     let spec = &input.snapshot.spec;
     let service = input.foreign_service.as_ref();
     let (cluster, image) = ready_for_jobs(&spec.cluster, input.cluster, service, input.image)?;
-    // A snapshot of the empty cluster would be the schedule's newest one.
+    // Wait for the initial restore, or a snapshot of the empty cluster would become the schedule's newest one.
     if initial_restore::is_open(cluster) && job_owner(input.snapshot).schedule.is_some() {
         let text = format!(
             "the cluster \"{}\" is being restored from a snapshot",
@@ -211,6 +216,7 @@ fn create(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> Result<JobAct
     if let Some(why) = input.refusal.clone() {
         return Err(blocked("JobRefused", why));
     }
+
     let location = location(input.snapshot);
     let mut flags = Vec::new();
     if spec.destination.pvc.is_some() {
@@ -219,6 +225,7 @@ fn create(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> Result<JobAct
     for expired in &input.expired {
         flags.push(format!("-delete={}", expired.location.argument()));
     }
+
     note_start(input, status);
     let request = JobRequest {
         job_owner: job_owner(input.snapshot),
@@ -258,6 +265,7 @@ fn succeeded(
         let text = "the Job succeeded, but its result is unknown: its pod was deleted, or its termination message was truncated".to_owned();
         return summary(JobPhase::Failed, "NoReport", text);
     };
+
     status.index = Some(report.index);
     status.size_bytes = Some(report.size);
     status.sha256 = Some(report.sha256.clone());
@@ -266,6 +274,7 @@ fn succeeded(
             forget.push(expired.name.clone());
         }
     }
+
     let mut text = format!("verified, up to index {}", report.index);
     if let Some(kept) = report.not_deleted.first() {
         text.push_str(&format!(

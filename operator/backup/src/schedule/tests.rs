@@ -71,7 +71,7 @@ fn several_missed_times_result_in_one_snapshot() {
     assert_eq!(due(&cron, since, at("2026-11-22T00:00:00Z")), None);
 }
 
-/// A snapshot of the schedule from that many hours ago.
+/// A snapshot of the schedule that was taken `hours` ago.
 fn made(hours: i64, phase: &str) -> ConsulSnapshot {
     let now = at("2026-11-23T12:00:00Z");
     let time = (now - SignedDuration::from_hours(hours)).to_string();
