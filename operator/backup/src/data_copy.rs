@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_was_done_is_done_whatever_the_spec_says() {
+    fn a_successful_copy_stays_done_after_a_spec_change() {
         for wanted in ["new", "newer"] {
             assert_eq!(
                 state_of(&ended("Complete", NOW), &[], wanted),
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn the_report_of_a_copy_that_was_just_done_is_waited_for() {
+    fn a_just_completed_copy_waits_for_its_report() {
         let failed = [exited(1, json!({"phase": "failed"}))];
         let done = [exited(0, json!({"phase": "done"}))];
         let at = |time: &str, pods: &[Pod]| {
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn a_job_without_a_pod_is_reported() {
         let CopyState::Running(problem) = state_of(&Value::Null, &[], "new") else {
-            panic!("it runs");
+            panic!("expected a running copy");
         };
         assert!(
             problem.contains("kubectl describe job demo-copy-1"),

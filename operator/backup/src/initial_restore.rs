@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_stalled_while_its_restore_is() {
+    fn a_stalled_restore_stalls_the_cluster() {
         let source = json!({"snapshot": "nightly"});
         let cluster = from_value(json!({"metadata": {}, "spec": {"restoreFrom": source}})).unwrap();
         let spec = json!({"cluster": "demo", "source": source});

@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pod_has_the_metadata_of_the_spec_under_the_operators_labels() {
+    fn pod_metadata_is_applied_but_operator_labels_take_precedence() {
         let labels = format!("{{team: a, {JOB}: other}}");
         let spec = format!("{{podMetadata: {{labels: {labels}, annotations: {{mesh: none}}}}}}");
         let job = save(&cluster(&spec));

@@ -398,7 +398,7 @@ pub(crate) mod tests {
 
     /// Uses a report as release 0.1.0 writes it, whose lists of names exceed the size limit.
     #[test]
-    fn a_cut_report_is_understood_from_the_checksum_on() {
+    fn a_truncated_report_is_accepted_if_it_has_the_checksum() {
         let name = |number: usize| format!("s3://keep/\"{}\\/{number}.snap", "ü, ]}".repeat(20));
         let names: Vec<_> = (0..3).map(name).collect();
         let kept: Vec<_> = (3..6)
@@ -434,7 +434,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_report_is_that_of_the_agents_container() {
+    fn the_report_comes_from_the_agent_container() {
         let status = |name: &str, message: &str| {
             let state = json!({"terminated": {"exitCode": 0, "message": message}});
             json!({"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state})
@@ -446,13 +446,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_container_that_is_being_created_is_no_problem() {
+    fn a_container_that_is_being_created_is_not_a_problem() {
         let creating = container(json!({"waiting": {"reason": "ContainerCreating"}}));
         assert_eq!(problem_of(&[pod(creating)]), None);
     }
 
     #[test]
-    fn an_attempt_that_succeeded_is_no_problem() {
+    fn a_successful_attempt_clears_earlier_failures() {
         let failed = exited(1, "log\nthere is no bucket\n");
         assert_eq!(
             problem_of(std::slice::from_ref(&failed)).as_deref(),

@@ -350,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_that_is_too_large_for_the_servers_names_the_memory_that_it_needs() {
+    fn a_snapshot_too_large_for_the_servers_reports_the_needed_memory() {
         let spec = json!({"cluster": "c", "destination": {}});
         let mut snapshot = ConsulSnapshot::new("s", from_value(spec).unwrap());
         snapshot.status.get_or_insert_default().size_bytes = Some(99_000_000);

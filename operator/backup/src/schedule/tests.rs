@@ -160,7 +160,7 @@ fn snapshots_that_a_recovery_may_need_are_protected() {
 }
 
 #[test]
-fn a_change_of_the_clocks_skips_no_snapshot() {
+fn a_dst_change_skips_no_snapshot() {
     let weekly = parse("30 2 * * SUN", Some("Europe/Berlin")).unwrap();
     assert_next(&weekly, "2027-03-22T00:00:00Z", "2027-03-28T01:00:00Z");
     assert_next(&weekly, "2027-03-28T01:00:00Z", "2027-04-04T00:30:00Z");
