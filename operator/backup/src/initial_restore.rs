@@ -19,7 +19,10 @@ pub fn is_open(cluster: &ConsulCluster) -> bool {
 /// The spec's restore source, as long as the cluster lacks its data. This includes the time after a failed restore.
 pub(crate) fn missing_source(cluster: &ConsulCluster) -> Option<&RestoreSource> {
     let is_done = recorded(cluster).is_some_and(|restored| restored.phase == JobPhase::Completed);
-    cluster.spec.restore_from.as_ref().filter(|_| !is_done)
+    if is_done {
+        return None;
+    }
+    cluster.spec.restore_from.as_ref()
 }
 
 fn recorded(cluster: &ConsulCluster) -> Option<&Restored> {

@@ -293,14 +293,14 @@ fn credentials(s3: &S3Destination) -> Vec<EnvVar> {
     let Some(secret) = &s3.credentials_secret else {
         return Vec::new();
     };
-    let one = |key: &str, optional: bool| {
+    let from_secret = |key: &str, optional: bool| {
         let secret_key_ref = typed! { SecretKeySelector { name: secret.clone(), key, optional } };
         typed! { EnvVar { name: key, value_from: EnvVarSource { secret_key_ref } } }
     };
     vec![
-        one("AWS_ACCESS_KEY_ID", false),
-        one("AWS_SECRET_ACCESS_KEY", false),
-        one("AWS_SESSION_TOKEN", true),
+        from_secret("AWS_ACCESS_KEY_ID", false),
+        from_secret("AWS_SECRET_ACCESS_KEY", false),
+        from_secret("AWS_SESSION_TOKEN", true),
     ]
 }
 

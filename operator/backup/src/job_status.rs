@@ -115,7 +115,7 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
         let report = pods
             .iter()
             .rev()
-            .find_map(|pod| parse_report(last_words(pod)?));
+            .find_map(|pod| parse_report(termination_message(pod)?));
         return JobStatus::Succeeded { uid, report };
     }
 
@@ -162,14 +162,21 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
         })
     });
     // A pod succeeds a moment before its Job is complete, so do not report earlier failures then.
-    let problem = problem.filter(|_| !pods.iter().any(|pod| has_succeeded(pod)));
+    let problem = if pods.iter().any(|pod| has_succeeded(pod)) {
+        None
+    } else {
+        problem
+    };
     JobStatus::Running { uid, problem }
 }
 
 /// For a Job without a pod, carries over the problem from the owner's previous conditions. Kubernetes deletes the pod at the time
 /// limit, which would lose the cause.
 pub fn keep_problem(status: &mut JobStatus, job: &Job, before: &[Condition]) {
-    let Some(last) = before.iter().find(|one| one.reason == POD_PROBLEM) else {
+    let Some(last) = before
+        .iter()
+        .find(|condition| condition.reason == POD_PROBLEM)
+    else {
         return;
     };
     let counts = job
@@ -187,7 +194,7 @@ pub fn keep_problem(status: &mut JobStatus, job: &Job, before: &[Condition]) {
 }
 
 fn is_late(job: &Job) -> bool {
-    failed_condition(job).is_some_and(|one| one.reason.as_deref() == Some("DeadlineExceeded"))
+    failed_condition(job).is_some_and(|failed| failed.reason.as_deref() == Some("DeadlineExceeded"))
 }
 
 /// The pods of a Job, oldest first.
@@ -207,7 +214,7 @@ fn sidecars(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
         .status
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten());
-    all.filter(|one| one.name != names::CONTAINER)
+    all.filter(|status| status.name != names::CONTAINER)
 }
 
 fn has_running_sidecar(pod: &Pod) -> bool {
@@ -227,7 +234,7 @@ pub(crate) fn has_successful_pod(job: &Job, pods: &[Pod]) -> bool {
 /// The termination message of the Job's newest pod that has one.
 pub(crate) fn newest_report<'a>(job: &Job, pods: &'a [Pod]) -> Option<&'a str> {
     let pods = pods_of(job, pods);
-    pods.into_iter().rev().find_map(last_words)
+    pods.into_iter().rev().find_map(termination_message)
 }
 
 /// A condition of the Job that is true.
@@ -291,12 +298,14 @@ fn close_cut_json(text: &str) -> Option<String> {
 /// How the agent's container ended. The platform may have added others to the pod.
 fn terminated(pod: &Pod) -> Option<&ContainerStateTerminated> {
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
-    let agent = statuses.iter().find(|one| one.name == names::CONTAINER)?;
+    let agent = statuses
+        .iter()
+        .find(|status| status.name == names::CONTAINER)?;
     agent.state.as_ref()?.terminated.as_ref()
 }
 
 /// Termination message of the agent's container.
-fn last_words(pod: &Pod) -> Option<&str> {
+fn termination_message(pod: &Pod) -> Option<&str> {
     let summary = terminated(pod)?.message.as_deref()?;
     Some(summary.trim()).filter(|summary| !summary.is_empty())
 }
@@ -304,7 +313,7 @@ fn last_words(pod: &Pod) -> Option<&str> {
 /// Why a pod failed: the error in its report, or the last line of its log.
 fn failure(pod: &Pod) -> Option<String> {
     let end = terminated(pod)?;
-    let Some(said) = last_words(pod) else {
+    let Some(said) = termination_message(pod) else {
         let text = "the Job's pod was OOMKilled: raise its memory limit";
         return (end.reason.as_deref() == Some("OOMKilled")).then(|| text.to_owned());
     };
@@ -442,7 +451,7 @@ pub(crate) mod tests {
         let report = r#"{"Index":7,"Size":9,"SHA256":"ab"}"#;
         let statuses = [status("a-proxy", "bye"), status("agent", report)];
         let done = pod(json!({"containerStatuses": statuses}));
-        assert_eq!(last_words(&done), Some(report));
+        assert_eq!(termination_message(&done), Some(report));
     }
 
     #[test]

@@ -68,10 +68,10 @@ pub fn entry(restore: &ConsulRestore) -> String {
 pub fn entries<'a>(objects: impl IntoIterator<Item = &'a ObjectMeta>) -> Vec<String> {
     let notes = objects
         .into_iter()
-        .filter_map(|one| annotation(one, RESTORES));
+        .filter_map(|object| annotation(object, RESTORES));
     let mut seen = BTreeSet::new();
     let all = notes.flat_map(str::split_whitespace);
-    all.filter(|one| seen.insert(*one))
+    all.filter(|entry| seen.insert(*entry))
         .map(str::to_owned)
         .collect()
 }
@@ -80,7 +80,7 @@ pub fn entries<'a>(objects: impl IntoIterator<Item = &'a ObjectMeta>) -> Vec<Str
 pub fn missing_entries(object: &ObjectMeta, all: &[String]) -> Option<String> {
     let newest = &all[all.len().saturating_sub(RESTORES_MAX)..];
     let own = entries([object]);
-    let is_whole = newest.iter().all(|one| own.contains(one));
+    let is_whole = newest.iter().all(|entry| own.contains(entry));
     (!is_whole).then(|| newest.join(" "))
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn unconfirmed(
         return None;
     }
 
-    let is_earlier = |one: &String| *one != own && one.split('=').next() == Some(hash);
+    let is_earlier = |other: &String| *other != own && other.split('=').next() == Some(hash);
     let has_label = |labels: &BTreeMap<String, String>| labels.contains_key(VELERO);
     let why = if started.iter().any(is_earlier) {
         "a ConsulRestore with this name and source has run on this cluster before".to_owned()
@@ -154,7 +154,7 @@ mod tests {
     fn a_result_belongs_to_a_snapshot_of_the_same_name() {
         let snapshot = |name: &str, result: Option<&str>, status: Value| -> ConsulSnapshot {
             let metadata =
-                json!({"name": name, "annotations": result.map(|one| json!({RESULT: one}))});
+                json!({"name": name, "annotations": result.map(|text| json!({RESULT: text}))});
             let spec = json!({"cluster": "c", "destination": {"pvc": {"claimName": "keep"}}});
             serde_json::from_value(json!({"metadata": metadata, "spec": spec, "status": status}))
                 .unwrap()

@@ -252,7 +252,7 @@ fn lacks_memory(
     let has_waited = status
         .conditions
         .iter()
-        .any(|one| one.reason == NOT_ENOUGH_MEMORY);
+        .any(|condition| condition.reason == NOT_ENOUGH_MEMORY);
     let text = "the servers do not have their new memory limit yet";
     (has_waited && is_changing).then(|| pending(NOT_ENOUGH_MEMORY, text))
 }
@@ -328,7 +328,12 @@ fn after_recorded(
 /// The summary of a successful Job. The restore is complete once the cluster's controller has revoked the old tokens that the
 /// snapshot brought back.
 fn restored(input: &Input<'_>, text: String) -> Summary {
-    match input.cluster.filter(|_| input.has_former_tokens) {
+    let cluster = if input.has_former_tokens {
+        input.cluster
+    } else {
+        None
+    };
+    match cluster {
         None => summary(JobPhase::Completed, "Restored", text),
         // Do not wait for a paused cluster: the user may be waiting for the restore before resuming it.
         Some(cluster) if cluster.spec.paused => {

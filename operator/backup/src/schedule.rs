@@ -341,12 +341,12 @@ pub fn protected<'a>(
 ) -> Vec<&'a str> {
     let own = clusters
         .iter()
-        .find(|one| one.metadata.name.as_ref() == Some(&schedule.spec.cluster));
+        .find(|cluster| cluster.metadata.name.as_ref() == Some(&schedule.spec.cluster));
     let lacks_data = own.and_then(initial_restore::missing_source).is_some();
     let sources: Vec<_> = restores
         .iter()
-        .filter(|one| !matches!(&one.status, Some(status) if status.phase.is_final()))
-        .map(|one| &one.spec.source)
+        .filter(|restore| !matches!(&restore.status, Some(status) if status.phase.is_final()))
+        .map(|restore| &restore.spec.source)
         .chain(clusters.iter().filter_map(initial_restore::missing_source))
         .collect();
 
@@ -357,23 +357,23 @@ pub fn protected<'a>(
     let mut cluster_ids: BTreeSet<&str> = own_id.into_iter().collect();
 
     let mut names = Vec::new();
-    for one in in_order(made) {
-        let id = match &one.status {
+    for candidate in in_order(made) {
+        let id = match &candidate.status {
             Some(status) if status.phase == JobPhase::Completed => status.cluster_id.as_deref(),
             _ => continue,
         };
         let is_last_of_earlier_cluster = id.is_some_and(|id| cluster_ids.insert(id));
-        let file = snapshot::location(one).file;
+        let file = snapshot::location(candidate).file;
         let is_source = sources.iter().any(|source| {
-            source.snapshot.as_deref() == Some(name(one))
+            source.snapshot.as_deref() == Some(name(candidate))
                 || matches!(&source.file, Some(path) if path.ends_with(&file))
         });
         if lacks_data
             || is_source
             || is_last_of_earlier_cluster
-            || last_restorable == Some(name(one))
+            || last_restorable == Some(name(candidate))
         {
-            names.push(name(one));
+            names.push(name(candidate));
         }
     }
     names
@@ -406,7 +406,7 @@ pub fn retire(
     let good = good
         .into_iter()
         .enumerate()
-        .filter(|(location, s)| (*location >= kept || old(s)) && !protected.contains(&name(s)))
+        .filter(|(position, s)| (*position >= kept || old(s)) && !protected.contains(&name(s)))
         .map(|(_, s)| s);
 
     let failed = failed.into_iter().skip(FAILED_KEPT);

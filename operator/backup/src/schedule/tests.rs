@@ -131,10 +131,10 @@ fn one_job_deletes_a_limited_number_of_snapshots() {
 #[test]
 fn snapshots_that_a_recovery_may_need_are_protected() {
     let all = [1, 2, 3, 4, 5, 6].map(|hours| {
-        let mut one = made(hours, "Completed");
+        let mut snapshot = made(hours, "Completed");
         let id = if hours == 1 { "new" } else { "lost" };
-        one.status.as_mut().unwrap().cluster_id = Some(id.to_owned());
-        one
+        snapshot.status.as_mut().unwrap().cluster_id = Some(id.to_owned());
+        snapshot
     });
     let spec = json!({"cluster": "c", "schedule": "0 * * * *", "destination": {}});
     let mut schedule = ConsulSnapshotSchedule::new("s", from_value(spec).unwrap());
