@@ -135,7 +135,7 @@ fn no_server_changes_before_the_image_is_checked_and_the_dead_come_back() {
         assert!(observed.servers.values().all(|a| a.answers.is_some()));
         fake.steps.clear();
     }
-    // The servers of a refused image can be scaled.
+    // The cluster can still be scaled while the new image is refused.
     fake.desired.servers = 5;
     for _ in 0..300 {
         fake.step();
@@ -167,8 +167,8 @@ fn scaled_down_while_everything_is_dead_still_finds_its_quorum() {
     assert_eq!((fake.voters(), fake.formed), (1, 1));
 }
 
-/// Does what a stall asks for if the cluster does not reach its end by itself: servers that the spec
-/// no longer asks for may have old data, so the operator does not start them.
+/// Runs `end`. If that stalls with `DataBeyondSpec`, raises the number of servers as the stall advises, and runs `end` again. The
+/// operator does not start servers beyond the spec by itself, because they may have old data.
 fn reaches(fake: &mut Fake, end: impl Fn(&mut Fake) -> bool) -> bool {
     if end(fake) {
         return true;
@@ -245,7 +245,7 @@ fn another_image_is_checked_after_a_hibernation_and_not_before() {
     assert!(steps.any(is_check), "{:?}", fake.steps);
 }
 
-/// Their revision does not cover settings that a reload changes.
+/// The corrected setting is reloadable, so it does not change the servers' revision.
 #[test]
 fn servers_that_cannot_wake_get_a_corrected_setting() {
     let mut desired = desired(3, 0);
@@ -317,7 +317,7 @@ fn fault() -> impl Strategy<Value = Fault> {
     ]
 }
 
-/// What may happen while nothing runs.
+/// The faults and changes that may happen during a hibernation.
 fn change_at_rest() -> impl Strategy<Value = Fault> {
     prop_oneof![
         (0..5usize).prop_map(Fault::Wipe),
@@ -390,14 +390,14 @@ proptest! {
         let rests = reaches(&mut fake, |fake| fake.hibernate(ROUNDS));
         prop_assert!(rests, "next: {}\nsteps: {:#?}", plan(&fake.desired, &fake.observe()), fake.steps);
         let before = fake.bootstrap.clone();
-        // Agents that were all dead already are not on record as hibernated.
+        // There is no hibernation record if all agents were already dead.
         let recorded = fake.hibernation.is_some();
         for change in changes.iter().filter(|_| recorded) {
             strike(&mut fake, change);
         }
         fake.desired.hibernate = false;
         if let Some(rounds) = early {
-            // It goes to sleep again before it is fully awake.
+            // Hibernate again before the cluster has fully resumed.
             for _ in 0..rounds {
                 fake.step();
             }

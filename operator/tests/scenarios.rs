@@ -22,7 +22,7 @@ struct Scenario {
     /// Why the planner's first steps cannot be carried out.
     #[serde(default)]
     refusals: Vec<Refusal>,
-    /// The step after those.
+    /// The expected step after the refusals.
     expect: serde_yaml::Value,
     /// Expected part of the step's text.
     says: String,

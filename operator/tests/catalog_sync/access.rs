@@ -1,4 +1,4 @@
-//! What a sync is allowed to do, and what its status shows.
+//! The permissions and the status of a catalog sync.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator::catalog_sync::Blocker;

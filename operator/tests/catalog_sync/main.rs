@@ -1,4 +1,4 @@
-//! The planners of the catalog sync, against a catalog and a namespace in memory.
+//! Tests the planners of the catalog sync against an in-memory catalog and namespace.
 
 #![allow(clippy::unwrap_used)]
 

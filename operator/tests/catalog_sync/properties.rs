@@ -1,4 +1,4 @@
-//! What holds for any sequence of changes, lost responses and restarts.
+//! Properties that hold for any sequence of changes, lost responses and restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,14 +15,14 @@ use crate::world::{Catalog, KINDS, Namespace, OWNER, catalog_service, list, type
 
 #[derive(Debug, Clone)]
 enum Event {
-    /// A Service, with the name that it has in the catalog, or its deletion.
+    /// Sets a Service with its catalog name, or deletes it.
     Service(u8, Option<u8>),
-    /// A slice, with its Service and the readiness of addresses, or its deletion.
+    /// Sets an EndpointSlice with its Service and the readiness of its addresses, or deletes it.
     Slice(u8, Option<(u8, BTreeMap<u8, bool>)>),
     Step,
     /// A transaction is carried out, but its response is lost.
     LostResponse,
-    /// The operator starts again, and has the first lists only for now.
+    /// The operator restarts, and initially receives only this many of the lists.
     Restart(usize),
 }
 
@@ -148,7 +148,7 @@ proptest! {
             let (after, alive) = (without_status(&catalog), kubernetes.expected());
             let removed: Vec<_> = before.difference(&after).collect();
             prop_assert!(removed.iter().all(|it| !alive.contains_key(*it)), "{removed:?}");
-            // Nothing is removed while something is missing.
+            // No instance is removed while a live instance is still missing from the catalog.
             prop_assert!(removed.is_empty() || alive.keys().all(|it| after.contains(it)));
         }
         prop_assert_eq!(catalog.settle(&mut sync), Step::Done);

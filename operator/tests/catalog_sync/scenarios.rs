@@ -1,4 +1,4 @@
-//! Scenarios as files: the settings, what Kubernetes and the catalog have, and what they must have after the sync.
+//! Runs scenario files. Each has the settings, the initial state of Kubernetes and the catalog, and the expected result.
 //! The sync is `shop/sync`. Objects are in the namespace `shop` unless they say otherwise.
 
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ struct Scenario {
     /// Kinds whose list has not arrived.
     #[serde(default)]
     unlisted: Vec<String>,
-    /// The node of the sync.
+    /// The catalog node that the sync registers instances on.
     #[serde(default)]
     registered: Registered,
     /// The services of the catalog.
@@ -57,9 +57,9 @@ struct Expected {
     operations: Option<Vec<String>>,
     /// Fields of instances by ID, or of Services by name.
     fields: BTreeMap<String, Value>,
-    /// A part of each failure.
+    /// A substring of each expected failure.
     failures: Vec<String>,
-    /// A part of the message that blocks the sync.
+    /// A substring of the message that blocks the sync.
     blocked: Option<String>,
 }
 
@@ -73,6 +73,7 @@ fn run(mut scenario: Scenario) {
             object["metadata"]["namespace"] = json!("shop");
         }
     }
+
     let Scenario {
         fact,
         spec,
@@ -139,6 +140,7 @@ fn run(mut scenario: Scenario) {
                 .map(|((_, name), object)| (name, object)),
         );
     }
+
     for (id, fields) in &expect.fields {
         let row = rows
             .get(id)
@@ -147,6 +149,7 @@ fn run(mut scenario: Scenario) {
         merge(&mut merged, fields);
         assert_eq!(*row, merged, "{fact}");
     }
+
     let failures: Vec<String> = failures.iter().map(Failure::to_string).collect();
     assert_eq!(
         failures.len(),

@@ -1,4 +1,4 @@
-//! A catalog and a namespace in memory, which take the requests that the planners make.
+//! An in-memory catalog and namespace that execute the planners' requests.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ pub(crate) struct Catalog {
     pub(crate) denied: Option<String>,
     /// Whether the quota refuses transactions that add an instance.
     pub(crate) is_full: bool,
-    /// Fields that this Consul does not know.
+    /// Fields that the simulated Consul version rejects as unknown.
     pub(crate) unknown: Vec<String>,
     /// The operations that were carried out, such as `set Service ID`.
     pub(crate) log: Vec<String>,
@@ -63,7 +63,7 @@ impl Catalog {
             .iter()
             .find(|it| body.contains(&format!("{it:?}:")))
         {
-            // In the words of Consul 1.7.
+            // The error message of Consul 1.7.
             let response = format!("Failed to parse body: json: unknown field {field:?}");
             return Outcome::of_refusal(&response).unwrap();
         }
@@ -132,7 +132,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Takes one step. Returns it if it ends the work.
+    /// Executes one step. Returns the step if it is a final one.
     pub(crate) fn step(&mut self, planner: &mut export::Planner) -> Option<Step> {
         match planner.step() {
             Step::ReadCatalog => planner.observe(self.read()),
@@ -240,7 +240,7 @@ impl Namespace {
         planner.plan(catalog, &services.collect(), &slices.collect())
     }
 
-    /// Carries out plans until one is empty, and returns that.
+    /// Executes plans until one has no writes, and returns that plan.
     pub(crate) fn settle(
         &mut self,
         planner: &import::Planner,

@@ -13,7 +13,7 @@ impl Fake {
         self.nodes.get(name).is_some_and(|node| node.run.is_some())
     }
 
-    /// The agent does not respond until it restarts.
+    /// Makes the agent unresponsive until it restarts.
     pub(crate) fn deafen(&mut self, name: &str) {
         if let Some(run) = self.nodes.get_mut(name).and_then(|node| node.run.as_mut()) {
             run.deaf = true;
@@ -21,7 +21,7 @@ impl Fake {
         self.depose();
     }
 
-    /// Nobody reaches the agent at its address until it restarts.
+    /// Makes the agent unreachable at its address until it restarts.
     pub(crate) fn lose_address(&mut self, name: &str) {
         let run = self.nodes.get_mut(name).and_then(|node| node.run.as_mut());
         if run.is_some_and(|run| !std::mem::replace(&mut run.lost, true)) {
@@ -80,7 +80,7 @@ impl Fake {
         self.join(agent, to);
     }
 
-    /// `-retry-join`: an agent that knows nobody joins a server that may be of its cluster.
+    /// Models `-retry-join`: an agent without gossip members joins a leader whose cluster does not conflict with its own.
     pub(crate) fn retry_join(&mut self, agent: &str) {
         let cluster = |name: &str| self.folder(name).and_then(|f| f.cluster);
         let leaders = self.clusters.values().filter_map(|c| c.leader.clone());
@@ -134,7 +134,7 @@ impl Fake {
             .unwrap_or(0)
     }
 
-    /// Deletes a server's disk, whatever the consequences.
+    /// Deletes a server's disk, even if the quorum depends on it.
     pub(crate) fn lose(&mut self, name: &str) {
         self.kill(name);
         if let Some(node) = self.nodes.get_mut(name) {
@@ -143,7 +143,7 @@ impl Fake {
         }
     }
 
-    /// The agent moves its folder aside before it starts, if the folder belongs to that cluster.
+    /// Moves the server's Raft directory aside, as an agent does at startup, if the directory belongs to `cluster`.
     pub(crate) fn set_aside(&mut self, name: &str, cluster: Uuid) {
         let voters = |c: &Cluster| c.config.iter().filter(|m| m.voter).count();
         let concerns = self
@@ -174,8 +174,7 @@ impl Fake {
             })
     }
 
-    /// Whether the others have all committed entries on a quorum without this server's disk, and
-    /// have a leader.
+    /// Whether the cluster has a leader, and a quorum would keep all committed entries without this server's disk.
     pub(crate) fn spares(&self, name: &str) -> bool {
         self.clusters.values().any(|c| c.leader.is_some()) && !self.needs(name)
     }
@@ -200,7 +199,7 @@ impl Fake {
         .collect()
     }
 
-    /// Damages the folder of a server.
+    /// Corrupts the Raft directory of a server.
     pub(crate) fn corrupt(&mut self, name: &str) {
         self.kill(name);
         if let Some(folder) = self.nodes.get_mut(name).and_then(|n| n.folder.as_mut()) {
@@ -208,13 +207,12 @@ impl Fake {
         }
     }
 
-    /// Whether a server cannot start because of its folder.
+    /// Whether a server cannot start because its Raft directory is corrupt.
     pub(crate) fn is_corrupt(&self, name: &str) -> bool {
         self.folder(name).is_some_and(|f| f.corrupt)
     }
 
-    /// The agent moves its folder aside before it starts, once per token. Only useless data may be
-    /// moved.
+    /// Moves the server's Raft directory aside, as an agent does at startup, once per token. Panics if the data is still in use.
     pub(crate) fn move_aside_on(&mut self, name: &str, token: &str) {
         let moved = self
             .nodes
@@ -248,7 +246,7 @@ impl Fake {
         let id = own.cluster.unwrap();
         let cluster = &self.clusters[&id];
         let voters: Vec<_> = cluster.config.iter().filter(|m| m.voter).collect();
-        // A restart before the first new entry follows the order again, which changes nothing.
+        // A restart before the first new entry repeats the recovery, which changes nothing.
         if voters.iter().map(|m| m.folder).eq([own.id]) {
             return true;
         }
@@ -283,8 +281,8 @@ impl Fake {
         true
     }
 
-    /// Deletes so many disks that the quorum is lost, but not all with the log. Returns the servers
-    /// that keep theirs.
+    /// Chooses servers whose loss would break the quorum but leave a copy of the log. Returns the names of the servers to keep,
+    /// and of those to lose.
     pub(crate) fn lose_quorum(&self) -> Option<(Vec<String>, Vec<String>)> {
         let cluster = self
             .clusters

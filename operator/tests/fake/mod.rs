@@ -1,6 +1,5 @@
-//! A small model of agents: starting, gossip and Raft, exact enough that a wrong step loses a
-//! quorum, forms a second cluster or never ends. Every step is checked against the true state, not
-//! the observed one.
+//! A small model of agents: startup, gossip and Raft. It is exact enough that a wrong step loses a quorum, forms a second cluster
+//! or never converges. Every step is checked against the true state, not the observed one.
 
 // Each test target uses a different part.
 #![allow(dead_code)]
@@ -32,19 +31,19 @@ struct Run {
     stop: Option<bool>,
     /// Never responds.
     deaf: bool,
-    /// Advertises an address at which nobody reaches it.
+    /// Advertises an address at which it is unreachable.
     lost: bool,
     /// Started after another server had lost its address, so it has no connection to that one.
     late: bool,
 }
 
-/// A `raft/` folder. Its `id` is unique.
+/// A `raft/` directory. Its `id` is unique.
 #[derive(Debug, Clone, PartialEq)]
 struct Folder {
     id: u32,
     cluster: Option<Uuid>,
     log: u64,
-    /// The agent cannot start with it.
+    /// Whether the directory is corrupt, so that the agent cannot start.
     corrupt: bool,
 }
 
@@ -55,7 +54,7 @@ struct Node {
     ran: bool,
     folder: Option<Folder>,
     aside: Vec<Folder>,
-    /// Tokens that were applied to the folder.
+    /// The `moveAside` tokens that were applied to the Raft directory.
     moved: Vec<String>,
     gossip: BTreeMap<String, GossipStatus>,
 }
@@ -160,7 +159,7 @@ impl Fake {
         names.iter().for_each(|name| self.kill(name));
     }
 
-    /// Whether the member has its original folder with all committed entries.
+    /// Whether the member has its original Raft directory with all committed entries.
     fn full(&self, member: &Member, committed: u64) -> bool {
         self.folder(&member.name)
             .is_some_and(|f| f.id == member.folder && f.log >= committed && !f.corrupt)
@@ -179,7 +178,7 @@ impl Fake {
         })
     }
 
-    /// Deletes a server's `raft/` folder, if the others have all committed entries on a quorum.
+    /// Deletes a server's `raft/` directory, if the others have all committed entries on a quorum.
     pub(crate) fn wipe(&mut self, name: &str) {
         if !self.needs(name) {
             self.kill(name);
@@ -187,7 +186,7 @@ impl Fake {
         }
     }
 
-    /// Somebody starts a server with `-bootstrap` and an empty disk, isolated from the others.
+    /// Starts a server by hand with `-bootstrap` and an empty disk, isolated from the others.
     pub(crate) fn second_bootstrap(&mut self, name: &str) {
         self.wipe(name);
         let unformed = self.clusters.is_empty();
@@ -280,7 +279,7 @@ impl Fake {
         })
     }
 
-    /// Whether the member takes part in Raft: it runs with its original folder.
+    /// Whether the member takes part in Raft: it runs with its original Raft directory.
     fn takes_part(&self, member: &Member) -> bool {
         self.answers(&member.name)
             && !self.is_cut_off(&member.name)
@@ -308,7 +307,7 @@ impl Fake {
         self.found(name, id, Some(name.to_owned()));
     }
 
-    /// Forms a cluster with this server, in a new folder.
+    /// Forms a cluster with this server, in a new Raft directory.
     fn found(&mut self, name: &str, id: Uuid, leader: Option<String>) {
         self.folders += 1;
         let folder = Folder {
@@ -384,7 +383,7 @@ impl Fake {
         };
         let raft_data = match &node.folder {
             None => RaftData::Absent,
-            // A driver cannot reconcile into the folder, so it counts as data.
+            // A driver cannot inspect the directory, so any directory counts as data.
             Some(_) => RaftData::Present,
         };
         Agent {
@@ -634,7 +633,7 @@ impl Fake {
         })
     }
 
-    /// Stops all servers, which do not leave, or all clients, which do.
+    /// Stops all servers without a leave, or all clients with a leave.
     fn stop_all(&mut self, servers: bool) {
         let nodes = self
             .nodes
@@ -648,7 +647,7 @@ impl Fake {
     /// Checks the safety rules against the true state.
     fn stop(&mut self, name: &str, leave: bool) {
         let run = self.nodes.get(name).and_then(|node| node.run.as_ref());
-        // Only its restart gives the cluster its quorum back.
+        // A server with a lost address is exempt from the rules, because only its restart restores the quorum.
         let is_lost = run.is_some_and(|run| run.lost);
         for cluster in self.clusters.values().filter(|_| !is_lost) {
             let voters: Vec<_> = cluster.config.iter().filter(|m| m.voter).collect();
@@ -664,7 +663,7 @@ impl Fake {
                     - self
                         .folder(&m.name)
                         .map_or(0, |f| f.log.min(cluster.committed));
-                // A leave has to be committed, so it fails if the other one is the only one left and is cut off.
+                // With two voters, a leave cannot commit if the other voter is cut off. It then simply fails, which is safe.
                 let is_last = leave && voters.len() == 2 && self.is_cut_off(&m.name);
                 (self.takes_part(m) || is_last) && lag <= self.desired.update_policy.max_lag()
             };

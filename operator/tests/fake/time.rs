@@ -1,5 +1,4 @@
-//! What happens without the operator: starts, stops, gossip, elections, replication, and peers that
-//! follow gossip.
+//! Advances the model by one tick: starts, stops, gossip, elections, replication, and membership changes that follow gossip.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +47,7 @@ impl Fake {
         }
     }
 
-    /// The remaining quorum removes the member, and everybody sees that it left.
+    /// A graceful leave: the remaining quorum removes the peer, and all members see that it left.
     fn leave(&mut self, name: &str) {
         let quorum = |c: &Cluster| {
             let voters: Vec<_> = c.config.iter().filter(|m| m.voter).collect();
@@ -79,7 +78,7 @@ impl Fake {
         }
     }
 
-    /// Failures are detected, and restarted members rejoin those they know.
+    /// Detects failures, and lets restarted members rejoin the members that they know.
     fn gossip(&mut self) {
         let up: BTreeSet<_> = self
             .nodes
@@ -151,6 +150,7 @@ impl Fake {
                 (folder.cluster, folder.log) = (Some(id), cluster.committed);
             }
         }
+
         let gossip = self.nodes[leader].gossip.clone();
         if let Some(gone) = cluster
             .config
@@ -160,7 +160,8 @@ impl Fake {
             cluster.config.remove(gone);
             return;
         }
-        // A member with a new folder is a new one; the old one is removed first.
+
+        // A server with a new Raft directory is a new peer, so its old entry is removed first.
         let stale = |m: &Member| {
             self.answers(&m.name) && self.folder(&m.name).is_some_and(|f| f.id != m.folder)
         };
@@ -168,6 +169,7 @@ impl Fake {
             cluster.config.remove(stale);
             return;
         }
+
         if let Some(learner) = cluster
             .config
             .iter_mut()
@@ -178,6 +180,7 @@ impl Fake {
                 .is_some_and(|f| f.log >= cluster.committed);
             return;
         }
+
         for (name, status) in &gossip {
             let node = &self.nodes[name];
             let Some(folder) = node

@@ -1,4 +1,4 @@
-//! An API server with the subset that the operator uses, and with the same checks.
+//! A fake API server with the subset of the API that the operator uses, and the same validation as a real one.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +97,7 @@ pub(super) fn has_other_controller(object: &Value, body: &Value) -> bool {
     }
 }
 
-/// The answer to a change of the size of a volume that is not possible.
+/// The error response if a claim cannot be resized as requested.
 fn refuse_size(claim: &Value, body: &Value, may_grow: bool) -> Option<Answer> {
     let size = |object: &Value| {
         let size = &object["spec"]["resources"]["requests"]["storage"];
@@ -219,6 +219,7 @@ impl World {
             "/openid/v1/jwks" => return self.read(&["openid", "jwks"], ""),
             _ => {}
         }
+
         let Some(at) = segments.iter().position(|segment| segment == "namespaces") else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
@@ -239,6 +240,7 @@ impl World {
             };
             return self.proxy(rest[1], &call);
         }
+
         let body: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
         if rest[0] == "events" {
             if parts.method == Method::POST {
@@ -255,6 +257,7 @@ impl World {
                 &json!({"kind": "EventList", "apiVersion": "v1", "metadata": {}, "items": items}),
             );
         }
+
         if parts.method == Method::GET {
             self.reads += 1;
             if let ["pods", pod, "log"] = rest[..] {
@@ -262,6 +265,7 @@ impl World {
             }
             return self.read(&rest, &query);
         }
+
         let apply = query.contains("fieldManager")
             && parts
                 .headers
@@ -276,7 +280,7 @@ impl World {
         self.write(&parts.method, &rest, &body, apply)
     }
 
-    /// Other namespaces only have ConfigMaps, under the plural `configmaps@NAMESPACE`.
+    /// Lists the ConfigMaps of all namespaces. Those of other namespaces are stored under the plural `configmaps@NAMESPACE`.
     fn all_config_maps(&self, query: &str) -> Answer {
         let selector = parameter(query, "labelSelector").unwrap_or_default();
         let maps = self.seen().iter().filter(|((plural, _), map)| {
@@ -286,7 +290,7 @@ impl World {
         ok(&json!({"metadata": {}, "items": items}))
     }
 
-    /// The kinds that have finalizers, and clusters. Nothing of a terminating CRD can be created.
+    /// API discovery for clusters and the kinds that have finalizers. A terminating CRD lacks the verb `create`.
     fn discovery(&self) -> Answer {
         let plurals = [
             "consulclusters",
@@ -450,6 +454,7 @@ impl World {
             !apply || !controllers::has_flag(&body["spec"]["template"]),
             "the flag is applied"
         );
+
         self.check_scaled(plural, name, body);
         self.version += 1;
         let version = self.version.to_string();
@@ -473,6 +478,7 @@ impl World {
                 "metadata.ownerReferences: Only one reference can have Controller set to true";
             return refuse(StatusCode::UNPROCESSABLE_ENTITY, reason);
         }
+
         let before = object.clone();
         if apply {
             drop_common_metadata(&mut object["metadata"]);
@@ -494,6 +500,7 @@ impl World {
             object["metadata"]["generation"] =
                 json!(before["metadata"]["generation"].as_i64().unwrap() + 1);
         }
+
         if plural == "statefulsets" {
             assert_eq!(
                 object["spec"]["volumeClaimTemplates"], before["spec"]["volumeClaimTemplates"],
@@ -510,7 +517,7 @@ impl World {
         ok(&object)
     }
 
-    /// Removes what the last apply set in the pod template. Labels and annotations of others stay.
+    /// Removes the fields that the last apply set in the pod template. Labels and annotations of other managers stay.
     fn drop_applied_template(&mut self, plural: &str, name: &str, next: &Value) {
         let next = next["spec"]["template"]["metadata"].clone();
         let last = self
@@ -588,6 +595,7 @@ impl World {
         ] {
             assert!(!ended(before) || before == after, "what has ended goes on");
         }
+
         self.version += 1;
         let version = self.version.to_string();
         let mut status = body["status"].clone();
@@ -713,6 +721,7 @@ impl World {
         if let Some(answer) = self.protection(&pod, call) {
             return answer;
         }
+
         let id = parameter(call.query, "id").unwrap_or_default();
         let body = (*call.method != Method::GET).then_some(call.body);
         match call.path.as_str() {

@@ -1,4 +1,4 @@
-//! The load balancers of the servers: a cloud that gives them addresses, and takes those away.
+//! A fake cloud provider that assigns and revokes the load balancer addresses of the servers.
 
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ fn address(service: &Value) -> &Value {
 }
 
 impl World {
-    /// Gives an address to each load balancer without one, and cuts off the servers that advertise another one.
+    /// Assigns an address to each load balancer without one, and cuts off the servers that advertise a different address.
     pub(super) fn turn_balancers(&mut self) {
         let is_new = |one: &&Value| one["spec"]["type"] == "LoadBalancer" && address(one).is_null();
         let new: Vec<_> = self.list("services").filter(is_new).map(name).collect();
@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// Deletes the Service of a server, and with it the address. False without one.
+    /// Deletes the Service of a server, and with it the address. False if the Service does not exist.
     pub(crate) fn delete_balancer(&mut self, pod: &str) -> bool {
         self.remove("services", pod).is_some()
     }

@@ -79,7 +79,7 @@ impl World {
         pod["metadata"]["uid"].to_string()
     }
 
-    /// The files of a pod. Those of a new one are current.
+    /// The files mounted in a pod. A new pod sees the current ConfigMap, and a running pod a delayed copy.
     pub(super) fn files_of(&self, pod: &Value, is_new: bool) -> Value {
         let own = items(&pod["spec"]["volumes"]).find(|volume| volume["name"] == "consul-revision");
         let name = own.map_or("demo-config", |volume| {
@@ -117,7 +117,7 @@ impl World {
         self.configs.insert(uid, files);
     }
 
-    /// An agent reads its files again. Returns why it refuses them.
+    /// Reloads an agent's files. Returns the error response if the agent rejects them.
     pub(super) fn reload_config(&mut self, pod: &str) -> Option<Answer> {
         let files = self.files_of(self.get("pods", pod).unwrap(), false);
         if read(&files, "agent.json")["log_level"] == BAD_LEVEL {
@@ -162,7 +162,7 @@ impl World {
             .collect()
     }
 
-    /// Takes the defaults of release 0.4.0 out of the servers' template.
+    /// Removes the defaults that release 0.4.0 introduced from the servers' template.
     pub(crate) fn forget_defaults(&mut self) {
         let template = &mut self.edit("statefulsets", "demo-server")["spec"]["template"];
         template["metadata"]["annotations"] = json!({});
@@ -174,7 +174,7 @@ impl World {
             .shift_remove("resources");
     }
 
-    /// Makes all pods and templates those of release 0.4.0, which read one shared file.
+    /// Converts all pods and templates to the form of release 0.4.0, in which they read one shared file.
     pub(crate) fn forget_revisions(&mut self) {
         self.objects
             .retain(|(_, name), _| !name.starts_with("demo-config-"));
@@ -212,7 +212,7 @@ impl World {
         }
     }
 
-    /// Agents that an operator of release 0.1.0 has configured do not know their live settings.
+    /// Removes the live settings hash, as if an operator of release 0.1.0 had configured the agents.
     pub(crate) fn forget_live_settings(&mut self) {
         self.forget_revisions();
         let forget = |files: &mut Value| {

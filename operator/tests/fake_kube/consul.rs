@@ -1,4 +1,4 @@
-//! Config entries and ACL objects, as the agents keep and show them.
+//! A fake store and HTTP API for config entries and ACL objects.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ impl EntryLookup for ConsulObjects {
 }
 
 impl ConsulObjects {
-    /// Sends a request that may do everything. Returns null if the object does not exist.
+    /// Sends a request with full permissions. Returns null if the object does not exist.
     pub(crate) fn request(&mut self, method: &Method, path: &str, body: &Value) -> Value {
         let body = body.to_string();
         let call = Call {
@@ -82,7 +82,7 @@ impl ConsulObjects {
         self.acl.keys().filter(|(of, _)| of == kind).count()
     }
 
-    /// Loses all ACL objects, as with the snapshot of another cluster.
+    /// Drops all ACL objects, as the restore of another cluster's snapshot would.
     pub(crate) fn forget_acls(&mut self) {
         self.acl.clear();
     }
@@ -99,7 +99,7 @@ impl ConsulObjects {
             .any(|object| object["SecretID"] == secret && object["Policies"][0]["ID"] == MANAGEMENT)
     }
 
-    /// Answers a request; None if its path belongs to something else.
+    /// Answers a request. None if the path is not about config entries or ACLs.
     pub(super) fn answer(&mut self, call: &Call<'_>) -> Option<Answer> {
         let is_remote = parameter(call.query, "dc").is_some();
         if is_remote && self.is_primary_away {
@@ -241,7 +241,7 @@ impl ConsulObjects {
         }
     }
 
-    /// An object as agents show it: without references to what was deleted.
+    /// Renders an object as agents do, omitting references to deleted objects.
     fn shown(&self, mut object: Value) -> Value {
         for (field, of) in LINKS {
             if let Some(links) = object.get_mut(field).and_then(Value::as_array_mut) {
@@ -297,7 +297,7 @@ impl ConsulObjects {
         ok(&object)
     }
 
-    /// What a new object gets.
+    /// Fills in the generated fields of a new object.
     fn fill_in(&self, kind: &str, object: &mut Value) {
         let id = |number: u64| json!(format!("{number:08}-0000-4000-8000-000000000000"));
         if object[id_field(kind)].is_null() {

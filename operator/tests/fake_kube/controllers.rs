@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{PLACE, World};
 
-/// The time at which every world begins.
+/// The initial time of every simulated cluster.
 pub(super) const START: &str = "2026-11-23T12:00:00Z";
 
 /// Whether a pod or template has `-bootstrap`.
@@ -105,6 +105,7 @@ impl World {
             pods.iter().for_each(|pod| self.terminate(pod, false));
             return;
         }
+
         let replicas = set["spec"]["replicas"].as_u64().unwrap_or(1);
         for pod in &pods {
             if number(set_name, pod).is_some_and(|number| number >= replicas) {
@@ -122,6 +123,7 @@ impl World {
                 }
             }
         }
+
         for number in 0..replicas {
             let pod = format!("{set_name}-{number}");
             let claims = set["spec"]["volumeClaimTemplates"].as_array();
@@ -168,7 +170,7 @@ impl World {
         false
     }
 
-    /// Events about pods that the workload in the query could not create. They outlast their cause.
+    /// Events about pods that the workload in the query could not create. They remain after the cause is fixed.
     pub(super) fn refusals(&self, query: &str) -> Vec<Value> {
         let events = self
             .failed_creates
@@ -198,7 +200,7 @@ impl World {
         }
     }
 
-    /// What an agent does before it starts: move its data aside, or recover the quorum.
+    /// Carries out the recovery orders that an agent reads at startup: move its data aside, or recover the quorum.
     pub(super) fn obey(&mut self, pod: &str, object: &Value) {
         let env = object["spec"]["containers"][0]["env"].as_array();
         let asks = |name: &str| env.is_some_and(|env| env.iter().any(|var| var["name"] == name));

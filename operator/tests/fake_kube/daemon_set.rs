@@ -23,13 +23,13 @@ const START_SECONDS: i64 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Node {
     Healthy,
-    /// Its kubelet is gone. The node controller has tainted it, and marks its pods as not ready.
+    /// The node's kubelet is gone. The node controller has tainted the node, and marks its pods as not ready.
     Dead,
-    /// It has no room for a new pod, even after another pod has left.
+    /// The node has no room for a new pod, even after another pod has left.
     Full,
-    /// It has no taint, and cannot pull the agent's image.
+    /// A Windows node without a taint, which cannot pull the agent's image.
     Windows,
-    /// It has just joined, and does not create containers yet.
+    /// The node has just joined, and does not create containers yet.
     Starting,
 }
 

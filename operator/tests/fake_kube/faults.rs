@@ -6,26 +6,26 @@ use http::{Method, StatusCode};
 use super::api::{Answer, decode, refuse};
 use super::{Looked, Objects, Outage, World};
 
-/// What happens to a write request.
+/// A fault that is injected into a write request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cut {
-    /// It is lost.
+    /// The request is lost.
     Before,
-    /// It succeeds, and the response is lost.
+    /// The request succeeds, and the response is lost.
     After,
-    /// It fails with a conflict.
+    /// The request fails with a conflict.
     Conflict,
-    /// It succeeds, and the response is a timeout error.
+    /// The request succeeds, and the response is a timeout error.
     TimedOut,
-    /// It arrives twice, and the second response is returned.
+    /// The request arrives twice, and the second response is returned.
     Twice,
-    /// The operator ends before the request.
+    /// The operator crashes before it sends the request.
     DiesBefore,
-    /// The operator ends before the response.
+    /// The operator crashes before it receives the response.
     DiesAfter,
-    /// It takes so long that another operator takes over.
+    /// The request takes so long that another operator takes over.
     Parked,
-    /// It succeeds, and the next reconciliation sees a state from a few seconds before.
+    /// The request succeeds, and the next reconcile reads state that is a few seconds old.
     StaleNext,
 }
 
@@ -89,7 +89,7 @@ impl World {
         let Some(written) = written(parts) else {
             return Fate::Answer(self.carry_out(parts, body));
         };
-        // Servers are numbered, and so are addresses.
+        // Strip digits, so that requests for different servers or addresses count as one kind.
         let kind = written.replace(|c: char| c.is_ascii_digit(), "");
         self.requests.push(kind);
         match self.take_cut() {
@@ -149,7 +149,7 @@ impl World {
         }
     }
 
-    /// Adds the step that a look has taken to its requests.
+    /// Appends the name of a reconcile's step to the requests that the reconcile made.
     pub(super) fn note_step(&mut self, earlier: usize, looked: &Looked) {
         let Looked::Step(step) = looked else {
             return;

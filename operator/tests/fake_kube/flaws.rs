@@ -1,4 +1,4 @@
-//! What keeps a pod from being scheduled, and a container from starting or from working.
+//! Injected defects that keep a pod from being scheduled, or a container from starting or working.
 
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ pub(crate) const MANY_CPUS: &str = "32";
 /// The last line in the log of a container that crashes.
 pub(crate) const LAST_WORDS: &str = "panic: out of luck";
 
-/// An agent with a lower memory limit is killed, after one second for each MiB.
+/// An agent with a lower memory limit is OOM-killed, after one second per MiB of its limit.
 const MEMORY_MIB_MIN: i64 = 64;
 
 /// How a running container fails. Times are seconds since the container started or got the flaw.

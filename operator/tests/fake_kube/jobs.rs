@@ -7,7 +7,7 @@ use super::config::items;
 use super::controllers::name;
 use super::{Flaw, Outage, World};
 
-/// What the agent of an ordinary image reports: it understands what release 0.1.0 uses.
+/// The report of an ordinary agent image: it supports the formats that release 0.1.0 uses.
 const REPORT: &str = r#"{"Version": "1.19.0", "Formats": {"command": "1", "ft_acl": "1", "ft_intermediate": "1",
     "ft_mesh": "1", "gossip": "1", "raft_entry": "1", "raft_log": "1", "raft_snapshot": "1", "rpc": "2",
     "rpc_message": "1", "state_snapshot": "1"}}"#;
@@ -26,7 +26,7 @@ fn is_copy(object: &Value) -> bool {
     role(object) == "data-copy"
 }
 
-/// Whether a pod belongs to a Job of these kinds.
+/// Whether a pod belongs to a check Job or a copy Job.
 pub(super) fn has_job(pod: &Value) -> bool {
     is_check(pod) || is_copy(pod)
 }
@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// The pod ends when the test has set a result. One failure stands for all attempts of the Job.
+    /// Advances a copy Job. Its pod exits once the test has set a result. One failure represents all attempts of the Job.
     fn turn_copy(&mut self, job: &Value) {
         let job_name = name(job);
         let pod_name = format!("{}-x", name(job));
@@ -108,14 +108,14 @@ impl World {
         } else if job["status"].is_null() {
             self.make_pod(job, &pod_name);
         } else {
-            // Somebody has deleted the pod, and such a Job makes no second one.
+            // The pod was deleted, and a check Job does not create a second one.
             let failed =
                 json!({"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded"});
             self.edit("jobs", &job_name)["status"] = json!({"conditions": [failed]});
         }
     }
 
-    /// The agent of a check ends at once. Sidecars run on, unless they crash.
+    /// Runs the pod of a check. The agent exits at once, and sidecars keep running unless they crash.
     fn run_check(&mut self, pod: &Value) {
         if has_ended(pod) && self.has_outage(&Outage::Registry) {
             return;

@@ -65,7 +65,7 @@ impl Container {
         self.flaw = None;
     }
 
-    /// The first restart is immediate. Then the delay doubles from 10 seconds to 5 minutes.
+    /// Records a crash. The first restart is immediate, and then the back-off doubles from 10 seconds to 5 minutes.
     fn crash(&mut self, reason: &'static str, code: i32, log: &str, now: Timestamp) {
         self.exit(reason, code, log, now);
         let delay = match self.crashes {
@@ -86,7 +86,7 @@ impl Container {
         self.running_since.is_none() && now >= self.back_off_until
     }
 
-    /// Lets the flaw of a running container take its course.
+    /// Applies a flaw to the running container, which crashes once the flaw's time has passed.
     fn suffer(&mut self, flaw: Option<Flaw>, now: Timestamp) {
         if self.flaw.map(|(known, _)| known) != flaw {
             self.flaw = flaw.map(|flaw| (flaw, now));
@@ -135,7 +135,7 @@ pub(crate) fn is_reported_ready(pod: &Value) -> bool {
 }
 
 impl World {
-    /// The agent exits with an error. In contrast, `agents.kill` stands for a reboot of its node.
+    /// Makes the agent exit with an error. In contrast, `agents.kill` simulates a reboot of its node.
     pub(crate) fn crash(&mut self, pod: &str) {
         self.agents.kill(pod);
         self.sandboxes.get_mut(pod).unwrap().containers[0].crash("Error", 1, LAST_WORDS, self.now);
@@ -194,6 +194,7 @@ impl World {
             }
             return;
         }
+
         match self.deletions.remove(pod) {
             Some(0) => return self.agents.kill(pod),
             Some(left) => drop(self.deletions.insert(pod.to_owned(), left - 1)),
@@ -205,6 +206,7 @@ impl World {
             }
             None => {}
         }
+
         let uid = &object["metadata"]["uid"];
         if let Some(left @ 1..) = self.lingering.get_mut(&uid.to_string()) {
             *left -= 1;
@@ -273,7 +275,7 @@ impl World {
         }
         self.obey(pod, object);
         if self.agents.is_corrupt(pod) {
-            // The loop is under way at once, which saves the tests of repairs many rounds.
+            // Start in CrashLoopBackOff right away, which saves the repair tests many rounds.
             agent.starts = agent.starts.max(6);
             agent.waiting = ("CrashLoopBackOff", "back-off restarting failed container");
             if agent.last_exit.as_ref().is_none_or(|exit| exit.code != 1) {

@@ -87,8 +87,7 @@ pub(crate) struct World {
     pub(crate) nodes_are_full: bool,
     /// Write requests, as `METHOD plural/name`.
     pub(crate) writes: Vec<String>,
-    /// What each write request was about, without numbers, and during which step. Also those that
-    /// were lost.
+    /// The kind of each write request, without numbers, and the step that made it. Includes lost requests.
     pub(crate) requests: Vec<String>,
     /// Number of reads.
     pub(crate) reads: usize,
@@ -102,12 +101,12 @@ pub(crate) struct World {
     parked: bool,
     /// Age of the state that reads return, in turns.
     pub(crate) stale: usize,
-    /// The same for the next reconciliation.
+    /// The value of `stale` for the next reconcile.
     stale_next: usize,
     history: VecDeque<Objects>,
     /// Turns until the kubelet acts on the deletion of a pod. Until then it also restarts its container.
     pub(crate) kubelet_delay: usize,
-    /// The turns that are left of that, by pod.
+    /// The remaining turns of `kubelet_delay`, by pod.
     deletions: BTreeMap<String, usize>,
     /// Whether the kubelets report a ready pod in the same turn.
     pub(crate) probes_at_once: bool,
@@ -123,11 +122,11 @@ pub(crate) struct World {
     pub(crate) daemon_set: daemon_set::Controller,
     /// An image that cannot be pulled.
     pub(crate) bad_image: String,
-    /// Exit code and last words of the check of an image, if it is not an ordinary agent.
+    /// Exit code and termination message of the check, for images that are not an ordinary agent.
     pub(crate) check_results: BTreeMap<String, (i32, String)>,
     /// Images whose check has ended.
     pub(crate) checked: BTreeSet<String>,
-    /// Exit code and report of a pod that copies data. Such a pod runs on while there is none.
+    /// Exit code and report of a pod that copies data. The pod keeps running while this is None.
     pub(crate) copy_result: Option<(i32, String)>,
     /// Number of copies that were completed.
     pub(crate) copied: usize,
@@ -144,7 +143,7 @@ pub(crate) struct World {
     applied: BTreeMap<String, Value>,
     /// Whether the StorageClass has `allowVolumeExpansion`.
     pub(crate) volumes_grow: bool,
-    /// What becomes of changed resources of a running pod.
+    /// How the cluster handles a resize of a running pod.
     pub(crate) resizing: Resizing,
     /// Plural of a kind that a policy forbids to write.
     pub(crate) forbidden: &'static str,
@@ -169,7 +168,7 @@ pub(crate) struct World {
     version: u64,
 }
 
-/// A clone is another handle of the same cluster.
+/// A handle to a fake Kubernetes cluster. Clones share the same cluster.
 #[derive(Clone)]
 pub(crate) struct FakeKube {
     world: Arc<Mutex<World>>,
@@ -179,9 +178,9 @@ pub(crate) struct FakeKube {
 /// Result of a reconciliation.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Looked {
-    /// It took this step.
+    /// The reconcile took this step.
     Step(Step),
-    /// It failed.
+    /// The reconcile failed with this error.
     Failed(String),
     /// The operator ended.
     Died,
@@ -258,7 +257,7 @@ impl FakeKube {
         platform
     }
 
-    /// Another cluster in the same state, for tests that would otherwise form many.
+    /// An independent copy of the cluster, so that a test need not form many clusters from scratch.
     pub(crate) fn fork(&self) -> Self {
         let mut world = self.world().clone();
         world.requests.clear();
@@ -341,7 +340,7 @@ impl FakeKube {
         }
     }
 
-    /// The same. While a request of the operator is parked, the other one runs.
+    /// Like [`Self::round`], but `other` reconciles while a request of `operator` is parked.
     pub(crate) async fn round_beside(&self, operator: &Worker, other: &Worker) -> Looked {
         {
             let mut world = self.world();
@@ -395,7 +394,7 @@ impl FakeKube {
 
     /// One turn of everything except the operator.
     fn pass(&self, operator: &Worker) {
-        // Replaces the watches.
+        // Notify the operator directly, because there are no watches here.
         operator.support_object_changed(PLACE.0, PLACE.1);
         self.world().turn();
         self.world().check();
@@ -435,7 +434,7 @@ const TRIAL_ROUND_SECONDS: usize = 5;
 /// Reconciliations of the other operator while a request is parked.
 const PARKED_ROUNDS: usize = 3;
 
-/// Rounds in a row after which a stalled cluster does not heal by itself any more.
+/// Number of consecutive stalled rounds after which a cluster is considered permanently stalled.
 const STALLED_ROUNDS_MAX: usize = 40;
 
 /// Limit of rounds, far more than any change needs.
@@ -461,7 +460,7 @@ impl World {
         }
     }
 
-    /// A cluster that was never recorded had no clients and does not count.
+    /// Resets the count of formed clusters unless the cluster ID was recorded. An unrecorded cluster had no clients.
     pub(crate) fn forget_formed_unless(&mut self, recorded: bool) {
         if !recorded {
             self.agents.formed = 0;

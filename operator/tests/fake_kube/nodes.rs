@@ -105,7 +105,7 @@ impl World {
         json!({"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}})
     }
 
-    /// Checks that the operator may give up the pod or the volume of this server.
+    /// Asserts that the operator may force-delete the pod or the volume of this server.
     pub(super) fn check_replacement(&self, pod: &str) {
         assert!(self.lost_nodes.contains_key(pod), "{pod} has its node");
         let recovery = &self.cluster()["spec"]["recovery"];

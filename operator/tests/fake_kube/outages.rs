@@ -1,4 +1,4 @@
-//! Outages of a healthy Kubernetes, which end by themselves, and drains of nodes.
+//! Temporary outages of an otherwise healthy Kubernetes cluster, and node drains.
 
 use http::{Method, StatusCode};
 use k8s_openapi::jiff::SignedDuration;

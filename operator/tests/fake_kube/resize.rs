@@ -1,4 +1,4 @@
-//! The subresource `pods/resize`, and what the kubelet makes of it.
+//! The subresource `pods/resize`, and how the kubelet applies it.
 
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use super::World;
 use super::api::{Answer, refuse};
 
-/// What becomes of changed resources of a running pod.
+/// How the cluster handles a resize of a running pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Resizing {
-    /// The kubelet applies them.
+    /// The kubelet applies the new resources.
     InPlace,
     /// Kubernetes does not know the subresource.
     Unknown,
-    /// A quota refuses them.
+    /// A quota refuses the new resources.
     Quota,
-    /// The kubelet does not apply them, for this reason.
+    /// The kubelet does not apply the new resources, for this reason.
     Pending(&'static str),
 }
 
@@ -57,7 +57,7 @@ impl World {
         self.patch("pods", name, &patch, false)
     }
 
-    /// The resources that the agent of a pod has, and the condition while it has yet to get others. That takes a turn.
+    /// The resources that a pod's agent has, and the pod condition while a resize is pending. A resize takes one turn.
     pub(super) fn resources_in_use(&self, pod: &Value) -> (Value, Option<Value>) {
         let wanted = pod["spec"]["containers"][0]["resources"].clone();
         let status = &pod["status"];

@@ -69,7 +69,7 @@ impl World {
         pod
     }
 
-    /// Replaces outdated pods from the partition on, whatever that does to a quorum, and writes the status.
+    /// Replaces outdated pods at or above the partition, without regard for the quorum, and writes the status.
     pub(super) fn turn_revisions(&mut self, set: &Value, replicas: u64) {
         let status = &set["status"];
         let update = self.update_revision(set);
@@ -83,7 +83,7 @@ impl World {
         if let Some(first) = partition(set) {
             let pod = |ordinal| self.get("pods", &format!("{}-{ordinal}", name(set)));
             let is_updated = |pod: &Value| pod["metadata"]["labels"][HASH] == update;
-            // Only a RollingUpdate completes, and one sample of readiness is enough for that.
+            // Only a RollingUpdate advances `currentRevision`, and it does so as soon as all pods are seen ready once.
             if (0..replicas).all(|ordinal| {
                 pod(ordinal).is_some_and(|pod| {
                     is_updated(pod)

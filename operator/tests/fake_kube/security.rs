@@ -24,7 +24,7 @@ pub(crate) struct Protection {
     keys: Option<(BTreeSet<String>, String)>,
     /// Management and recovery token that each pod was started with, by its UID.
     started: BTreeMap<String, [Option<String>; 2]>,
-    /// The secrets that were last searched for, and the objects without them.
+    /// Cache for `check_secrets`: the secrets of the last search, and the objects that did not contain them.
     searched: (Vec<String>, Objects),
 }
 
@@ -42,7 +42,7 @@ impl World {
         Some(self.has_argument(pod, "/tls-"))
     }
 
-    /// The certificates that the pods have loaded expire.
+    /// Expires the certificates that the pods have loaded.
     pub(crate) fn expire_certificates(&mut self) {
         let pods = self
             .list("pods")

@@ -1,4 +1,4 @@
-//! Services, with what the API server fills in, refuses and removes.
+//! Services, with the API server's defaulting, validation and field pruning.
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
@@ -19,7 +19,7 @@ fn fields(applied: &Value) -> Value {
     Value::Object(all)
 }
 
-/// The same for one value. A list counts as a whole.
+/// The managed fields of one value. A list is atomic.
 fn fields_of(value: &Value) -> Value {
     match value {
         Value::Object(_) => fields(value),
@@ -68,7 +68,7 @@ fn keep_created_ports(object: &mut Value, before: &Value) {
     }
 }
 
-/// The object as it is created.
+/// Applies defaults and validation to a new Service, and records its managed fields.
 pub(super) fn create(object: &mut Value) -> Result<(), &'static str> {
     check(&Value::Null, &mut object["spec"])?;
     object["metadata"]["managedFields"][0]["fieldsV1"] = fields_of(object);
@@ -100,7 +100,7 @@ fn apply(live: Option<&Value>, applied: &Value) -> Result<Value, &'static str> {
     Ok(object)
 }
 
-/// Fills in what is missing, and removes what came with a former type.
+/// Validates a Service spec, fills in defaults, and removes fields left over from a previous type.
 fn check(old: &Value, spec: &mut Value) -> Result<(), &'static str> {
     if spec["clusterIP"].is_null() {
         let given = old["clusterIP"].as_str().unwrap_or("10.96.0.99");

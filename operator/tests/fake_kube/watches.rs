@@ -23,17 +23,17 @@ type Chunk = Result<Frame<Bytes>, Error>;
 /// How watches break.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Break {
-    /// Their connections are reset.
+    /// The connections are reset.
     Reset,
-    /// They end with 410.
+    /// The watches end with 410 Gone.
     Expired,
-    /// Their connections are reset, and no request gets a connection.
+    /// The connections are reset, and new connections are refused.
     Outage,
-    /// They end, and lists and watches are refused with this status.
+    /// The watches end, and new lists and watches are refused with this status.
     Refused(StatusCode),
 }
 
-/// An API server with watches. A clone is another handle of it.
+/// An API server with watches. Clones share the same server.
 #[derive(Clone)]
 pub(crate) struct Watched(Arc<Mutex<Server>>);
 
@@ -49,7 +49,7 @@ pub(crate) struct Server {
     /// The oldest version from which a watch can start.
     oldest: u64,
     open: Vec<(String, UnboundedSender<Chunk>)>,
-    /// The current fault, and the start of the plurals that it concerns.
+    /// The current fault, and the prefix of the plurals that it affects.
     fault: Option<(Break, &'static str)>,
 }
 

@@ -1,4 +1,4 @@
-//! `status.alarms` and `status.remedies`, also with the CRD or the status of a release without them.
+//! `status.alarms` and `status.remedies`, including with the CRD or the status of a release that lacks them.
 
 use operator::controller::Worker;
 use serde_json::Value;

@@ -1,5 +1,5 @@
-//! Snapshots, schedules and restores against the Kubernetes in memory. The termination message of a
-//! pod stands for the work of its Job.
+//! Snapshots, schedules and restores against the in-memory Kubernetes. A Job's work is simulated by setting the termination
+//! message of its pod.
 
 mod restore_tests;
 mod restores;
@@ -24,9 +24,9 @@ struct Scene {
 
 /// Result of a pod.
 enum End<'a> {
-    /// It succeeded and deleted these snapshots.
+    /// The pod succeeded and deleted these snapshots.
     Saved(&'a [String]),
-    /// It failed with this message.
+    /// The pod failed with this message.
     Said(&'a str),
 }
 
@@ -152,7 +152,7 @@ impl Scene {
             .map(|job| job["metadata"]["name"].as_str().unwrap().to_owned())
             .collect::<Vec<_>>()
         {
-            // A failed Job remains until now.
+            // Failed Jobs are kept, so remove them here.
             world.remove("jobs", &job);
         }
         status
@@ -212,7 +212,7 @@ async fn a_snapshot_is_taken_by_one_job_and_reports_its_content() {
     let volumes = pod["volumes"].as_array().unwrap();
     assert_eq!(volumes[0]["secret"]["secretName"], "demo-server-secure");
     assert_eq!(volumes[1]["persistentVolumeClaim"]["claimName"], "keep");
-    // A reference, so that only the Secret contains the token.
+    // The token is passed by reference, so that only the Secret contains it.
     let env = pod["containers"][0]["env"].as_array().unwrap();
     let token = env.iter().find(|v| v["name"] == "CONSUL_HTTP_TOKEN");
     let token = token.unwrap();
@@ -220,6 +220,7 @@ async fn a_snapshot_is_taken_by_one_job_and_reports_its_content() {
     assert_eq!(pod["containers"][0]["image"], "agent:1");
     assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
     assert_eq!(job["metadata"]["ownerReferences"][0]["uid"], uid);
+
     // Another reconciliation creates no second Job.
     scene.snapshot("now").await;
     scene.job();
@@ -236,6 +237,7 @@ async fn a_snapshot_is_taken_by_one_job_and_reports_its_content() {
     assert_eq!(status["clusterID"], cluster["status"]["clusterID"]);
     assert_eq!(cluster["status"]["lastBackup"]["name"], "now");
     assert_eq!(cluster["status"]["lastBackup"]["time"], NOON);
+
     // The Job is deleted, and nothing else happens.
     scene.snapshot("now").await;
     assert_eq!(scene.names("jobs"), [""; 0]);
@@ -279,6 +281,7 @@ async fn only_the_pod_reads_the_storage_credentials() {
     ] {
         assert!(env.contains(wanted), "{wanted}: {env}");
     }
+
     // The message of the platform names the missing Secret.
     let waiting = json!({"waiting": {"reason": "CreateContainerConfigError", "message": "secret \"keys\" not found"}});
     scene.pod(json!({"containerStatuses": [{"name": "agent", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": waiting}]}));
@@ -289,6 +292,7 @@ async fn only_the_pod_reads_the_storage_credentials() {
         "CreateContainerConfigError: secret \"keys\" not found"
     );
     assert_eq!(condition(&status, "Reconciling"), "True PodProblem");
+
     let why = "Error writing snapshot file: there is no bucket \"keep\" at https://minio:9000: create it, or name another one";
     scene.end(&End::Said(why));
     let status = scene.snapshot("now").await;
@@ -307,8 +311,7 @@ fn bucket_for_a_role() -> Value {
     json!({"s3": {"bucket": "keep", "serviceAccountName": "backups"}})
 }
 
-/// Checks that the pod of the only Job gets its credentials through its account, and deletes the
-/// Job.
+/// Checks that the pod of the only Job gets its credentials through its ServiceAccount, and deletes the Job.
 fn check_role(scene: &Scene) {
     let job = scene.job();
     let pod = &job["spec"]["template"]["spec"];
@@ -326,7 +329,7 @@ async fn jobs_of_each_kind_use_the_service_account_of_the_bucket() {
     let spec = json!({"cluster": "demo", "destination": bucket_for_a_role()});
     scene.make("ConsulSnapshot", "now", spec);
     scene.snapshot("now").await;
-    // Without the account, Kubernetes makes no pod that could say so.
+    // Without the ServiceAccount, Kubernetes creates no pod, so the operator has to report the cause itself.
     let status = scene.snapshot("now").await;
     assert_eq!(
         status["message"],
@@ -345,7 +348,7 @@ async fn jobs_of_each_kind_use_the_service_account_of_the_bucket() {
     scene.snapshot("now").await;
     check_role(&scene);
 
-    // The location of a snapshot includes the access to it.
+    // A restore uses the same ServiceAccount, whether it names the snapshot or its file.
     for (name, source) in [
         ("by-name", json!({"snapshot": "now"})),
         (
@@ -411,7 +414,7 @@ async fn a_snapshot_waits_for_a_missing_or_unavailable_cluster() {
     assert_eq!(scene.snapshot("now").await["phase"], "Running");
 }
 
-/// Its job would reach the pods of another application.
+/// The snapshot's Job would otherwise connect to the pods of another application.
 #[tokio::test]
 async fn a_snapshot_waits_while_the_service_belongs_to_somebody_else() {
     let platform = FakeKube::new(json!({"servers": 1}));
@@ -443,7 +446,7 @@ async fn only_the_service_of_the_cluster_holds_a_snapshot_up_also_before_the_sta
     }
 }
 
-/// A policy protects one of them, and another one cannot be read.
+/// A policy forbids deleting one snapshot, and another one cannot be parsed.
 #[tokio::test]
 async fn a_snapshot_that_cannot_be_deleted_or_read_does_not_stop_its_schedule() {
     let scene = Scene::new(json!({"servers": 1})).await;
@@ -476,7 +479,7 @@ async fn a_snapshot_that_cannot_be_deleted_or_read_does_not_stop_its_schedule() 
     let second = take().await;
     let left = scene.names("consulsnapshots");
     assert_eq!(left, ["newer", &first, &second]);
-    // The next snapshot deletes what was left.
+    // The next snapshot deletes the leftover one.
     scene.platform.world().kept.clear();
     let third = take().await;
     assert_eq!(scene.names("consulsnapshots"), ["newer", &third]);
@@ -493,6 +496,7 @@ async fn a_schedule_takes_one_snapshot_for_several_missed_times() {
     let status = scene.schedule().await;
     assert_eq!(status["nextTime"], "2026-11-23T13:00:00Z");
     assert_eq!(scene.names("consulsnapshots"), [""; 0]);
+
     // After five hours without an operator there is one snapshot, for the latest time.
     scene.pass(5 * 60 + 10);
     let status = scene.schedule().await;
@@ -501,6 +505,7 @@ async fn a_schedule_takes_one_snapshot_for_several_missed_times() {
     assert_eq!(status["lastScheduleTime"], "2026-11-23T17:00:00Z");
     assert_eq!(scene.schedule().await["active"], first);
     scene.snapshot(first).await;
+
     // The next snapshot waits for a slow one.
     scene.pass(60);
     scene.schedule().await;
@@ -511,7 +516,8 @@ async fn a_schedule_takes_one_snapshot_for_several_missed_times() {
     scene.schedule().await;
     let second = "nightly-20261123-180000";
     assert_eq!(scene.names("consulsnapshots"), [first, second]);
-    // An operator that ends before it writes the status creates no second snapshot.
+
+    // An operator that crashes before it writes the status creates no second snapshot.
     scene
         .platform
         .world()
@@ -571,12 +577,14 @@ async fn expired_snapshots_are_deleted_after_a_newer_one_is_verified() {
         scene.take(&latest, &End::Saved(&told)).await;
         made.push((latest, told));
     }
+
     assert!(made[0].1.is_empty() && made[1].1.is_empty(), "{made:?}");
     // When the third one is verified, the first one and its file are deleted.
     assert_eq!(made[2].1.len(), 1);
     assert!(made[2].1[0].contains(&made[0].0), "{made:?}");
     let left = scene.names("consulsnapshots");
     assert_eq!(left, ["by-hand", &made[1].0, &made[2].0]);
+
     // Failed snapshots never cause deletions.
     for stalled in ["False LastFailed", "True LastFailed"] {
         scene.pass(60);

@@ -22,7 +22,7 @@ fn lose(platform: &FakeKube, names: &[&str]) -> Vec<((String, String), std::sync
     names.iter().map(take).collect()
 }
 
-/// For some rounds only the status is written, and the condition contains these texts.
+/// Asserts that for several rounds only the status is written, and that `Stalled` contains these texts.
 async fn stalls(platform: &FakeKube, expected: &[&str]) {
     let writes = platform.world().writes.len();
     let operator = platform.operator();
@@ -52,7 +52,7 @@ async fn a_lost_secret_is_rebuilt_without_disconnecting_agents() {
     platform.round(&operator).await;
     {
         let world = platform.world();
-        // Stored before anything that depends on it.
+        // The Secret is stored before any write that depends on it.
         assert_eq!(world.writes[writes], "POST secrets");
         assert!(world.events.iter().any(|reason| reason == "SecretRebuilt"));
         let said = world.cluster()["status"]["security"]["message"].to_string();

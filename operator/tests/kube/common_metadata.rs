@@ -52,7 +52,7 @@ fn assert_team(platform: &FakeKube, team: Option<&str>) {
     }
 }
 
-/// Otherwise the alert `KubeStatefulSetUpdateNotRolledOut` fires.
+/// Asserts that all pods have the update revision. Otherwise the alert `KubeStatefulSetUpdateNotRolledOut` fires.
 #[track_caller]
 fn assert_counted_as_updated(platform: &FakeKube) {
     let world = platform.world();
@@ -125,7 +125,7 @@ async fn changes_during_a_rollout_restart_no_server_twice() {
     platform.world().change("image", json!("agent:2"));
     let mut pods = std::collections::BTreeSet::new();
     for round in 0..80 {
-        // Not in every round: each change repeats a check that is running.
+        // Change it only every few rounds, because each change restarts a running check.
         if round % 7 == 0 {
             set_team(&platform, Some(&round.to_string()));
         }

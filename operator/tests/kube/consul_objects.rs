@@ -1,5 +1,5 @@
-//! Resources for Consul's own objects against the Kubernetes in memory, whose agents keep config
-//! entries and ACL objects as real ones do.
+//! The custom resources for config entries and ACL objects, against the in-memory Kubernetes. Its agents store these objects as
+//! real agents do.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,7 +15,7 @@ use crate::security::{rest, unprotected};
 
 const NOON: &str = "2026-11-23T12:00:00Z";
 
-/// A running cluster, and a clock that each look moves on by a minute.
+/// A running cluster, and a clock that each reconcile advances by a minute.
 struct Scene {
     platform: FakeKube,
     worker: Worker,
@@ -47,7 +47,7 @@ fn is_stalled(status: &Value) -> bool {
 }
 
 impl Scene {
-    /// With ACLs, as new clusters have them.
+    /// A cluster with ACLs, which is the default for new clusters.
     async fn new() -> Self {
         Self::with(json!({"servers": 3})).await
     }
@@ -98,7 +98,7 @@ impl Scene {
         world.get(plural(kind), name).cloned().unwrap_or_default()
     }
 
-    /// Deletes a resource as Kubernetes does: finalizers keep it.
+    /// Deletes a resource as Kubernetes does: if it has finalizers, it is only marked.
     fn delete(&self, kind: ObjectKind, name: &str) {
         let mut world = self.platform.world();
         let metadata = &mut world.edit(plural(kind), name)["metadata"];
@@ -109,7 +109,7 @@ impl Scene {
         }
     }
 
-    /// A minute later, the operator looks at a resource. Returns its status.
+    /// Advances the clock by a minute, reconciles a resource, and returns its status.
     async fn look(&self, kind: ObjectKind, name: &str) -> Value {
         self.pass(60);
         let looked = self.worker.reconcile(kind, PLACE.0, name).await;
@@ -123,7 +123,7 @@ impl Scene {
         self.platform.world().consul.now = *now;
     }
 
-    /// Sends a request to an agent, as somebody does who may do everything.
+    /// Sends a request with full permissions to an agent.
     fn consul(&self, method: &Method, path: &str, body: Value) -> Value {
         self.platform.world().consul.request(method, path, &body)
     }
@@ -155,13 +155,15 @@ async fn a_config_entry_follows_its_resource() {
     let marks =
         json!({"external-source": "kubernetes", "consulcluster.dev/resource": "prod/web-to-db"});
     assert_eq!(entry["Meta"], marks);
-    // The defaults that Consul shows are no difference, and nothing is written again.
+
+    // Defaults that Consul adds do not count as drift, so nothing is written again.
     let writes = scene.platform.world().writes.len();
     assert_eq!(scene.look(kind, "web-to-db").await, status);
     assert_eq!(scene.platform.world().writes.len(), writes);
     scene.change(kind, "web-to-db", "entry", intention("deny"));
     scene.look(kind, "web-to-db").await;
     assert_eq!(scene.read(PATH)["Sources"][0]["Action"], "deny");
+
     scene.delete(kind, "web-to-db");
     scene.look(kind, "web-to-db").await;
     assert_eq!(scene.read(PATH), Value::Null);
@@ -176,7 +178,8 @@ async fn manual_changes_are_put_back_or_reported() {
     scene.make(kind, "db", spec);
     scene.look(kind, "db").await;
     const PATH: &str = "/v1/config/service-intentions/db";
-    // As with `consul config write`, which replaces the marks as well.
+
+    // Like `consul config write`, this also removes the operator's `Meta` keys.
     let by_hand = json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]});
     scene.consul(&Method::PUT, "/v1/config", by_hand.clone());
     let status = scene.look(kind, "db").await;
@@ -184,6 +187,7 @@ async fn manual_changes_are_put_back_or_reported() {
     assert_eq!(scene.read(PATH)["Sources"][0]["Action"], "allow");
     let events = scene.platform.world().events.clone();
     assert!(events.contains(&"Reverted".to_owned()), "{events:?}");
+
     scene.change(kind, "db", "manualChanges", json!("Report"));
     scene.look(kind, "db").await;
     scene.consul(&Method::PUT, "/v1/config", by_hand);
@@ -194,6 +198,7 @@ async fn manual_changes_are_put_back_or_reported() {
     scene.consul(&Method::DELETE, PATH, Value::Null);
     let (state, _) = synced(&scene.look(kind, "db").await);
     assert_eq!(state, "False DeletedInConsul");
+
     // A new spec is written in any case.
     scene.change(kind, "db", "entry", intention("allow"));
     assert_eq!(synced(&scene.look(kind, "db").await).0, "True Synced");
@@ -205,10 +210,11 @@ async fn policies_roles_and_tokens_work_together() {
     let scene = Scene::new().await;
     let grants = json!({"policies": ["kv"], "serviceIdentities": [{"serviceName": "web"}]});
     scene.make(ObjectKind::Role, "team", grants);
-    // The policy comes later: the agent says what is missing.
+    // The policy does not exist yet, and the agent's error names it.
     let (state, message) = synced(&scene.look(ObjectKind::Role, "team").await);
     assert_eq!(state, "False Refused");
     assert!(message.contains("No such ACL policy"), "{message}");
+
     let rules = json!({"rules": "key_prefix \"\" { policy = \"read\" }"});
     scene.make(ObjectKind::Policy, "kv", rules);
     let status = scene.look(ObjectKind::Policy, "kv").await;
@@ -221,6 +227,7 @@ async fn policies_roles_and_tokens_work_together() {
         synced(&scene.look(ObjectKind::Role, "team").await).0,
         "True Synced"
     );
+
     scene.make(
         ObjectKind::Token,
         "app",
@@ -243,7 +250,8 @@ async fn policies_roles_and_tokens_work_together() {
             [0]
         .clone();
     assert_eq!(owner["uid"], resource["metadata"]["uid"]);
-    // A lost Secret gets the same token; a deleted token is replaced by another one.
+
+    // A deleted Secret is recreated with the same token, and a deleted token is replaced by a new one.
     let before = secret("token");
     scene.platform.world().remove("secrets", "app-token");
     scene.look(ObjectKind::Token, "app").await;
@@ -319,7 +327,7 @@ async fn a_restored_token_resource_keeps_its_token_and_a_copy_gets_another() {
     assert!(scene.read(&path).is_null());
 }
 
-/// A role refers to its policies by their IDs. Its own index does not change with them.
+/// A role refers to its policies by ID, and its own index does not change when one is deleted.
 #[tokio::test]
 async fn a_role_gets_back_a_policy_that_was_deleted() {
     let scene = Scene::new().await;
@@ -343,7 +351,7 @@ async fn a_role_gets_back_a_policy_that_was_deleted() {
     assert_eq!(role["Policies"][0]["ID"], other);
 }
 
-/// The resource says so, and the token is not created again and again.
+/// The status reports the refusal, and the token is not created repeatedly.
 #[tokio::test]
 async fn a_secret_that_is_refused_is_reported() {
     let kind = ObjectKind::Token;
@@ -406,7 +414,7 @@ async fn an_object_of_somebody_else_is_only_taken_over_on_request() {
     assert!(message.contains("spec.adopt"), "{message}");
     const PATH: &str = "/v1/acl/policy/name/kv";
     assert_eq!(scene.read(PATH)["Rules"], "acl = \"read\"");
-    // Nothing is deleted that does not belong to the resource.
+    // An object that the resource does not own is not deleted with it.
     scene.delete(kind, "kv");
     assert_eq!(scene.get(kind, "kv"), Value::Null);
     scene.make(kind, "kv", json!({"rules": "", "adopt": true}));
@@ -520,7 +528,7 @@ async fn resources_say_what_their_cluster_lacks() {
     assert!(message.ends_with("the token was refused"), "{message}");
     scene.platform.world().change("bootstrap", Value::Null);
     scene.look(ObjectKind::ConfigEntry, "web").await;
-    // Without the cluster nothing keeps the resource from being deleted.
+    // Once the cluster is gone, the finalizer is removed, so the resource can be deleted.
     let finalizers = |scene: &Scene| {
         let metadata = scene.get(ObjectKind::ConfigEntry, "web")["metadata"].clone();
         metadata["finalizers"].as_array().map_or(0, Vec::len)
@@ -545,7 +553,7 @@ async fn objects_stay_when_their_resources_go_with_a_crd_or_with_the_cluster() {
         let deleted = |object: &mut Value| object["metadata"]["deletionTimestamp"] = json!(now);
         deleted(scene.platform.world().edit(plural(kind), "web"));
         let reconcile = async || scene.worker.reconcile(kind, PLACE.0, "web").await.unwrap();
-        // The cause of the deletion shows a moment later.
+        // The deletion of the CRD or the cluster becomes visible a moment later.
         let left = reconcile().await.unwrap();
         match terminating_crd {
             "" => deleted(scene.platform.world().edit("consulclusters", PLACE.1)),
@@ -660,8 +668,7 @@ async fn an_invalid_entry_is_reported_in_the_agents_words() {
     assert_eq!(synced(&scene.look(kind, "api").await).0, "True Synced");
 }
 
-/// The operator is interrupted at each write. There is one object in the end, and the resource
-/// knows it.
+/// The operator is interrupted at each write. In the end there is exactly one object, and the resource has its ID.
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn objects_are_created_once_despite_an_interruption_at_any_request() {

@@ -77,7 +77,7 @@ async fn a_new_cluster_is_ready_after_its_data_was_copied_and_copies_no_more() {
     assert_eq!(status["kinds"], json!([keys]));
     let events = platform.world().events.clone();
     assert!(events.contains(&"DataCopied".to_owned()), "{events:?}");
-    // Neither without the Job, nor by another operator, nor from another cluster.
+    // The copy is not repeated after the Job is deleted, the operator restarts, or the source changes.
     let job = jobs(&platform).pop().unwrap();
     platform.world().remove("jobs", &job);
     let other = from("http://other:8500");
@@ -193,7 +193,7 @@ async fn servers_that_had_data_get_none_from_another_cluster() {
 async fn data_is_copied_once_despite_a_fault_in_any_request() {
     let start = settled(three()).await;
     end_copies(&start, 0, REPORT);
-    // As if the field had been there from the beginning. The API server of Kubernetes refuses this.
+    // Pretend that the field was set from the beginning. A real API server would refuse this change.
     let source = from("http://old:8500");
     start.world().change("bootstrap", source);
     with_a_fault_in_any_request(&start, async |platform, what| {

@@ -1,4 +1,4 @@
-//! A cause that can end by itself is a wait with a deadline. Only evidence stalls a cluster at once.
+//! A problem that may resolve on its own is a wait with a deadline. Only permanent problems stall a cluster at once.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Hibernation: all pods go, all volumes stay, and the same cluster wakes.
+//! Hibernation: all pods are removed, all volumes are kept, and the same cluster resumes.
 
 use operator::plan::{Step, Waiting};
 use serde_json::{Value, json};
@@ -17,14 +17,14 @@ fn volumes(world: &World) -> Vec<Value> {
         .collect()
 }
 
-/// What Kubernetes does with the volumes of pods that are removed by the number of replicas.
+/// The StatefulSet's `whenScaled` retention policy for volume claims.
 fn when_scaled(world: &World) -> Value {
     let set = world.get("statefulsets", "demo-server").unwrap();
     set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"].clone()
 }
 
-/// The spec lets Kubernetes delete the volumes of removed pods. That must not happen here, wherever
-/// an operator ends.
+/// The spec lets Kubernetes delete the volumes of scaled-down pods. A hibernation must prevent that, at whichever request the
+/// operator crashes.
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn volumes_outlive_a_hibernation_with_a_fault_in_any_request() {
@@ -90,7 +90,7 @@ async fn a_cluster_wakes_as_it_was_before_it_takes_up_changes() {
         assert!(images.all(|image| image == "agent:1"));
         assert!(world.list("pods").count() <= 3);
         assert_eq!(config(&world), before);
-        // Nobody checks the image or tells agents to reload.
+        // No image check or reload happens before the hibernation has ended.
         let mut writes = world.writes.iter();
         let early = writes.find(|write| *write == "POST jobs" || write.contains("agent/reload"));
         assert_eq!(early, None);
@@ -107,7 +107,7 @@ async fn a_cluster_wakes_as_it_was_before_it_takes_up_changes() {
     assert_eq!(world.used("log_level"), vec![json!("DEBUG"); 5]);
 }
 
-/// Agents that refuse a setting go on with the former one, but none of them would start again.
+/// Running agents that reject a setting keep the old value, but none of them would start with the new one.
 #[tokio::test]
 async fn a_cluster_with_a_refused_setting_does_not_hibernate() {
     let platform = settled(unprotected(3)).await;
@@ -181,6 +181,6 @@ async fn a_running_snapshot_is_completed_before_the_cluster_hibernates() {
     }
     assert!(world.condition("Stalled").starts_with("False"));
     assert!(world.condition("Bootstrapped").starts_with("True"));
-    // The user asked for it.
+    // There is no warning, because the user requested the hibernation.
     assert!(!world.events.contains(&"Unavailable".to_owned()));
 }

@@ -1,4 +1,4 @@
-//! Another image is checked before the first server changes to it.
+//! A new image is checked before the first server is updated to it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -90,7 +90,7 @@ async fn a_check_of_each_role_comes_before_all_servers_and_clients() {
     ended(&platform, 3, "upgraded");
     assert!(all_have(&platform, "agent:2"));
     assert_eq!((checks(&platform), jobs(&platform)), (2, 0));
-    // Other changes need none.
+    // Other changes need no check.
     let metadata = json!({"labels": {"team": "a"}});
     platform.world().change("podMetadata", metadata);
     settle(&platform).await;
@@ -119,7 +119,7 @@ async fn no_server_changes_to_a_refused_image_and_everything_else_goes_on() {
     rounds(&platform, 100).await;
     assert_eq!(images(&platform), ["agent:1"; 5]);
     assert_eq!(platform.world().agents.voters_anywhere(), 5);
-    // The spec goes back.
+    // Revert the spec.
     platform.world().change("image", json!("agent:1"));
     settle(&platform).await;
     ended(&platform, 5, "taken back");
@@ -149,7 +149,7 @@ async fn the_agent_in_the_image_decides_whether_it_fits() {
         assert!(stalled.contains(why), "{image}: {stalled}");
         assert!(all_have(&platform, "agent:1"), "{image}");
     }
-    // Release 0.1.0 does not know the check.
+    // Release 0.1.0 does not support the check.
     let said =
         "flag provided but not defined: -report\nRun 'agent validate -help' for its flags.\n";
     platform.world().change_image("agent:0.1.0", 1, said);
@@ -200,7 +200,7 @@ async fn a_revert_stops_no_server_before_the_former_revision_has_passed_a_check(
     assert!(all_have(&platform, "agent:1"));
 }
 
-/// The check says nothing about the image then, and an upgrade must be possible.
+/// A check that cannot run is no evidence against the image, and upgrades must remain possible.
 #[tokio::test]
 async fn servers_change_without_a_check_where_there_can_be_none() {
     let platform = settled(three()).await;

@@ -10,7 +10,7 @@ use crate::timeline::Timeline;
 
 const LOST: &str = "demo-server-1";
 
-/// Time in which a lost server is replaced and ready: the node controller's 40 seconds, 60 of the spec, and a start.
+/// Time limit for a lost server to be replaced and ready: 40 s for the node controller, 60 s from the spec, and a start.
 const REPLACEMENT_SECONDS: i64 = 200;
 
 async fn cluster(servers: usize) -> FakeKube {

@@ -1,6 +1,5 @@
-//! The operator against a Kubernetes in memory: interrupted at every request, with pods and volumes
-//! deleted in every round and manual changes of the StatefulSet. The result is always one cluster
-//! that matches its spec.
+//! Tests the operator against an in-memory Kubernetes: interrupted at every request, with pods and volumes deleted in every
+//! round, and with manual changes of the StatefulSet. The result must always be one cluster that matches its spec.
 
 #![allow(clippy::unwrap_used)]
 
@@ -140,7 +139,7 @@ async fn events_tell_the_sequence_in_order() {
     }
 }
 
-/// Hands over a copy of the cluster before every round of the bootstrap and some after it.
+/// Calls `test` with a copy of the cluster before every round of the bootstrap, and a few rounds after it.
 async fn before_every_round(servers: usize, test: impl AsyncFn(FakeKube, usize)) {
     let platform = FakeKube::new(json!({"servers": servers}));
     let operator = platform.operator();
@@ -209,7 +208,7 @@ async fn all_pods_deleted_at_once_come_back_as_one_cluster() {
     .await;
 }
 
-/// Somebody edits, scales or rolls back the StatefulSet.
+/// The StatefulSet is edited, scaled or rolled back by hand.
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn manual_changes_of_the_stateful_set_are_reverted() {
@@ -231,8 +230,8 @@ async fn manual_changes_of_the_stateful_set_are_reverted() {
     .await;
 }
 
-/// The volume of the first server is lost. Nothing that clients wrote is lost while it is the only
-/// voter, and a recorded cluster is never formed again.
+/// The volume of the first server is lost. No client write is lost while it is the only voter, and a recorded cluster is never
+/// bootstrapped again.
 #[tokio::test]
 async fn pod_0_deleted_with_its_volume_never_leads_to_a_second_cluster_beside_the_first() {
     let stalled = Cell::new(0);
@@ -266,7 +265,7 @@ async fn pod_0_deleted_with_its_volume_never_leads_to_a_second_cluster_beside_th
     );
 }
 
-/// The same name with another UID and the old volumes.
+/// The new resource has the same name and the old volumes, but another UID.
 #[tokio::test]
 async fn a_resource_made_again_adopts_its_volumes_without_a_bootstrap() {
     let platform = settled(three()).await;
@@ -289,7 +288,7 @@ async fn a_resource_made_again_adopts_its_volumes_without_a_bootstrap() {
     );
 }
 
-/// The API server restarts, for example. Nobody has to act on that.
+/// A timeout is transient, for example during a restart of the API server, and needs no manual intervention.
 #[tokio::test]
 async fn a_request_that_times_out_does_not_stall_a_cluster() {
     let platform = FakeKube::new(three());
@@ -384,8 +383,8 @@ async fn servers_come_and_go_by_two() {
     }
 }
 
-/// With two servers the budget allows no eviction, because one of two voters is the quorum. Scales
-/// up and down, with a drain of every pod in every round.
+/// With two servers the budget allows no eviction, because the quorum needs both voters. The test scales up and down, and drains
+/// every pod in every round.
 #[tokio::test]
 async fn a_drain_while_servers_are_two_does_not_take_the_quorum() {
     let platform = settled(json!({"servers": 1})).await;
@@ -444,7 +443,7 @@ async fn a_silent_server_is_replaced_while_there_are_two() {
     ended(&platform, 3, "replaced");
 }
 
-/// A majority of the servers, or the value in the spec. Manual changes are reverted.
+/// `MinQuorum` is a majority of the servers, or the value in the spec. Manual changes are reverted.
 #[tokio::test]
 async fn autopilot_keeps_a_majority_of_the_servers_that_are_wanted() {
     let platform = FakeKube::new(three());
@@ -515,6 +514,7 @@ async fn agents_are_asked(spec: Value, secrets: usize) {
     let operator = platform.operator();
     assert!(platform.settle(&operator).await);
     platform.round(&operator).await;
+
     let reads = async |version: &str| {
         platform.world().reads = 0;
         let version = Some(version.to_owned());
@@ -525,6 +525,7 @@ async fn agents_are_asked(spec: Value, secrets: usize) {
         assert_eq!(step, Step::Steady);
         platform.world().reads
     };
+
     assert!(
         reads("1").await > secrets,
         "nothing is known of this version"
@@ -537,6 +538,7 @@ async fn agents_are_asked(spec: Value, secrets: usize) {
     operator.support_object_changed(PLACE.0, PLACE.1);
     assert!(reads("2").await > secrets, "an object has changed");
     assert_eq!(reads("2").await, secrets);
+
     let leader = platform.world().cluster()["status"]["leader"].clone();
     {
         let mut world = platform.world();

@@ -1,4 +1,4 @@
-//! The DaemonSet is updated past dead and full nodes, runs on Linux only, and restarts for no change of metadata.
+//! The DaemonSet: updates proceed past dead and full nodes, pods run on Linux only, and metadata changes restart no pod.
 
 use serde_json::{Value, json};
 
@@ -28,7 +28,7 @@ async fn with_nodes(count: usize) -> FakeKube {
     platform
 }
 
-/// Adds a node in this state. A dead one has had an agent.
+/// Adds a node in this state. A dead node first gets an agent, and then dies.
 fn add_node(platform: &FakeKube, name: &str, node: Node) {
     let mut world = platform.world();
     if node == Node::Dead {

@@ -1,7 +1,8 @@
-//! Good edits on a healthy Kubernetes, from a seed: drains, late nodes, outages that end, and objects in any order.
+//! A seeded simulation of valid edits on a healthy Kubernetes, with drains, late nodes, temporary outages, and objects that are
+//! applied in any order.
 //!
-//! No resource is ever `Stalled`, the operator never costs the quorum, and each edit takes effect in bounded time. In
-//! the end, the objects equal those of a fresh installation. The rules use only what a user can see.
+//! It checks that no resource is ever `Stalled`, that the operator never causes a loss of quorum, and that each edit takes effect
+//! in bounded time. In the end, the objects must equal those of a fresh installation. The checks use only what a user can see.
 
 mod chart;
 mod fields;

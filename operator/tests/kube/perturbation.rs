@@ -1,4 +1,4 @@
-//! Scenarios with a fault in one of their requests, and a bootstrap as the first of them.
+//! Runs scenarios with a fault injected into one of their requests, and applies that to the bootstrap.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -16,9 +16,8 @@ const REQUESTS_MAX: u64 = 64;
 /// Limit of rounds, far more than any scenario needs.
 const ROUNDS_MAX: usize = 400;
 
-/// The faults to try in a scenario with these kinds of requests, and the index of the request: one
-/// for each kind, and each fault at least once. The rest follows from a seed, which is printed;
-/// `SEED` sets it. `SEEDS=N` adds a [`sweep`] of N requests.
+/// Picks the faults to try, each with the index of its request: one for each kind of request, and each fault at least once. The
+/// choice follows from a seed, which is printed and can be set with `SEED`. `SEEDS=N` adds a [`sweep`] of N requests.
 fn sample(kinds: &[String]) -> Vec<(Cut, usize)> {
     let seed = number("SEED").unwrap_or_else(|| rand::random::<u32>().into());
     println!("SEED={seed} chooses the faults");
@@ -40,14 +39,14 @@ fn sample(kinds: &[String]) -> Vec<(Cut, usize)> {
     drawn.chain(swept).collect()
 }
 
-/// Each fault in `count` evenly spaced requests out of `total`. The faults take turns, so that they reach different requests.
+/// Injects each fault into `count` evenly spaced requests out of `total`. The faults rotate, so that they hit different requests.
 fn sweep(total: usize, count: usize) -> impl Iterator<Item = (Cut, usize)> {
     let runs = count.min(total) * CUTS.len();
     (0..runs).map(move |run| (CUTS[run % CUTS.len()], run * total / runs))
 }
 
-/// Runs a scenario without a fault, and again with each fault of a [`sample`]. It always starts from
-/// the same state, and has to return the same.
+/// Runs a scenario without a fault, and again with each fault of a [`sample`]. Every run starts from the same state, and must
+/// return the same result.
 pub(crate) async fn with_a_fault_in_any_request<T: PartialEq + Debug>(
     start: &FakeKube,
     scenario: impl AsyncFn(&FakeKube, &str) -> T,
@@ -69,8 +68,8 @@ pub(crate) async fn with_a_fault_in_any_request<T: PartialEq + Debug>(
     println!("{} faults in {} requests", faults.len(), requests.len());
 }
 
-/// Runs rounds until a step satisfies `is_end`. Another operator follows on each that ends, and works
-/// while a request is parked.
+/// Runs rounds until a step satisfies `is_end`. A crashed operator is replaced by a new one, and a second operator works while a
+/// request is parked.
 pub(crate) async fn run_until(platform: &FakeKube, what: &str, is_end: impl Fn(&Step) -> bool) {
     let mut operator = platform.operator();
     let other = platform.operator();

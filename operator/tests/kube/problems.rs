@@ -1,4 +1,4 @@
-//! One thing is impossible for a cluster, and everything else goes on.
+//! An object that cannot be applied is reported, and blocks nothing else.
 
 use operator::plan::Step;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ fn problems(platform: &FakeKube) -> String {
     platform.world().condition("ObjectsApplied")
 }
 
-/// Tools and alerts see a healthy cluster.
+/// Asserts that the conditions show a healthy cluster.
 fn serves(platform: &FakeKube) {
     for (name, status) in [
         ("Ready", "True"),
@@ -45,7 +45,7 @@ fn store_foreign(platform: &FakeKube, plural: &str, name: &str) {
     platform.world().store(plural, name, object);
 }
 
-/// What somebody else has set.
+/// The parts of an object that the operator must leave unchanged if the object is foreign.
 fn content(platform: &FakeKube, plural: &str, name: &str) -> [Value; 3] {
     let world = platform.world();
     let object = world.get(plural, name).cloned().unwrap_or_default();
@@ -75,7 +75,7 @@ async fn a_volume_that_may_not_grow_holds_up_nothing_else() {
     settle(&platform).await;
     ended(&platform, 5, "scaled");
     serves(&platform);
-    // Back to the size that the volumes have, also that of the new servers.
+    // Revert to the current size of the volumes, including those of the new servers.
     platform.world().change("storage", json!({"size": "10Gi"}));
     settle(&platform).await;
     assert!(problems(&platform).starts_with("True AllApplied"));
@@ -132,7 +132,7 @@ async fn objects_of_others_are_neither_changed_nor_deleted() {
     }
     assert_eq!(published(&platform, "ForeignObject"), needed.len());
     assert_eq!(now(), before);
-    // Not even an object that has the cluster's labels, too.
+    // A foreign object is left alone even if it also has the cluster's labels.
     let labels = json!({"consulcluster.dev/cluster": "demo", "app.kubernetes.io/managed-by": "consul-operator"});
     for (plural, name) in all.clone() {
         platform.world().edit(plural, name)["metadata"]["labels"] = labels.clone();
@@ -157,7 +157,7 @@ async fn the_cluster_gets_its_object_when_the_other_one_is_gone() {
     assert_eq!(metadata["ownerReferences"][0]["kind"], "ConsulCluster");
 }
 
-/// Agents would join somebody else's, or start with somebody else's configuration.
+/// Agents would otherwise join a foreign cluster, or start with a foreign configuration.
 #[tokio::test]
 async fn no_server_starts_without_an_object_that_it_needs() {
     for (plural, name) in [
@@ -180,7 +180,7 @@ async fn no_server_starts_without_an_object_that_it_needs() {
             assert!(said.starts_with("True Refused"), "{plural}: {said}");
             assert!(said.contains(&expected), "{plural}: {said}");
             assert!(world.condition("ObjectsApplied").contains(&expected));
-            // Nothing would be left behind under another name.
+            // No claim is created, so renaming the cluster would leave nothing behind.
             assert!(world.list("persistentvolumeclaims").next().is_none());
             assert!(world.get("services", PLACE.1).is_some(), "the rest exists");
         }
@@ -214,7 +214,7 @@ async fn clients_that_are_impossible_do_not_hold_up_servers() {
     assert_eq!(published(&platform, "StartClients"), 1);
 }
 
-/// The same look changes the template of the servers, and plans a second time if clients are impossible.
+/// One reconcile changes the servers' template, and plans a second time if the clients' objects cannot be applied.
 #[tokio::test]
 async fn a_server_is_added_while_the_configuration_changes() {
     for clients in [0, 1] {
@@ -276,7 +276,7 @@ async fn an_object_that_a_policy_forbids_holds_up_nothing_else() {
     assert!(problems(&platform).starts_with("True AllApplied"));
 }
 
-/// Kubernetes deletes them after their resource.
+/// Kubernetes garbage-collects these objects shortly after their resource is deleted.
 #[tokio::test]
 async fn objects_of_an_earlier_resource_are_waited_for() {
     let platform = FakeKube::new(three());
@@ -295,7 +295,7 @@ async fn objects_of_an_earlier_resource_are_waited_for() {
     ended(&platform, 3, "after the earlier one");
 }
 
-/// As after `kubectl delete --cascade=orphan`, or when a backup tool has restored them.
+/// This happens after `kubectl delete --cascade=orphan`, or when a backup tool has restored the objects.
 #[tokio::test]
 async fn objects_that_lost_their_owner_are_adopted() {
     let platform = settled(three()).await;

@@ -1,4 +1,4 @@
-//! What the status and the Events say: Ready means that the spec is reached.
+//! The status and the Events: `Ready` means that the cluster matches the spec.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Changes of `spec.config` that agents take over by a reload, and an upgrade of the operator.
+//! Changes of `spec.config` that agents apply by a reload, and an upgrade of the operator.
 
 use operator::controller::Worker;
 use operator::plan::Step;

@@ -15,7 +15,7 @@ use crate::timeline::Timeline;
 /// Path of the annotation of a pod that is getting other resources.
 const RESIZING: &str = "/metadata/annotations/consulcluster.dev~1resizing";
 
-/// Texts that the API server stores in another form.
+/// The initial resources, written in a form that the API server normalizes.
 fn before() -> Value {
     json!({"requests": {"cpu": "0.5"}, "limits": {"memory": "1024Mi"}})
 }
@@ -36,7 +36,7 @@ async fn steady_from(mut spec: Value) -> (FakeKube, Worker) {
     (platform, operator)
 }
 
-/// Whether all servers have these resources, and nothing on them says otherwise.
+/// Whether all servers have these resources and the current revision, with no resize in progress.
 fn all_have(platform: &FakeKube, resources: &Value) -> bool {
     let world = platform.world();
     let set = world.get("statefulsets", "demo-server").unwrap();
@@ -119,10 +119,10 @@ async fn servers_restart_where_kubernetes_cannot_resize_them() {
     }
 }
 
-/// Only the trial of the resized server comes before the restart.
+/// The restart waits only for the trial of the server that was already resized.
 #[tokio::test]
 async fn a_server_that_cannot_be_resized_restarts_at_once() {
-    // The pod of a server whose sidecar fails is not evicted but deleted, if nobody else changed it.
+    // The pod of a server whose sidecar fails is deleted instead of evicted, provided that it has not changed meanwhile.
     for sidecars in [json!([]), json!([{"name": "log", "image": "bad"}])] {
         let mut spec = unprotected(3);
         spec["sidecars"] = sidecars;
@@ -144,7 +144,7 @@ async fn a_server_that_cannot_be_resized_restarts_at_once() {
     }
 }
 
-/// A restarted server would be refused, too, and be missing.
+/// The quota would also refuse a recreated pod, so a restart would leave the server down.
 #[tokio::test]
 async fn no_server_stops_for_resources_that_a_quota_refuses() {
     let (platform, operator) = steady(3).await;

@@ -1,4 +1,4 @@
-//! A trial ends in a verdict, and a change that fails is undone without a revert.
+//! Trials of changes, and the automatic rollback of a failed change without a revert of the spec.
 
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;

@@ -55,7 +55,7 @@ pub(crate) fn revert(world: &mut World, field: &str) {
         .remove(field);
 }
 
-/// Runs `replace --delete-volume` for the first servers at once. Returns how many commands passed.
+/// Runs `replace --delete-volume` concurrently for the first servers. Returns how many commands succeeded.
 pub(crate) async fn replace_at_once(platform: &FakeKube, servers: usize) -> usize {
     platform.world().plugin_runs = true;
     let commands = (0..servers).map(async |ordinal| {
@@ -128,7 +128,7 @@ async fn two_unchecked_mistakes_in_a_row_do_not_reach_two_servers() {
     let restart = json!({TYPO: 1});
     for mistakes in [[&restart, &live], [&live, &restart]] {
         let platform = start.fork();
-        // So that another server is the first to reload.
+        // Kill the highest ordinal, so that another server is the first to reload.
         platform.world().agents.kill("demo-server-2");
         for mistake in mistakes {
             platform.world().change("config", mistake.clone());

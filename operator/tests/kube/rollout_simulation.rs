@@ -1,6 +1,8 @@
-//! Good and bad edits of the spec from a seed, with admission, reboots, lost nodes, missed events and plugin commands.
+//! A seeded simulation of good and bad spec edits, with admission control, reboots, lost nodes, missed events and plugin
+//! commands.
 //!
-//! A bad edit reaches one server, and is undone without a revert. A good edit reaches all servers, one turn at a time.
+//! A bad edit must reach only one server, and be rolled back without a revert of the spec. A good edit must reach all servers,
+//! one at a time.
 
 mod edits;
 
@@ -36,7 +38,7 @@ const ROTATE_TOKEN: &str = "consulcluster.dev/rotate-token";
 
 const DEFAULT_DEADLINE_SECONDS: i64 = 600;
 
-/// Time for which a result must last. No flawed container runs for that long.
+/// Time for which a result must hold. It is longer than any flawed container runs before it fails.
 const STABLE_SECONDS: i64 = 30;
 
 /// Time in which the quorum returns after the loss of a node. It is far below the default deadline of a trial.
@@ -50,7 +52,7 @@ struct Shape {
     rotates_token: bool,
 }
 
-/// What happens to the servers besides the edits.
+/// The faults that are injected into the servers, in addition to the edits.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Harm {
     None,
@@ -136,7 +138,7 @@ impl Setting {
     }
 }
 
-/// A steady cluster, and the management token that it is asked to replace.
+/// Forms a steady cluster. If the shape rotates the management token, also returns the token that is being replaced.
 async fn form(shape: Shape) -> (FakeKube, Option<String>) {
     let mut spec = if shape.rotates_token {
         json!({"servers": shape.servers})
@@ -151,7 +153,7 @@ async fn form(shape: Shape) -> (FakeKube, Option<String>) {
         return (platform, None);
     }
 
-    // These agents only store a token that the operator has created.
+    // Rotate once first, because the fake agents only store a token that the operator has created.
     annotate(&platform, ROTATE_TOKEN, "1");
     rest(&platform).await;
     let token = platform.world().secret("demo-security", "token");
@@ -226,7 +228,7 @@ impl Simulation {
             if self.effects.contains(&Effect::FailsLate) {
                 break;
             }
-            // Good edits add up, except for the volume that would make a later mistake work.
+            // Good edits are not reverted, except for the log volume, which would make a later bad edit work.
             if edit.effect != Effect::Works || !edit.fields["volumes"].is_null() {
                 self.revert(&edit);
             }
@@ -406,7 +408,7 @@ impl Simulation {
                     self.timeline.note("the operator misses events");
                     self.timeline.skip(self.random.pick(&[10, 10, 40, 90]));
                 }
-                // A retry asks to forget the crash, which such a container does not repeat in the same pod.
+                // No retry after `FailsOnce`: it would discard the crash, which the container does not repeat in the same pod.
                 6 if self.random.below(4) == 0 && !self.effects.contains(&Effect::FailsOnce) => {
                     self.retry()
                 }

@@ -1,4 +1,4 @@
-//! The snapshot before a change of the image or a scale-down. The tests end it in place of its controller.
+//! The snapshot before an image change or a scale-down. The tests set its result, because its controller does not run.
 
 use operator::plan::{Stall, Step, Waiting};
 use serde_json::{Value, json};

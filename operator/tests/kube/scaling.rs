@@ -1,4 +1,4 @@
-//! Scaling down, beside a kubelet that restarts exited containers and learns of deletions late.
+//! Scaling down, with a kubelet that restarts exited containers and learns of deletions late.
 
 use serde_json::json;
 
@@ -22,7 +22,7 @@ async fn a_server_that_has_left_does_not_vote_again() {
     ended(&platform, 1, "scaled down");
 }
 
-/// As agents of release 0.3.0 can leave it behind.
+/// Agents of release 0.3.0 can leave a cluster in this state.
 #[tokio::test]
 async fn a_removed_voter_that_the_quorum_needs_is_started_again() {
     let platform = settled(three()).await;

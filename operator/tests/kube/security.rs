@@ -1,4 +1,4 @@
-//! Keys, certificates and tokens against the Kubernetes in memory, whose agents reject wrong ones.
+//! Keys, certificates and tokens against the in-memory Kubernetes, whose agents reject invalid credentials.
 
 use operator::plan::Step;
 use serde_json::{Value, json};
@@ -83,7 +83,7 @@ async fn a_new_cluster_is_protected_before_its_first_pod_exists() {
     let write = |what: &str| world.writes.iter().position(|write| write.contains(what));
     let first = write("POST statefulsets").unwrap();
     assert!(write("POST secrets").unwrap() < first, "{:?}", world.writes);
-    // Those that server and client pods mount are created before, too.
+    // The two Secrets that server and client pods mount are also created first.
     let made = world.writes[..first].iter();
     let made = made.filter(|write| *write == "POST secrets").count();
     assert_eq!(made, 3, "{:?}", world.writes);
@@ -296,7 +296,7 @@ async fn no_pod_starts_before_the_secrets_of_the_spec_are_valid() {
     );
 }
 
-/// An agent on a virtual machine joins.
+/// Joins an agent that runs outside of Kubernetes, such as on a virtual machine.
 fn join_from_outside(platform: &FakeKube, name: &str) {
     let mut world = platform.world();
     world.agents.launch(name, false, false);

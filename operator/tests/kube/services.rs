@@ -1,4 +1,4 @@
-//! Services and pods with what the spec adds to them, and what its changes remove.
+//! Additions of the spec to Services and pods, and their removal when the spec changes.
 
 use operator::controller::Worker;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use crate::fake_kube::{FakeKube, PLACE};
 use crate::image_check::settled;
 use crate::{ended, three};
 
-/// Lets the cluster follow a new value of a field, and checks that it comes to rest then.
+/// Changes a field, and checks that the cluster converges and then causes no more writes.
 async fn change(platform: &FakeKube, operator: &Worker, field: &str, value: Value) {
     platform.world().change(field, value);
     rest(platform, operator).await;
@@ -87,7 +87,7 @@ async fn the_service_for_dns_comes_and_goes_and_changes_its_address() {
     assert!(service(&platform, "demo-dns").is_null());
 }
 
-/// A Service that the API server refuses stops no disruption budget from following the servers.
+/// The disruption budget is still updated while the API server refuses a Service.
 #[tokio::test]
 async fn a_refused_service_holds_up_no_other_object() {
     let platform = settled(three()).await;
@@ -105,7 +105,7 @@ async fn a_refused_service_holds_up_no_other_object() {
     assert_eq!(budget["spec"]["maxUnavailable"], 1);
 }
 
-/// Its pods are never ready, and its servers are voters all the same.
+/// The pods are never ready, but the servers still become voters.
 #[tokio::test]
 async fn servers_whose_sidecar_fails_are_formed_and_replaced() {
     let sidecar = |image: &str| json!([{"name": "log", "image": image}]);

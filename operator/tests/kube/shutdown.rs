@@ -1,4 +1,4 @@
-//! How the controllers end.
+//! Graceful shutdown of the controllers.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 const SIGNAL: Duration = Duration::from_secs(1);
 
-/// Runs all controllers, and returns the time from the signal to their end. The API server answers
-/// the requests for which `answer` has a list, and never the others.
+/// Runs all controllers, and returns the time from the signal until they have stopped. The API server responds to the requests
+/// for which `answer` returns a list, and all other requests hang.
 async fn shutdown_time(answer: fn(&http::Uri) -> Option<serde_json::Value>) -> Duration {
     let service = tower::service_fn(move |request: Request<Body>| async move {
         let Some(items) = answer(request.uri()) else {

@@ -11,7 +11,7 @@ use serde_json::json;
 /// Minimum number of seeds. `SEEDS=5000` runs more, and `SEED=N` runs one.
 const SEEDS: u64 = 12;
 
-/// From so many seeds on, every kind of fault occurs.
+/// Number of seeds from which a run is expected to include every kind of fault.
 const SEEDS_WITH_ALL_FAULTS: u64 = 60;
 
 /// splitmix64: the same numbers on every platform.
@@ -94,14 +94,14 @@ const FAULTS: [Fault; 19] = [
 struct Run {
     platform: FakeKube,
     random: Random,
-    /// Decides when the cluster hibernates and wakes. Numbers of its own, so that the seeds that
-    /// once failed still lead to the same faults. None for those seeds.
+    /// Decides when the cluster hibernates and wakes. It is a separate generator, so that the regression seeds still produce the
+    /// same faults. None for those seeds.
     hibernations: Option<Random>,
-    /// The same for a late kubelet, mistakes in the spec, lost addresses and an operator that is away.
+    /// A separate generator for a late kubelet, spec errors, lost addresses and operator downtime.
     races: Option<Random>,
     /// Whether the agents' file may have been written without a check, because it was deleted or nothing was formed.
     is_unchecked: bool,
-    /// Whether pods are about to go that the next reconcile still sees.
+    /// Whether a manual scale-down is about to delete pods that the next reconcile still sees.
     is_scaled_by_hand: bool,
     operators: [Worker; 2],
     /// Whether two operators take turns.
@@ -171,13 +171,14 @@ impl Run {
         looked
     }
 
-    /// The planner is also steady between the stages of a change of security.
+    /// Whether the cluster is ready. `Steady` alone is not enough, because it also occurs between the stages of a security
+    /// change.
     fn is_ready(&self, looked: &Looked) -> bool {
         *looked == Looked::Step(Step::Steady)
             && self.platform.world().condition("Ready").starts_with("True")
     }
 
-    /// A mistake in the spec does not reach the agents' file.
+    /// Asserts that a typo in the spec has not reached the agents' configuration file.
     fn check_config(&mut self) {
         let world = self.platform.world();
         let file = world.get("configmaps", "demo-config");
@@ -190,7 +191,7 @@ impl Run {
         self.is_unchecked |= !is_formed && !world.cluster()["spec"]["config"][TYPO].is_null();
     }
 
-    /// Ready means that the spec is reached.
+    /// Asserts that a ready cluster matches its spec.
     fn check_reached(&self) {
         let world = self.platform.world();
         let spec = &world.cluster()["spec"];
@@ -209,7 +210,7 @@ impl Run {
         assert!(!wants_tls || pods.iter().all(has_tls), "Ready without TLS");
     }
 
-    /// Sometimes what only the seeds with [`Run::races`] do.
+    /// Sometimes injects one of the faults that only seeds with [`Run::races`] have.
     fn race(&mut self) {
         let Some(random) = &mut self.races else {
             return;
@@ -226,7 +227,7 @@ impl Run {
             2 | 3 if self.servers > 1 => (Fault::ScaledDown, 0),
             4 => (Fault::AddressesLost, random.pick(&[1, 2, 7])),
             5 | 6 if !has_tls => (Fault::TlsEnabled, 0),
-            // No certificate is as short-lived as a bootstrap.
+            // Only after the bootstrap, because no real certificate expires that quickly.
             5 if is_formed => (Fault::CertificatesExpired, 0),
             _ => return,
         };
@@ -314,7 +315,7 @@ impl Run {
             Fault::BadImage => self.change("image", json!("bad")),
             Fault::ConfigChanged => {
                 let level = self.random.pick(&["INFO", "DEBUG", "WARN"]);
-                // The first one is reloaded, the other one needs restarts.
+                // `log_level` is reloadable, and `log_file` needs restarts.
                 let config = json!({"log_level": level, "log_file": format!("/{level}")});
                 self.change("config", config);
             }
@@ -356,7 +357,7 @@ impl Run {
         if world.get("pods", pod).is_none() {
             return false;
         }
-        // With a late kubelet, disks are about to go that still count.
+        // With a late kubelet, the model may still count disks whose claims are already being deleted.
         let is_deleted =
             |claim: &serde_json::Value| !claim["metadata"]["deletionTimestamp"].is_null();
         let is_settled =
@@ -475,7 +476,7 @@ impl Run {
             looked = self.round().await;
             match looked {
                 _ if self.is_ready(&looked) => break,
-                // After a while, because some problems heal without an administrator.
+                // Intervene only every 20 rounds, because some problems heal without an administrator.
                 _ if round % 20 == 19 => self.person(),
                 _ => {}
             }
@@ -521,7 +522,7 @@ impl Run {
     }
 }
 
-/// Result of a run, to compare runs with the same seed.
+/// Runs the simulation for one seed, and returns its final state. Prints the story on a failure, or if `tell` is set.
 fn simulate(seed: u64, tell: bool) -> Run {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -558,7 +559,7 @@ const FOUND_WITH_RACES: [u64; 12] = [
     62, 378, 634, 831, 1706, 1790, 3394, 3431, 3454, 4073, 4234, 4657,
 ];
 
-/// A test of its own, which runs beside the next one.
+/// A separate test, so that it runs in parallel with the next one.
 #[test]
 fn seeds_that_once_failed_pass() {
     let fails = |seed: &u64| catch_unwind(|| simulate(*seed, false)).is_err();

@@ -52,7 +52,7 @@ async fn settings_without_their_expected_effect_are_named() {
             let platform = start.fork();
             platform.world().change(field, value);
             rounds(&platform, 1).await;
-            // A long message is whole only in a condition.
+            // Search the conditions too, because a long `status.message` is truncated.
             let status = platform.world().cluster()["status"].clone();
             let message = format!("{} {}", status["message"], status["conditions"]);
             assert_eq!(message.contains(named), is_named, "{named}: {message}");

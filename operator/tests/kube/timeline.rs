@@ -1,4 +1,4 @@
-//! Runs an operator over minutes of the world's time in few rounds, and records when each server has its turn.
+//! Runs an operator through minutes of simulated time in few rounds, and records when each server is updated.
 
 use std::collections::BTreeMap;
 
@@ -22,16 +22,16 @@ pub(crate) struct Timeline {
     standby: Worker,
     start: Timestamp,
     last: Option<Looked>,
-    /// Rounds in a row with the same result, apart from numbers, and that result.
+    /// The number of consecutive rounds with the same result (ignoring digits), and that result.
     idle: (usize, String),
     /// The settings of the servers that have not had their turn.
     unchanged: BTreeMap<String, [Value; 3]>,
-    /// The seconds at which one server after the other got new settings.
+    /// The second at which each server got its new settings, in order.
     pub(crate) turns: Vec<i64>,
     story: Vec<String>,
 }
 
-/// What a restart, a resize and a reload change. None while the pod has no agent.
+/// The parts of a server that a restart, a resize and a reload change. None while the pod has no agent.
 fn settings<'a>(world: &'a World, server: &str) -> Option<[&'a Value; 3]> {
     let pod = world.get("pods", server)?;
     Some([
@@ -85,7 +85,7 @@ impl Timeline {
         self.idle.0 = 0;
     }
 
-    /// What has happened, for a failed test.
+    /// The log of the run, to print for a failed test.
     pub(crate) fn story(&self) -> String {
         let stalled = self.platform.world().condition("Stalled");
         format!(
@@ -124,7 +124,7 @@ impl Timeline {
         }
     }
 
-    /// Pauses for longer with each round that repeats its step.
+    /// Skips time, and skips more with each round that repeats its step.
     pub(crate) fn skip_if_idle(&mut self) {
         self.skip(self.idle.0.pow(2).min(PAUSE_SECONDS_MAX));
     }
@@ -168,7 +168,7 @@ impl Timeline {
         }
     }
 
-    /// Each server has had the time of its trial before the next turn.
+    /// Asserts that each server had its full trial time before the next server was updated.
     pub(crate) fn assert_distance(&self, min_ready_seconds: i64) {
         let mut distance = min_ready_seconds.max(TRIAL_SECONDS_MIN);
         for pair in self.turns.windows(2) {

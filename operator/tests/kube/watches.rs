@@ -1,4 +1,5 @@
-//! All controllers with their watches and timers, on a paused clock: broken watches, and the cost of a cluster at rest.
+//! All controllers with their watches and timers, on a paused clock: broken watches, and the requests that an idle cluster
+//! causes.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ const SEEDS: u64 = 3;
 /// Maximum time from the return of the API server until every watch works.
 const RECOVERY: Duration = Duration::from_secs(5);
 
-/// A change that only a watch reports in time.
+/// A change that the operator can only notice in time through a watch.
 #[derive(Debug, Clone, Copy)]
 enum Change {
     Create(&'static str),

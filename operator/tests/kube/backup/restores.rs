@@ -1,4 +1,4 @@
-//! Restores run once, with an interruption at any request, and as the start of a new cluster.
+//! Restores: they run once even if any request is interrupted, and can initialize a new cluster.
 
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ async fn agents_get_their_tokens_back_after_a_restore() {
     assert_eq!(scene.restore("back").await["phase"], "Completed");
     assert_ne!(version(), before, "no watch reports the restore");
 
-    // No watch reports a restore with the agent's command line.
+    // A restore with the agent's CLI triggers no watch, so the quick check must detect the missing tokens.
     quick_checks(1).await;
     let world = scene.platform.world();
     for key in ["agent.token", "dns.token"] {
@@ -104,7 +104,7 @@ async fn a_restore_runs_one_job_and_never_a_second_one() {
         json!({"cluster": "demo", "destination": claim()}),
     );
     scene.take("now", &End::Saved(&[])).await;
-    // Created, recorded and started, in this order.
+    // The Job is created suspended, then recorded in the status, and only then started.
     scene.restore("back").await;
     assert_eq!(scene.job()["spec"]["suspend"], true);
     assert_eq!(scene.job()["spec"]["backoffLimit"], 0);
@@ -338,7 +338,7 @@ async fn a_failed_initial_restore_keeps_the_cluster_from_being_ready() {
         said.starts_with("True RestoreFailed: ") && said.contains("No such file"),
         "{said}"
     );
-    // Published once.
+    // The failure is published only once.
     scene.platform.round(&operator).await;
     let writes = scene.platform.world().writes.len();
     scene.platform.round(&operator).await;
@@ -355,7 +355,7 @@ async fn a_failed_initial_restore_keeps_the_cluster_from_being_ready() {
     );
 }
 
-/// The variable with that name in the Job of a new restore.
+/// Creates a restore, and returns this environment variable of its Job.
 async fn variable_of_restore(scene: &Scene, name: &str) -> Value {
     let source = json!({"destination": claim(), "file": "other.snap"});
     let spec = json!({"cluster": "demo", "source": source});

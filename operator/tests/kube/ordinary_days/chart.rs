@@ -1,4 +1,4 @@
-//! The objects that a chart has beside its ConsulCluster.
+//! The objects that a user's Helm chart contains besides its ConsulCluster.
 
 use std::sync::LazyLock;
 
@@ -16,7 +16,7 @@ pub(super) struct Resource {
     pub(super) kind: ObjectKind,
     pub(super) name: &'static str,
     pub(super) spec: Value,
-    /// Where Consul shows the object. A token's path ends with its ID, which the status has.
+    /// The API path of the object in Consul. For a token, the ID from the status is appended.
     path: &'static str,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Dependency {
     name: &'static str,
 }
 
-/// Config entries, of which the router needs the defaults. Edits go to the first resource of each kind.
+/// Two config entries: service defaults, and a router that depends on them. Only the first resource of each kind is edited.
 pub(super) fn config_entries() -> Vec<Resource> {
     let route =
         json!({"Match": {"HTTP": {"PathPrefix": "/admin"}}, "Destination": {"NumRetries": 2}});

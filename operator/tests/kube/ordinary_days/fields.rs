@@ -1,4 +1,4 @@
-//! The good edits: the table in `fields.yaml`, and the test that it covers the schemas of the CRDs.
+//! The valid edits: the table in `fields.yaml`, and the test that it covers the schemas of the CRDs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -19,7 +19,7 @@ const NOT_SIMULATED: [&str; 4] = [
     "ConsulSnapshotSchedule",
 ];
 
-/// By the kind of the resource.
+/// The tables of `fields.yaml`, by the kind of the resource.
 static TABLES: LazyLock<BTreeMap<String, Table>> =
     LazyLock::new(|| serde_yaml::from_str(include_str!("fields.yaml")).unwrap());
 
@@ -33,14 +33,14 @@ struct Table {
     excluded: BTreeMap<String, Reason>,
 }
 
-/// Why a field is no ordinary edit.
+/// Why a field is excluded from the simulated edits.
 #[derive(Deserialize)]
 enum Reason {
-    /// It can only be set when the resource is created.
+    /// The field can only be set when the resource is created.
     Immutable,
-    /// It is a person's decision after a failure.
+    /// The field confirms a manual recovery after a failure.
     Recovery,
-    /// It needs a second datacenter.
+    /// The field needs a second datacenter.
     SecondDatacenter,
 }
 
@@ -83,7 +83,7 @@ impl Edit {
         merge(&mut spec, &patch(&Value::Null));
         merge(&mut spec, &patch(&self.value));
 
-        // A parent that was only there for the removed field goes with it.
+        // Also remove the parent object if it is now empty.
         if let Some((parent, _)) = self.path.split_once('.')
             && spec[parent] == json!({})
         {
@@ -225,7 +225,7 @@ fn a_new_field_within_a_listed_one_needs_values() {
     );
 }
 
-/// A seed draws again after an invalid edit, so a value that is never valid would not be tested.
+/// The simulation skips invalid edits, so a value that is never valid would go untested.
 #[test]
 fn every_value_is_a_valid_edit_of_a_default_cluster() {
     let spec = json!({"servers": 3});

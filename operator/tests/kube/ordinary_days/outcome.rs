@@ -1,4 +1,4 @@
-//! What a chart has led to, in a form that does not depend on the way there.
+//! The final state of an installation, normalized so that it does not depend on the order of edits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::script::Chart;
 use crate::fake_kube::{PLACE, World};
 
-/// Fields that differ between any two installations, with everything in them.
+/// Fields that differ between any two installations. They are ignored, including their children.
 const UNIQUE: &[&str] = &[
     // Kubernetes assigns these.
     "controller-revision-hash",
@@ -32,9 +32,9 @@ const UNIQUE: &[&str] = &[
     "consulcluster.dev/token",
 ];
 
-/// Fields that show a cluster's past, with everything in them.
+/// Fields that depend on a cluster's history. They are ignored, including their children.
 const HISTORIC: &[&str] = &[
-    // Kubernetes refuses changes. The claims themselves are compared.
+    // Immutable in Kubernetes. The claims themselves are compared instead.
     "volumeClaimTemplates",
     // Kubernetes counts the changes of a DaemonSet's template.
     "deprecated.daemonset.template.generation",
@@ -57,7 +57,7 @@ const REVISION_PREFIX: &str = "demo-config-";
 
 const ROLE: &str = "consulcluster.dev/role";
 
-/// Limit for the report of a failed seed.
+/// Maximum number of differences to report for a failed seed.
 const DIFFERENCES_MAX: usize = 20;
 
 /// Every value of the objects in Kubernetes and Consul, and of the files that the agents have loaded, by its path.
@@ -73,7 +73,7 @@ impl Outcome {
             }
             let mut path = format!("{plural}/{}", without_hash(name));
             if name.starts_with(REVISION_PREFIX) {
-                // Numbered within its role, so that the ConfigMap of an old revision shows.
+                // Number these within each role, so that a leftover ConfigMap of an old revision shows up as a difference.
                 let role = object["metadata"]["labels"][ROLE].to_string();
                 let count = revisions.entry(role.clone()).or_insert(0);
                 *count += 1;
@@ -161,7 +161,7 @@ fn is_left_over(world: &World, plural: &str, object: &Value) -> bool {
         "persistentvolumeclaims" => world
             .get("pods", name.trim_start_matches("data-"))
             .is_none(),
-        // The operator's own, when the spec names another one.
+        // The operator's default ServiceAccount, after the spec has named another one.
         "serviceaccounts" => name == PLACE.1 && spec["serviceAccountName"].is_string(),
         // Credentials, after the last client is gone or all security features are off.
         "secrets" if name == "demo-security" => !is_mounted("demo-server-secure"),

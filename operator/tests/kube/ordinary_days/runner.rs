@@ -1,4 +1,4 @@
-//! Plays days on a fake Kubernetes with an operator, and checks the rules that must hold all the time.
+//! Runs simulated days on a fake Kubernetes with an operator, and checks the invariants continuously.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -15,10 +15,10 @@ use super::fields::admit;
 use super::script::{Action, DISTURBED_SECONDS_MAX, Day, Mishap};
 use crate::fake_kube::{Cut, FakeKube, Looked, Objects, Outage, PLACE};
 
-/// Time without any progress after the last disturbance. It allows for one automatic retry after two minutes.
+/// Maximum time without progress after the last disturbance. It allows for one automatic retry after two minutes.
 const STANDSTILL_SECONDS_MAX: i64 = 200;
 
-/// Time for the longest good change after the last disturbance. A change of TLS restarts each agent several times.
+/// Maximum time for a valid change after the last disturbance. A change of TLS restarts each agent several times.
 const WORK_SECONDS_MAX: i64 = 2400;
 
 /// The longest pause between two reconciles while no object changes.
@@ -45,20 +45,20 @@ pub(super) struct Runner {
     pub(super) platform: FakeKube,
     pub(super) totals: Totals,
     operator: Operator,
-    /// The shortest time between two reconciles of the cluster. A slow operator misses short states, and costs less.
+    /// Minimum time between two reconciles of the cluster. A longer time skips short-lived states and makes the test faster.
     reaction_seconds: i64,
     start_of_day: Timestamp,
     /// The rest of the day's actions, in order.
     agenda: VecDeque<(i64, Action)>,
     /// The second of the day at which the last action or outage so far ends.
     disturbed_until: i64,
-    /// The second of the day at which the status of a resource last said something new.
+    /// The second of the day at which the status message of a resource last changed.
     last_progress: i64,
     /// Pods that a drain has yet to evict, and by how many seconds their next nodes are late.
     drains: BTreeMap<String, i64>,
-    /// Failures that wait until the cluster can spare a server, each with the choice of that server.
+    /// Failures to inject once the cluster can spare a server, each with a number that selects the server.
     mishaps: Vec<(usize, Mishap)>,
-    /// By name, with the time of the next reconcile.
+    /// The applied resources by name, with the time of their next reconcile.
     resources: BTreeMap<&'static str, (Resource, Timestamp)>,
     quorum: Quorum,
     story: Vec<String>,
@@ -75,7 +75,7 @@ struct Operator {
     restart: Option<(usize, i64)>,
     /// The objects before the last reconcile. Any change triggers the next one, as a watch does.
     watched: Objects,
-    /// Grows while nothing changes, which keeps a long wait cheap.
+    /// Time until the next periodic reconcile. It grows while nothing changes, which keeps long waits cheap.
     pause_seconds: i64,
     last_reconcile: Timestamp,
     is_steady: bool,
@@ -174,7 +174,7 @@ impl Runner {
         }
     }
 
-    /// What has happened, for a failed seed.
+    /// The log of the simulation, to print for a failed seed.
     pub(super) fn story(&self) -> String {
         self.story.join("\n")
     }
@@ -209,7 +209,7 @@ impl Runner {
         self.totals.simulated += world.now.duration_since(self.start_of_day);
     }
 
-    /// A token's Secret gets an edit of the cluster with the token's next periodic reconcile, which is due within a minute.
+    /// Runs the periodic reconciles, which are due within a minute. Only these propagate a cluster edit to a token's Secret.
     pub(super) async fn await_periodic_reconciles(&mut self) {
         self.platform.world().now += SignedDuration::from_secs(60);
         self.reconcile_resources().await;
@@ -370,7 +370,7 @@ impl Runner {
         }
     }
 
-    /// Lets one server fail, unless another one is down or about to stop: two failures would cost the quorum.
+    /// Injects the next failure of a server, unless another server is down or stopping: two failures would break the quorum.
     fn strike(&mut self) {
         if self.mishaps.is_empty() || self.second() >= DISTURBED_SECONDS_MAX {
             return;
@@ -424,7 +424,7 @@ impl Runner {
         true
     }
 
-    /// One reconcile, and at least one second of everything else.
+    /// Runs one reconcile, and advances the rest of the simulation by at least a second.
     async fn reconcile_cluster(&mut self) {
         let restart = self.operator.restart.take();
         self.platform.world().cut = restart.map(|(writes, _)| (writes, Cut::DiesAfter));
@@ -470,7 +470,7 @@ impl Runner {
         }
     }
 
-    /// Rule 25: nobody is called. Also adds the status and new Events to the story.
+    /// Checks rule 25: no resource becomes `Stalled`. Also adds the status and new Events to the story.
     fn check_status(&mut self, subject: &'static str, resource: &Value) {
         let events = std::mem::take(&mut self.platform.world().events);
         if !events.is_empty() {
@@ -489,7 +489,7 @@ impl Runner {
         );
     }
 
-    /// Drains honor the budget, so only the operator can cost the quorum.
+    /// Checks that the quorum is never lost. Drains honor the disruption budget, so only the operator could cause a loss.
     fn check_quorum(&mut self) {
         let voters = self.platform.world().agents.voters_anywhere();
         let now = self.now();
@@ -506,7 +506,7 @@ impl Runner {
         }
     }
 
-    /// Rule 24: what Kubernetes does only delays a good change.
+    /// Checks rule 24: disturbances in Kubernetes only delay a valid change.
     fn check_progress(&self) {
         let now = self.second();
         assert!(

@@ -1,4 +1,4 @@
-//! Draws from a seed what people and Kubernetes do, day by day. Pure.
+//! Generates from a seed the user's edits and the disturbances in Kubernetes, day by day. Pure.
 
 use serde_json::{Value, json};
 
@@ -8,8 +8,8 @@ use crate::fake_kube::Outage;
 use crate::security::unprotected;
 use crate::simulation::Random;
 
-/// Every disturbance of a day ends by this second, and the next day begins with a cluster at rest. So the delays of
-/// one pod cannot add up to the deadline of 600 s, after which `Stalled` is right.
+/// Every disturbance of a day ends by this second, and the next day begins with a steady cluster. So the delays of one pod cannot
+/// add up to the deadline of 600 s, after which `Stalled` would be correct.
 pub(super) const DISTURBED_SECONDS_MAX: i64 = 480;
 
 /// When disturbances begin. Most fall into a rollout, which takes about a minute.
@@ -24,7 +24,7 @@ const HOLDS: [&str; 3] = ["hibernate", "paused", "updatePolicy.pauseBefore"];
 /// Fields whose default depends on the cluster's past, so that removing one does not undo its edit.
 const STICKY_FIELDS: [&str; 4] = ["acl", "gossip", "image", "tls"];
 
-/// What a seed switches on.
+/// A kind of event that a seed can enable.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Feature {
     /// The first day begins without a cluster.
@@ -80,20 +80,20 @@ pub(super) enum Action {
         choice: usize,
         late_seconds: i64,
     },
-    /// The operator ends within a reconcile, after that many writes.
+    /// The operator crashes during a reconcile, after this many writes.
     RestartOperator {
         writes: usize,
         down_seconds: i64,
     },
     FailNextTransfer,
-    /// Happens to the server that `choice` selects, as soon as the cluster can spare one.
+    /// A failure of the server that `choice` selects, injected as soon as the cluster can spare one.
     Mishap {
         choice: usize,
         mishap: Mishap,
     },
 }
 
-/// A failure of one server that needs no person.
+/// A failure of one server that needs no manual intervention.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Mishap {
     UnreachableNode { volumes_move: bool },
@@ -101,12 +101,12 @@ pub(super) enum Mishap {
     DamagedVolume,
 }
 
-/// What happens between two times at which everything is at rest.
+/// The actions between two steady states.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Day {
     /// Whether a quarter of the certificates' lifetime passes before this day.
     pub(super) ages: bool,
-    /// With the second at which each one happens.
+    /// The actions, each with the second at which it happens.
     pub(super) actions: Vec<(i64, Action)>,
 }
 
@@ -115,7 +115,7 @@ pub(super) struct Day {
 pub(super) struct Chart {
     pub(super) spec: Value,
     pub(super) resources: Vec<Resource>,
-    /// Also those that only an earlier spec has named.
+    /// All dependencies so far, including those that only an earlier spec has named.
     dependencies: Vec<Dependency>,
 }
 
@@ -180,7 +180,7 @@ impl Script {
     }
 }
 
-/// There are few shapes, because each one is formed once and then forked.
+/// Picks the initial spec. There are only a few, because each is formed once and then forked.
 fn draw_shape(random: &mut Random) -> Value {
     match random.below(10) {
         0 => json!({"servers": 1}),
@@ -191,13 +191,13 @@ fn draw_shape(random: &mut Random) -> Value {
     }
 }
 
-/// The state while a script is drawn.
+/// The state of the script generator.
 struct Author {
     random: Random,
     features: Vec<Feature>,
     first_spec: Value,
     chart: Chart,
-    /// Fields of the cluster that an edit may take back.
+    /// Edited fields of the cluster that a later edit may revert.
     edited: Vec<&'static str>,
     day: Day,
 }

@@ -24,7 +24,8 @@ pub(super) enum Effect {
     FailsInClients,
 }
 
-/// Longer than the shortest trial, and shorter than the rollout of three servers.
+/// The time after which a `FailsLate` container exits: longer than the shortest trial, and shorter than a rollout to three
+/// servers.
 pub(super) const LATE_SECONDS: i64 = 22;
 
 #[derive(Debug, Clone)]
