@@ -58,14 +58,14 @@ fn the_manual_sequence_is_taken_in_order() {
 }
 
 #[test]
-fn one_server_alone_ends_without_the_flag() {
+fn a_single_server_ends_up_running_without_bootstrap() {
     let mut fake = Fake::new(desired(1, 0));
     assert!(fake.run(ROUNDS), "{:?}", fake.steps);
     assert_eq!((fake.formed, fake.flagged(), fake.voters()), (1, 0, 1));
 }
 
 #[test]
-fn servers_come_and_go_one_at_a_time() {
+fn servers_are_added_and_removed_one_at_a_time() {
     let mut fake = Fake::new(desired(3, 0));
     assert!(fake.run(ROUNDS));
     for servers in [5, 7, 5, 3, 1, 3] {
@@ -80,7 +80,7 @@ fn servers_come_and_go_one_at_a_time() {
 }
 
 #[test]
-fn a_new_configuration_reaches_everybody_leader_last() {
+fn a_new_configuration_reaches_all_agents_and_the_leader_last() {
     let mut fake = Fake::new(desired(3, 1));
     assert!(fake.run(ROUNDS));
     fake.steps.clear();
@@ -104,7 +104,7 @@ fn a_new_configuration_reaches_everybody_leader_last() {
 }
 
 #[test]
-fn no_server_changes_before_the_image_is_checked_and_the_dead_come_back() {
+fn no_server_is_updated_before_the_image_check_but_dead_servers_restart() {
     let mut fake = Fake::new(desired(3, 1));
     assert!(fake.run(ROUNDS));
     fake.steps.clear();
@@ -146,7 +146,7 @@ fn no_server_changes_before_the_image_is_checked_and_the_dead_come_back() {
 }
 
 #[test]
-fn everybody_killed_at_once_comes_back_as_the_same_cluster() {
+fn killing_all_agents_at_once_preserves_the_cluster() {
     for servers in [1, 3, 5] {
         let mut fake = Fake::new(desired(servers, 1));
         assert!(fake.run(ROUNDS));
@@ -158,7 +158,7 @@ fn everybody_killed_at_once_comes_back_as_the_same_cluster() {
 }
 
 #[test]
-fn scaled_down_while_everything_is_dead_still_finds_its_quorum() {
+fn a_scale_down_while_all_servers_are_dead_regains_its_quorum() {
     let mut fake = Fake::new(desired(3, 0));
     assert!(fake.run(ROUNDS));
     fake.kill_all();
@@ -351,7 +351,7 @@ proptest! {
     /// The fake checks every step. This test checks that the result is one cluster without
     /// `-bootstrap`.
     #[test]
-    fn after_faults_it_ends_steady_as_one_cluster(
+    fn after_faults_the_cluster_converges_as_one_cluster(
         servers in prop::sample::select(vec![1, 3, 5]),
         clients in 0..2i32,
         faults in prop::collection::vec((0..80usize, fault()), 0..6),
@@ -373,7 +373,7 @@ proptest! {
     /// From any state, a cluster hibernates, and it wakes with the same id and all committed
     /// entries, whatever is changed meanwhile.
     #[test]
-    fn after_faults_it_hibernates_and_wakes_as_the_same_cluster(
+    fn after_faults_the_cluster_hibernates_and_wakes_with_the_same_id(
         servers in prop::sample::select(vec![1, 3, 5]),
         clients in 0..2i32,
         faults in prop::collection::vec((0..80usize, fault()), 0..4),
@@ -410,13 +410,13 @@ proptest! {
             prop_assert_eq!(&fake.bootstrap, &before);
         }
         prop_assert_eq!(fake.voters(), fake.desired.servers);
-        prop_assert!(fake.lost().is_empty(), "acknowledged and lost");
+        prop_assert!(fake.lost().is_empty(), "an acknowledged write was lost");
     }
 
     /// The operator restarts after each step. The planner has no memory, so only the record can be
     /// stale.
     #[test]
-    fn one_bootstrap_only_whatever_round_it_is_restarted_in(servers in prop::sample::select(vec![1, 3, 5]), round in 0..60usize) {
+    fn an_operator_restart_in_any_round_causes_no_second_bootstrap(servers in prop::sample::select(vec![1, 3, 5]), round in 0..60usize) {
         let mut fake = Fake::new(desired(servers, 1));
         for _ in 0..round {
             fake.step();
@@ -662,7 +662,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 20_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn from_any_observation_the_rules_hold(
+    fn the_safety_rules_hold_for_any_observation(
         servers in prop::sample::select(vec![1usize, 3, 5, 7]),
         hibernate in prop::bool::weighted(0.3),
         copies in prop::bool::weighted(0.3),
@@ -698,7 +698,7 @@ proptest! {
                 let down = down && matches!(step, Step::ReplaceServer { .. });
                 let updated = matches!(step, Step::ReplaceServer { .. }) && agent(server).answers.is_some();
                 prop_assert!(!updated || hibernate || observed.image_check.is_none(), "the image is not checked: {step}");
-                prop_assert!(!updated || process.resize.is_none(), "it needs no restart: {step}");
+                prop_assert!(!updated || process.resize.is_none(), "restarted although a resize is possible: {step}");
                 prop_assert!(down || !votes || alone || good > (voters - leaves) / 2, "rule 4: {step}, {good} of {voters}");
             }
             Step::Resize { server } => {
@@ -715,25 +715,25 @@ proptest! {
                 prop_assert!(!hibernate || observed.servers.values().any(stuck), "checked before a hibernation");
             }
             Step::StopClients | Step::Hibernate { .. } => {
-                prop_assert!(hibernate, "nobody asked for it");
+                prop_assert!(hibernate, "stopped although spec.hibernate is false");
                 let whole = (0..servers).all(|n| agent(&name(n)).answers.is_some());
                 let begun = observed.hibernation.is_some();
-                prop_assert!(begun || (whole && observed.backup.is_none()), "not whole");
+                prop_assert!(begun || (whole && observed.backup.is_none()), "hibernates although a server is down or a backup is running");
                 let clients = observed.clients.values().any(|a| a.running().is_some());
                 prop_assert_eq!(clients, step == Step::StopClients, "clients stop first");
             }
             Step::StartCopy { .. } => {
                 prop_assert_eq!(&observed.copy, &CopyState::Due);
                 desired.copies_from = None;
-                prop_assert_eq!(plan(&desired, &observed), Step::Steady, "not whole");
+                prop_assert_eq!(plan(&desired, &observed), Step::Steady, "copies although the cluster is not steady");
             }
             Step::Steady => {
-                prop_assert!(!copies || observed.copy == CopyState::Done, "without its data");
+                prop_assert!(!copies || observed.copy == CopyState::Done, "steady before the data was copied");
                 prop_assert!(!hibernate && observed.hibernation.is_none(), "awake");
                 let running = (0..7).filter(|n| agent(&name(*n)).running().is_some()).count();
                 prop_assert_eq!(running, servers, "steady");
                 prop_assert_eq!(&observed.image_check, &None);
-                prop_assert!(observed.servers.values().all(|a| !a.flagged()), "steady with the flag");
+                prop_assert!(observed.servers.values().all(|a| !a.flagged()), "steady while a server has -bootstrap");
             }
             _ => {}
         }

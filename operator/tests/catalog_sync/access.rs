@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::world::typed;
 
 #[test]
-fn only_trusted_namespaces_reach_beyond_themselves() {
+fn only_trusted_namespaces_may_sync_outside_their_namespace() {
     let policy = Policy {
         is_enabled: true,
         trusted_namespaces: vec!["platform".to_owned()],
@@ -50,7 +50,7 @@ fn only_trusted_namespaces_reach_beyond_themselves() {
 }
 
 #[test]
-fn the_token_may_do_only_what_the_directions_need() {
+fn the_token_has_only_the_permissions_that_the_sync_directions_need() {
     let rules = |spec: serde_json::Value| acl_rules(&typed(&spec));
     assert_eq!(
         rules(json!({"toKubernetes": {}})),

@@ -109,7 +109,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn the_catalog_follows_kubernetes_and_never_loses_what_is_alive(events in vec(event(), 0..50)) {
+    fn the_catalog_converges_and_never_drops_a_live_instance(events in vec(event(), 0..50)) {
         let (mut kubernetes, mut catalog) = (Kubernetes::default(), Catalog::default());
         let mut sync = planner(OWNER, &kubernetes, KINDS.len());
         catalog.settle(&mut sync);
@@ -173,7 +173,7 @@ proptest! {
     }
 
     #[test]
-    fn services_follow_any_catalog_and_leave_those_of_others(
+    fn imported_services_follow_the_catalog_and_foreign_services_are_untouched(
         rounds in vec((any::<bool>(), btree_map(0..4_u8, btree_map((1..6_u8, 80..83_u16), any::<bool>(), 1..6), 0..4)), 1..5),
     ) {
         let mut namespace = Namespace::default();
@@ -224,7 +224,7 @@ fn a_transaction_changes_nothing_after_the_node_got_another_owner() {
 }
 
 #[test]
-fn large_services_are_split_into_slices_that_the_api_server_takes() {
+fn large_services_are_split_into_slices_within_the_api_limit() {
     let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
     let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
     let instances: Vec<String> = (0..1001)
@@ -243,7 +243,7 @@ fn large_services_are_split_into_slices_that_the_api_server_takes() {
 }
 
 #[test]
-fn a_service_beyond_the_size_limits_is_cut_and_reported() {
+fn a_service_beyond_the_size_limits_is_truncated_and_reported() {
     for (tag_bytes, expected) in [(16_000, 200..300), (17_000, 400..401)] {
         let mut object = service(0, 0);
         object["metadata"]["annotations"]["consul.hashicorp.com/service-tags"] =
@@ -261,7 +261,7 @@ fn a_service_beyond_the_size_limits_is_cut_and_reported() {
 }
 
 #[test]
-fn a_refused_registration_keeps_no_dead_pod_passing() {
+fn dead_pods_are_marked_critical_even_if_registrations_are_refused() {
     for is_full in [true, false] {
         let kubernetes = Kubernetes {
             services: [(0, 0)].into(),
@@ -289,7 +289,7 @@ fn a_refused_registration_keeps_no_dead_pod_passing() {
 }
 
 #[test]
-fn a_refused_change_of_a_service_does_not_hold_up_its_endpoints() {
+fn a_refused_service_change_does_not_block_its_endpoints() {
     let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
     let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
     let catalog = |tag: &str, status: &str| {
@@ -306,7 +306,7 @@ fn a_refused_change_of_a_service_does_not_hold_up_its_endpoints() {
 }
 
 #[test]
-fn health_needs_no_transaction_and_bad_news_goes_first() {
+fn health_updates_need_no_transaction_and_failures_are_sent_first() {
     let kubernetes = Kubernetes {
         services: [(0, 0)].into(),
         slices: [(0, (0, [(1, false), (2, true), (3, true)].into()))].into(),
@@ -373,7 +373,7 @@ fn a_removal_keeps_a_node_with_hidden_instances() {
 }
 
 #[test]
-fn new_services_do_not_hold_up_the_removal_of_a_dead_endpoint() {
+fn new_services_do_not_delay_the_removal_of_a_dead_endpoint() {
     let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
     let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
     let entry = |name: &str, status: &str| {
@@ -392,7 +392,7 @@ fn new_services_do_not_hold_up_the_removal_of_a_dead_endpoint() {
 }
 
 #[test]
-fn an_instance_with_an_invalid_port_holds_up_no_other() {
+fn an_instance_with_an_invalid_port_does_not_block_others() {
     let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
     let import = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
     let instances = [80, 70_000, -1].map(|port| format!("10.0.0.1 {port} passing"));

@@ -162,7 +162,7 @@ fn run(mut scenario: Scenario) {
 }
 
 #[test]
-fn every_scenario_ends_as_it_expects() {
+fn every_scenario_has_its_expected_result() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/catalog_sync/scenarios");
     let mut count = 0;
     for entry in std::fs::read_dir(directory).unwrap() {

@@ -151,7 +151,7 @@ impl Fake {
             .is_some_and(|f| f.cluster == Some(cluster));
         assert!(
             !concerns || self.clusters.get(&cluster).is_none_or(|c| voters(c) < 2),
-            "a cluster of several is set aside"
+            "the data of a cluster with several voters is set aside"
         );
         if let Some(node) = self.nodes.get_mut(name)
             && node
@@ -226,7 +226,7 @@ impl Fake {
             .is_some_and(|id| id >= Uuid::from_u128(1_000_000));
         assert!(
             folder.corrupt || stranger,
-            "data of {name} is moved aside that is in use"
+            "the data of {name} is moved aside while it is in use"
         );
         self.move_aside(name);
         if let Some(node) = self.nodes.get_mut(name) {

@@ -464,12 +464,12 @@ impl Fake {
             Step::Reload { agents } => panic!("{agents:?} have no live settings here"),
             Step::Resize { server } => panic!("{server} has no resources here"),
             Step::CheckRollback { role } => panic!("{role:?} have no rollout here"),
-            Step::StartCopy { from } => panic!("nobody asks for the data of {from} here"),
-            Step::TakeSnapshot { name } => panic!("nobody asks for the snapshot {name} here"),
+            Step::StartCopy { from } => panic!("unexpected copy from {from}"),
+            Step::TakeSnapshot { name } => panic!("unexpected snapshot {name}"),
             Step::CheckImage { image } | Step::CheckConfig { image } => {
                 let check = self.image_check.as_mut();
                 let check = check.filter(|check| check.image == *image);
-                let check = check.unwrap_or_else(|| panic!("nobody asks for {image}"));
+                let check = check.unwrap_or_else(|| panic!("unexpected check of {image}"));
                 assert_eq!(check.state, ImageCheckState::Due, "checked twice");
                 check.state = ImageCheckState::Running;
             }
@@ -487,13 +487,13 @@ impl Fake {
             Step::StartFirst(launch) => {
                 assert!(
                     launch.bootstrap && !self.state_anywhere(),
-                    "rule 2: the flag while there is state"
+                    "rule 2: -bootstrap is used although a server has data"
                 );
-                assert_eq!(self.flagged(), 0, "rule 1: a second flag");
+                assert_eq!(self.flagged(), 0, "rule 1: a second server uses -bootstrap");
                 assert_eq!(
                     self.bootstrap,
                     BootstrapState::Reserved(launch.name.clone()),
-                    "the flag without its reservation"
+                    "-bootstrap is used without a reservation"
                 );
                 self.start(launch);
             }
@@ -526,14 +526,14 @@ impl Fake {
                 let index = alone.last_log_index;
                 assert!(
                     self.go_on_alone(&alone.server, raft_id, index),
-                    "another log"
+                    "the survivor's log differs from the observed one"
                 );
             }
             Step::TransferLeader { from, to, .. } => self.transfer(from, to),
             Step::ForgetServer { server, leader } => self.forget(server, leader),
             Step::SetMinQuorum { leader, servers } => self.tell_min_quorum(leader, *servers),
             Step::RemoveGhost { server, .. } => {
-                panic!("{server} has no ghost: names are node ids here")
+                panic!("{server} cannot have a stale peer: this model uses names as node IDs")
             }
             Step::StopClient { client } => self.stop(client, true),
             Step::StopClients => self.stop_all(false),
@@ -543,7 +543,7 @@ impl Fake {
                 assert_eq!(clients, 0, "servers stop before their clients");
                 assert!(
                     self.hibernation.is_some() || self.is_whole(),
-                    "a cluster that is not whole hibernates"
+                    "the cluster hibernates although a voter is down or lagging"
                 );
                 self.hibernation = Some(Hibernation {
                     servers: *servers,
@@ -732,7 +732,7 @@ impl Fake {
     fn forget(&mut self, name: &str, leader: &str) {
         assert!(
             self.nodes.get(name).is_none_or(|n| n.run.is_none()),
-            "{name} runs and is forgotten"
+            "{name} is forced to leave while it is running"
         );
         if let Some(node) = self.nodes.get_mut(leader) {
             node.gossip.insert(name.to_owned(), GossipStatus::Left);

@@ -423,7 +423,7 @@ impl World {
             plural != "statefulsets"
                 || !controllers::has_flag(&object["spec"]["template"])
                 || self.agents.formed == 0,
-            "a set with the flag is made although a cluster was formed"
+            "a StatefulSet with -bootstrap is created although a cluster was formed"
         );
         self.objects
             .insert((plural.to_owned(), name.to_owned()), object.into());
@@ -445,14 +445,14 @@ impl World {
             }
             assert!(
                 !controllers::has_flag(&body["spec"]["template"]),
-                "the flag is applied"
+                "a template with -bootstrap is applied"
             );
             self.store(plural, name, body.clone());
             return ok(self.get(plural, name).unwrap());
         }
         assert!(
             !apply || !controllers::has_flag(&body["spec"]["template"]),
-            "the flag is applied"
+            "a template with -bootstrap is applied"
         );
 
         self.check_scaled(plural, name, body);
@@ -593,7 +593,10 @@ impl World {
                 &body["status"]["copied"]["phase"],
             ),
         ] {
-            assert!(!ended(before) || before == after, "what has ended goes on");
+            assert!(
+                !ended(before) || before == after,
+                "a terminal phase has changed"
+            );
         }
 
         self.version += 1;
@@ -775,7 +778,7 @@ impl World {
                     self.agents.tell_join(&pod, &to);
                 }
                 (None, Some(name)) => self.agents.tell_forget(name, &pod),
-                (None, None) => panic!("nobody answers {path}"),
+                (None, None) => panic!("the fake agent has no handler for {path}"),
             },
         }
         (StatusCode::OK, String::new())

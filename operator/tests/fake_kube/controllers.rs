@@ -139,7 +139,7 @@ impl World {
                 let object = self.next_pod(&set, number);
                 assert!(
                     !has_flag(&object) || has_flag(&set["spec"]["template"]),
-                    "the flag has returned"
+                    "a pod has -bootstrap although the template no longer does"
                 );
                 self.create_pod(&set, object);
             }

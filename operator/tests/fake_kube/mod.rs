@@ -450,13 +450,16 @@ impl World {
             .filter(|pod| self.may_form(pod))
             .map(|pod| pod["metadata"]["name"].clone())
             .collect();
-        assert!(flagged.len() <= 1, "the flag counts in {flagged:?}");
-        assert!(self.agents.flagged() <= 1, "two agents with the flag");
+        assert!(flagged.len() <= 1, "-bootstrap is effective in {flagged:?}");
+        assert!(self.agents.flagged() <= 1, "two agents run with -bootstrap");
         assert!(self.agents.formed <= 1, "a second cluster was formed");
         self.check_secrets();
         let status = &self.cluster()["status"];
         if status["phase"] == "Running" && !self.agents_gone() {
-            assert!(status["flagged"].is_null(), "steady with the flag");
+            assert!(
+                status["flagged"].is_null(),
+                "the phase is Running while a server has -bootstrap"
+            );
         }
     }
 

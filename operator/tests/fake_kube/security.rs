@@ -180,11 +180,11 @@ impl World {
         match method.as_str() {
             "POST" => drop(keys.insert(key)),
             "PUT" => {
-                assert!(keys.contains(&key), "a key that nobody knows is used");
+                assert!(keys.contains(&key), "a key is used before it is installed");
                 *primary = key;
             }
             "DELETE" => {
-                assert_ne!(key, *primary, "the key that is used is taken away");
+                assert_ne!(key, *primary, "the primary key is removed");
                 keys.remove(&key);
             }
             _ => {}

@@ -42,7 +42,7 @@ fn raise(platform: &FakeKube, key: &'static str, text: &'static str) {
 }
 
 #[tokio::test]
-async fn each_alarm_is_one_write_and_one_event_with_either_crd() {
+async fn each_alarm_causes_one_write_and_one_event_with_old_and_new_crds() {
     for unknown in [&[][..], &["alarms", "remedies", "reason"]] {
         let (platform, operator) = steady().await;
         platform.world().unknown_status_fields = unknown;
@@ -86,7 +86,7 @@ async fn each_alarm_is_one_write_and_one_event_with_either_crd() {
 }
 
 #[tokio::test]
-async fn a_status_of_an_older_operator_gets_the_lists_and_only_more_severe_alarms_are_new() {
+async fn after_an_upgrade_only_more_severe_alarms_are_reported_as_new() {
     let (platform, older) = steady().await;
     platform.world().unknown_status_fields = LISTS;
     raise(&platform, "foreign_cluster.a", "Once.");

@@ -108,7 +108,7 @@ impl Scene {
         assert_ne!(
             self.job()["spec"]["suspend"],
             true,
-            "a job that may not run has ended"
+            "a suspended Job cannot end"
         );
         let (kind, code, said) = match end {
             End::Saved(deleted) => {
@@ -416,7 +416,7 @@ async fn a_snapshot_waits_for_a_missing_or_unavailable_cluster() {
 
 /// The snapshot's Job would otherwise connect to the pods of another application.
 #[tokio::test]
-async fn a_snapshot_waits_while_the_service_belongs_to_somebody_else() {
+async fn a_snapshot_waits_while_the_service_has_another_owner() {
     let platform = FakeKube::new(json!({"servers": 1}));
     let service = json!({"metadata": {"name": "demo", "labels": {"app": "shop"}}});
     platform.world().store("services", "demo", service);
@@ -434,7 +434,7 @@ async fn a_snapshot_waits_while_the_service_belongs_to_somebody_else() {
 }
 
 #[tokio::test]
-async fn only_the_service_of_the_cluster_holds_a_snapshot_up_also_before_the_status_says_so() {
+async fn only_a_foreign_main_service_blocks_a_snapshot_even_before_the_status_shows_it() {
     for (name, wanted) in [("demo", "Pending"), ("demo-server", "Running")] {
         let scene = Scene::new(json!({"servers": 1})).await;
         let service = json!({"metadata": {"name": name, "labels": {"app": "shop"}}});
@@ -643,7 +643,7 @@ async fn snapshots_that_cannot_start_neither_block_their_schedule_nor_pile_up() 
 }
 
 #[tokio::test]
-async fn a_job_has_the_settings_of_the_spec_and_is_judged_by_its_agent() {
+async fn a_job_uses_the_spec_settings_and_only_its_agent_container_decides_the_result() {
     let jobs = json!({
         "annotations": {"sidecar.istio.io/inject": "false"},
         "env": [{"name": "HTTPS_PROXY", "value": "http://proxy:3128"}],
@@ -739,7 +739,7 @@ async fn a_snapshot_names_its_file_although_its_first_status_was_lost() {
 }
 
 #[tokio::test]
-async fn a_pod_that_runs_out_of_memory_says_so() {
+async fn an_oom_killed_pod_is_reported() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make(
         "ConsulSnapshot",
@@ -754,7 +754,7 @@ async fn a_pod_that_runs_out_of_memory_says_so() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_lacks_its_restore_expires_no_snapshot() {
+async fn no_snapshot_expires_while_the_initial_restore_is_incomplete() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make("ConsulSnapshotSchedule", "nightly", nightly(1));
     scene.pass(60);
@@ -807,7 +807,7 @@ async fn a_job_that_is_suspended_or_on_a_lost_node_does_not_block_its_schedule()
 }
 
 #[tokio::test]
-async fn the_job_of_a_snapshot_asks_for_encryption_and_meets_the_policies_of_its_cluster() {
+async fn a_snapshot_job_uses_kms_encryption_and_the_cluster_pod_settings() {
     let common = json!({"labels": {"team": "a"}});
     let scene = Scene::new(
         json!({"servers": 1, "commonMetadata": common, "podSecurityContext": {"runAsUser": 1000}}),

@@ -35,7 +35,7 @@ async fn with_a_copy() -> FakeKube {
 }
 
 #[tokio::test]
-async fn only_namespaces_that_ask_have_a_copy_and_foreign_ones_stay() {
+async fn only_labelled_namespaces_get_a_copy_and_foreign_config_maps_are_kept() {
     let platform = with_a_copy().await;
     ask(&platform, "leaves", "prod");
     ask(&platform, "taken", "prod");
@@ -93,7 +93,7 @@ async fn servers_use_a_new_ca_only_after_every_copy_has_had_it_for_the_delay() {
 }
 
 #[tokio::test]
-async fn a_stuck_copy_holds_up_a_rotation_only_while_its_namespace_asks() {
+async fn a_stuck_copy_blocks_a_rotation_only_while_its_namespace_is_labelled() {
     let platform = with_a_copy().await;
     let old = secret(&platform, "server.crt");
     platform.world().forbidden = "configmaps@shop";
@@ -124,7 +124,7 @@ async fn config_maps_are_maintained_without_the_permission_to_list_namespaces() 
 }
 
 #[tokio::test]
-async fn an_orphaned_config_map_is_adopted_but_no_copy() {
+async fn an_orphaned_config_map_is_adopted_but_copies_get_no_owner() {
     let platform = with_a_copy().await;
     let owners = platform.world().edit("configmaps", NAME)["metadata"]["ownerReferences"].take();
     rounds(&platform, 1).await;

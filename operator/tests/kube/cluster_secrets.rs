@@ -83,7 +83,7 @@ async fn a_lost_secret_is_rebuilt_without_disconnecting_agents() {
     assert_eq!(after["token"], before["token"]);
     assert!(after["signer.key"].is_string() && after["ca.crt"] != before["ca.crt"]);
     assert!(after["next-ca.crt"].is_null() && after["gossip-old.key"].is_null());
-    assert_eq!(pods(&platform), running, "nobody is restarted");
+    assert_eq!(pods(&platform), running, "no pod may restart");
     assert_eq!(security(&platform), full());
     // The rebuild happens only once.
     rest(&platform).await;
@@ -117,7 +117,10 @@ async fn the_quick_check_detects_a_lost_or_changed_secret() {
             }
             looks(1).await;
             let data = platform.world().get("secrets", rendered).unwrap()["data"].clone();
-            assert_eq!(data, kept, "{rendered} is as it was, changed: {changed}");
+            assert_eq!(
+                data, kept,
+                "{rendered} must be restored, changed: {changed}"
+            );
             looks(3).await;
         }
     }

@@ -74,7 +74,7 @@ fn spec() -> Value {
 }
 
 #[tokio::test]
-async fn every_object_has_it_from_its_creation() {
+async fn every_object_is_created_with_the_common_metadata() {
     let platform = FakeKube::new(spec());
     set_team(&platform, Some("a"));
     let operator = platform.operator();
@@ -89,7 +89,7 @@ async fn every_object_has_it_from_its_creation() {
 }
 
 #[tokio::test]
-async fn it_is_removed_before_the_first_pod_by_a_new_operator() {
+async fn a_restarted_operator_removes_common_metadata_before_the_first_pod_exists() {
     let platform = FakeKube::new(json!({"servers": 1}));
     set_team(&platform, Some("a"));
     platform.round(&platform.operator()).await;
@@ -102,7 +102,7 @@ async fn it_is_removed_before_the_first_pod_by_a_new_operator() {
 }
 
 #[tokio::test]
-async fn it_is_added_changed_and_removed_without_a_restart() {
+async fn common_metadata_is_added_changed_and_removed_without_a_restart() {
     let platform = settled(spec()).await;
     rest(&platform).await;
     let before = server_uids(&platform.world());
@@ -142,7 +142,7 @@ async fn changes_during_a_rollout_restart_no_server_twice() {
 }
 
 #[tokio::test]
-async fn specific_labels_win_and_those_of_others_stay() {
+async fn specific_labels_take_precedence_and_foreign_labels_are_kept() {
     let own = json!({"labels": {"team": "own"}});
     let platform = settled(json!({"servers": 1, "podMetadata": own, "service": own})).await;
     let claim = ("persistentvolumeclaims", "data-demo-server-0");

@@ -27,7 +27,7 @@ fn files(platform: &FakeKube) -> Value {
 }
 
 #[tokio::test]
-async fn a_mistake_reaches_no_server_and_all_of_them_can_restart() {
+async fn an_invalid_config_reaches_no_server_and_all_can_still_restart() {
     let start = settled(json!({"servers": 3, "extraArgs": ["-hcl=a = \"$(B)\""]})).await;
     for (field, mistake, why) in [
         ("config", json!({TYPO: "DEBUG"}), TYPO),
@@ -80,7 +80,7 @@ async fn no_server_has_a_key_that_its_image_does_not_know() {
 }
 
 #[tokio::test]
-async fn agents_get_the_configuration_without_a_check_where_there_can_be_none() {
+async fn the_config_is_applied_unchecked_if_jobs_are_forbidden() {
     let platform = settled(three()).await;
     platform.world().forbidden = "jobs";
     platform
@@ -92,7 +92,7 @@ async fn agents_get_the_configuration_without_a_check_where_there_can_be_none() 
 
 #[tokio::test]
 #[ignore = "make test-all"]
-async fn a_mistake_is_not_published_despite_a_fault_in_any_request() {
+async fn an_invalid_config_is_not_published_despite_a_fault_in_any_request() {
     let start = settled(three()).await;
     start.world().change("config", json!({TYPO: "DEBUG"}));
     with_a_fault_in_any_request(&start, async |platform, what| {

@@ -171,7 +171,7 @@ async fn a_config_entry_follows_its_resource() {
 }
 
 #[tokio::test]
-async fn manual_changes_are_put_back_or_reported() {
+async fn manual_changes_are_reverted_or_reported() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(1)).await;
     let spec = json!({"kind": "service-intentions", "name": "db", "entry": intention("allow")});
@@ -329,7 +329,7 @@ async fn a_restored_token_resource_keeps_its_token_and_a_copy_gets_another() {
 
 /// A role refers to its policies by ID, and its own index does not change when one is deleted.
 #[tokio::test]
-async fn a_role_gets_back_a_policy_that_was_deleted() {
+async fn a_role_is_relinked_to_a_recreated_policy() {
     let scene = Scene::new().await;
     scene.make(ObjectKind::Policy, "kv", json!({"rules": ""}));
     scene.make(ObjectKind::Role, "team", json!({"policies": ["KV", "kv"]}));
@@ -403,7 +403,7 @@ async fn a_token_is_renewed_before_it_expires() {
 }
 
 #[tokio::test]
-async fn an_object_of_somebody_else_is_only_taken_over_on_request() {
+async fn a_foreign_object_is_only_adopted_on_request() {
     let kind = ObjectKind::Policy;
     let scene = Scene::new().await;
     let by_hand = json!({"Name": "kv", "Rules": "acl = \"read\""});
@@ -504,7 +504,7 @@ async fn a_renamed_resource_takes_over_its_object_without_a_gap() {
 }
 
 #[tokio::test]
-async fn resources_say_what_their_cluster_lacks() {
+async fn resources_report_why_their_cluster_is_unusable() {
     let scene = Scene::with(unprotected(1)).await;
     scene.make(ObjectKind::Policy, "kv", json!({"rules": ""}));
     let (state, message) = synced(&scene.look(ObjectKind::Policy, "kv").await);
@@ -541,7 +541,7 @@ async fn resources_say_what_their_cluster_lacks() {
 }
 
 #[tokio::test]
-async fn objects_stay_when_their_resources_go_with_a_crd_or_with_the_cluster() {
+async fn consul_objects_are_kept_when_a_crd_or_the_cluster_is_deleted() {
     let kind = ObjectKind::ConfigEntry;
     let path = "/v1/config/service-defaults/web";
     for terminating_crd in ["consulconfigentries", "consulclusters", ""] {
@@ -567,7 +567,7 @@ async fn objects_stay_when_their_resources_go_with_a_crd_or_with_the_cluster() {
 }
 
 #[tokio::test]
-async fn a_protected_cluster_loses_an_object_only_after_a_confirmation() {
+async fn deletion_protection_requires_a_confirmation_to_delete_an_object() {
     let kind = ObjectKind::Policy;
     let scene = Scene::new().await;
     let exists = |name: &str| {
@@ -610,7 +610,7 @@ async fn a_protected_cluster_loses_an_object_only_after_a_confirmation() {
 
 /// An operator that is older than the CRDs cannot read every spec.
 #[tokio::test]
-async fn a_resource_that_cannot_be_read_goes_with_its_cluster() {
+async fn an_unparsable_resource_is_released_when_its_cluster_is_deleted() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(1)).await;
     scene.make(kind, "web", json!({"kind": "service-defaults"}));
@@ -631,7 +631,7 @@ async fn a_resource_that_cannot_be_read_goes_with_its_cluster() {
 }
 
 #[tokio::test]
-async fn an_invalid_entry_is_reported_in_the_agents_words() {
+async fn an_invalid_entry_is_reported_with_the_agents_error() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(1)).await;
     scene.make(kind, "web", json!({"kind": "service-default", "entry": {}}));

@@ -57,7 +57,7 @@ fn copied(platform: &FakeKube) -> Value {
 }
 
 #[tokio::test]
-async fn a_new_cluster_is_ready_after_its_data_was_copied_and_copies_no_more() {
+async fn a_new_cluster_copies_its_data_once_and_then_is_ready() {
     let platform = new_cluster();
     run_until(&platform, "starts", is_copying).await;
     let said = platform.world().condition("Ready");
@@ -111,7 +111,11 @@ async fn a_failed_copy_is_reported_and_tried_again_after_a_while() {
         let step = platform.round(&operator).await;
         assert!(step.as_ref().is_some_and(has_failed), "{step:?}");
     }
-    assert_eq!(requests(&platform), 1, "it is tried again at once");
+    assert_eq!(
+        requests(&platform),
+        1,
+        "the copy must not be retried immediately"
+    );
     {
         let job = jobs(&platform).pop().unwrap();
         let mut world = platform.world();
@@ -125,7 +129,7 @@ async fn a_failed_copy_is_reported_and_tried_again_after_a_while() {
 }
 
 #[tokio::test]
-async fn a_corrected_address_is_tried_at_once_and_a_removed_one_no_more() {
+async fn a_corrected_source_is_retried_at_once_and_a_removed_source_is_not() {
     let platform = new_cluster();
     end_copies(&platform, 1, "no such host");
     run_until(&platform, "fails", has_failed).await;
@@ -174,7 +178,7 @@ async fn a_missing_secret_is_named_and_waited_for() {
 }
 
 #[tokio::test]
-async fn servers_that_had_data_get_none_from_another_cluster() {
+async fn the_copy_is_skipped_if_the_servers_already_have_data() {
     let platform = FakeKube::new(three());
     let operator = platform.operator();
     assert!(platform.settle(&operator).await, "{}", platform.why());

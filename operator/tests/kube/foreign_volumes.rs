@@ -68,7 +68,7 @@ async fn restored_pods_are_stopped_and_a_move_survives_a_fault_in_any_request() 
 }
 
 #[tokio::test]
-async fn a_clone_replaces_a_restored_cluster_id_and_its_order_outlives_changes_of_the_spec() {
+async fn a_clone_gets_a_new_cluster_id_and_survives_spec_changes() {
     let platform = running_with_owner(Some("old/demo")).await;
     let old = platform.world().cluster()["status"]["clusterID"].clone();
     let (code, _) = codes(&platform, "old/demo").await;

@@ -59,7 +59,7 @@ async fn volumes_outlive_a_hibernation_with_a_fault_in_any_request() {
 }
 
 #[tokio::test]
-async fn a_cluster_wakes_as_it_was_before_it_takes_up_changes() {
+async fn a_cluster_resumes_unchanged_before_it_applies_spec_changes() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     assert!(platform.hibernate(&operator).await, "{}", platform.why());
@@ -127,7 +127,7 @@ async fn a_cluster_with_a_refused_setting_does_not_hibernate() {
 }
 
 #[tokio::test]
-async fn a_hibernated_cluster_reports_what_is_impossible_and_keeps_off_the_objects_of_others() {
+async fn a_hibernated_cluster_reports_problems_and_leaves_foreign_objects_alone() {
     let mut spec = unprotected(1);
     (spec["clients"], spec["clientDaemonSet"]) = (json!(1), json!(true));
     let platform = FakeKube::new(spec);

@@ -75,7 +75,7 @@ pub(crate) async fn rounds(platform: &FakeKube, count: usize) -> Option<Step> {
 }
 
 #[tokio::test]
-async fn a_check_of_each_role_comes_before_all_servers_and_clients() {
+async fn the_image_is_checked_for_each_role_before_any_agent_is_updated() {
     let platform = settled(json!({"servers": 3, "clients": 1})).await;
     platform.world().change("image", json!("agent:2"));
     // The first turn creates the pod of the check, and the second one ends it.
@@ -98,7 +98,7 @@ async fn a_check_of_each_role_comes_before_all_servers_and_clients() {
 }
 
 #[tokio::test]
-async fn no_server_changes_to_a_refused_image_and_everything_else_goes_on() {
+async fn a_refused_image_reaches_no_server_and_blocks_no_other_change() {
     let platform = settled(three()).await;
     platform.world().change("image", json!("bad"));
     // This alone would restart the servers.
@@ -112,7 +112,11 @@ async fn no_server_changes_to_a_refused_image_and_everything_else_goes_on() {
     let expected = "True ImageRefused: the servers keep agent:1 and are not updated to bad: ErrImagePull: not found";
     assert!(said.starts_with(expected), "{said}");
     assert!(platform.world().condition("Available").starts_with("True"));
-    assert_eq!(checks(&platform), 1, "of the configuration with the image");
+    assert_eq!(
+        checks(&platform),
+        1,
+        "one check covers both the configuration and the image"
+    );
     // A server that dies comes back with the old image, and others are added.
     platform.world().terminate("demo-server-1", false);
     platform.world().change("servers", json!(5));
@@ -128,7 +132,7 @@ async fn no_server_changes_to_a_refused_image_and_everything_else_goes_on() {
 }
 
 #[tokio::test]
-async fn the_agent_in_the_image_decides_whether_it_fits() {
+async fn the_report_of_the_new_agent_decides_whether_its_image_is_accepted() {
     let platform = settled(three()).await;
     let formats = json!({"Formats": {"raft_log": "2"}}).to_string();
     let config = "Config validation failed: /consul/config/agent.json:2:3: invalid config key x";
@@ -202,7 +206,7 @@ async fn a_revert_stops_no_server_before_the_former_revision_has_passed_a_check(
 
 /// A check that cannot run is no evidence against the image, and upgrades must remain possible.
 #[tokio::test]
-async fn servers_change_without_a_check_where_there_can_be_none() {
+async fn servers_are_updated_unchecked_if_the_check_is_forbidden_or_disabled() {
     let platform = settled(three()).await;
     platform.world().forbidden = "jobs";
     platform.world().change("image", json!("agent:2"));

@@ -105,12 +105,12 @@ async fn clusters_of_every_size_form_by_the_manual_sequence() {
             .iter()
             .filter(|write| *write == "POST statefulsets")
             .collect();
-        assert_eq!(made.len(), 1, "the flag is handed out once");
+        assert_eq!(made.len(), 1, "-bootstrap must be used only once");
     }
 }
 
 #[tokio::test]
-async fn events_tell_the_sequence_in_order() {
+async fn events_report_the_bootstrap_steps_in_order() {
     let platform = FakeKube::new(three());
     assert!(platform.settle(&platform.operator()).await);
     let events = platform.world().events.clone();
@@ -233,7 +233,7 @@ async fn manual_changes_of_the_stateful_set_are_reverted() {
 /// The volume of the first server is lost. No client write is lost while it is the only voter, and a recorded cluster is never
 /// bootstrapped again.
 #[tokio::test]
-async fn pod_0_deleted_with_its_volume_never_leads_to_a_second_cluster_beside_the_first() {
+async fn deleting_pod_0_with_its_volume_never_forms_a_second_cluster() {
     let stalled = Cell::new(0);
     before_every_round(3, async |platform, round| {
         let recorded = !platform.world().cluster()["status"]["clusterID"].is_null();
@@ -249,7 +249,7 @@ async fn pod_0_deleted_with_its_volume_never_leads_to_a_second_cluster_beside_th
         let text = world.condition("Stalled");
         assert!(
             recorded,
-            "round {round}: nothing was on record, and yet it stalls: {text}"
+            "round {round}: stalled although no cluster ID was recorded: {text}"
         );
         assert!(
             text.starts_with("True BootstrapDataLost") || text.starts_with("True QuorumLost"),
@@ -261,13 +261,13 @@ async fn pod_0_deleted_with_its_volume_never_leads_to_a_second_cluster_beside_th
     let stalled = stalled.get();
     assert!(
         stalled < 15,
-        "{stalled} rounds: the window in which there is one copy only is short"
+        "{stalled} rounds: the window with only one copy of the data must be short"
     );
 }
 
 /// The new resource has the same name and the old volumes, but another UID.
 #[tokio::test]
-async fn a_resource_made_again_adopts_its_volumes_without_a_bootstrap() {
+async fn a_recreated_resource_adopts_its_volumes_without_a_bootstrap() {
     let platform = settled(three()).await;
     platform.world().delete_cluster();
     platform.world().events.clear();
@@ -284,7 +284,7 @@ async fn a_resource_made_again_adopts_its_volumes_without_a_bootstrap() {
             .events
             .iter()
             .any(|event| event == "StartFirstServer"),
-        "the flag was handed out again"
+        "a server was started with -bootstrap again"
     );
 }
 
@@ -296,7 +296,11 @@ async fn a_request_that_times_out_does_not_stall_a_cluster() {
     assert!(platform.settle(&operator).await);
     platform.world().change("image", json!("agent:2"));
     platform.world().cut = Some((0, Cut::TimedOut));
-    assert_eq!(platform.round(&operator).await, None, "it did not fail");
+    assert_eq!(
+        platform.round(&operator).await,
+        None,
+        "the round should have failed"
+    );
     let text = platform.world().condition("Stalled");
     assert!(text.starts_with("False"), "{text}");
     assert!(platform.settle(&operator).await, "{}", platform.why());
@@ -352,7 +356,7 @@ async fn a_first_server_that_cannot_start_recovers_when_its_image_is_fixed() {
 
 /// OpenShift refuses pods that choose their user. The status names the field that changes it.
 #[tokio::test]
-async fn a_cluster_that_openshift_refuses_forms_after_the_change_that_its_status_names() {
+async fn a_cluster_refused_by_openshift_forms_after_applying_the_suggested_fix() {
     let platform = FakeKube::new(three());
     platform.world().is_openshift = true;
     let operator = platform.operator();
@@ -367,7 +371,7 @@ async fn a_cluster_that_openshift_refuses_forms_after_the_change_that_its_status
 }
 
 #[tokio::test]
-async fn servers_come_and_go_by_two() {
+async fn servers_scale_up_and_down_in_steps_of_two() {
     let platform = FakeKube::new(three());
     let operator = platform.operator();
     assert!(platform.settle(&operator).await);
@@ -386,7 +390,7 @@ async fn servers_come_and_go_by_two() {
 /// With two servers the budget allows no eviction, because the quorum needs both voters. The test scales up and down, and drains
 /// every pod in every round.
 #[tokio::test]
-async fn a_drain_while_servers_are_two_does_not_take_the_quorum() {
+async fn a_drain_with_two_servers_does_not_break_the_quorum() {
     let platform = settled(json!({"servers": 1})).await;
     let operator = platform.operator();
     for servers in [3, 1] {
@@ -420,7 +424,7 @@ async fn a_drain_while_servers_are_two_does_not_take_the_quorum() {
 
 /// The second of three servers never responds and cannot be evicted with a budget of 0.
 #[tokio::test]
-async fn a_silent_server_is_replaced_while_there_are_two() {
+async fn an_unresponsive_server_is_replaced_while_only_two_exist() {
     let platform = settled(json!({"servers": 1})).await;
     let operator = platform.operator();
     platform.world().change("servers", json!(3));
@@ -445,7 +449,7 @@ async fn a_silent_server_is_replaced_while_there_are_two() {
 
 /// `MinQuorum` is a majority of the servers, or the value in the spec. Manual changes are reverted.
 #[tokio::test]
-async fn autopilot_keeps_a_majority_of_the_servers_that_are_wanted() {
+async fn autopilot_min_quorum_follows_the_desired_server_count() {
     let platform = FakeKube::new(three());
     let operator = platform.operator();
     let bound = async |servers: u32| {
@@ -528,7 +532,7 @@ async fn agents_are_asked(spec: Value, secrets: usize) {
 
     assert!(
         reads("1").await > secrets,
-        "nothing is known of this version"
+        "an unseen resource version needs a full reconcile"
     );
     for _ in 0..10 {
         assert_eq!(reads("1").await, secrets);
@@ -600,7 +604,7 @@ async fn the_budget_can_be_turned_off() {
 }
 
 #[tokio::test]
-async fn volumes_grow_by_their_claims_and_nobody_is_restarted() {
+async fn volumes_are_expanded_without_restarting_pods() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     platform.world().writes.clear();

@@ -166,7 +166,7 @@ async fn bad_change_stops_at_max_unavailable_and_is_rolled_back() {
 }
 
 #[tokio::test]
-async fn second_bad_change_does_not_take_the_first_ones_node_for_full() {
+async fn node_is_not_marked_full_because_of_an_earlier_bad_change() {
     let platform = with_nodes(3).await;
     platform.world().change("updatePolicy", json!({}));
     let mut pods = with_cpu(MANY_CPUS);
@@ -509,7 +509,7 @@ async fn agent_that_was_unavailable_before_a_change_does_not_fail_it() {
 }
 
 #[tokio::test]
-async fn no_agent_is_excused_when_none_is_ready() {
+async fn no_node_is_marked_unavailable_if_no_agent_is_ready() {
     let platform = with_nodes(2).await;
     {
         let mut world = platform.world();
@@ -568,7 +568,7 @@ async fn pause_before_updating_holds_node_agents() {
 }
 
 #[tokio::test]
-async fn pause_in_the_middle_of_an_update_does_not_claim_to_hold_it() {
+async fn pause_does_not_stop_a_daemon_set_update_that_has_begun() {
     let platform = with_nodes(6).await;
     platform.world().change("clientPods", with_cpu("200m"));
     Timeline::new(&platform)

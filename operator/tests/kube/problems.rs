@@ -53,7 +53,7 @@ fn content(platform: &FakeKube, plural: &str, name: &str) -> [Value; 3] {
 }
 
 #[tokio::test]
-async fn a_volume_that_may_not_grow_holds_up_nothing_else() {
+async fn a_volume_that_cannot_grow_blocks_nothing_else() {
     let platform = settled(three()).await;
     settle(&platform).await;
     assert!(problems(&platform).starts_with("True AllApplied"));
@@ -100,7 +100,7 @@ async fn a_size_below_that_of_the_volumes_is_reported() {
 }
 
 #[tokio::test]
-async fn objects_of_others_are_neither_changed_nor_deleted() {
+async fn foreign_objects_are_neither_changed_nor_deleted() {
     let platform = FakeKube::new(json!({"servers": 3, "networkPolicy": true}));
     let needed = [
         ("services", "demo"),
@@ -146,7 +146,7 @@ async fn objects_of_others_are_neither_changed_nor_deleted() {
 }
 
 #[tokio::test]
-async fn the_cluster_gets_its_object_when_the_other_one_is_gone() {
+async fn an_object_is_created_once_the_foreign_object_is_deleted() {
     let platform = FakeKube::new(three());
     store_foreign(&platform, "services", "demo");
     settle(&platform).await;
@@ -192,7 +192,7 @@ async fn no_server_starts_without_an_object_that_it_needs() {
 }
 
 #[tokio::test]
-async fn clients_that_are_impossible_do_not_hold_up_servers() {
+async fn a_foreign_client_stateful_set_does_not_block_the_servers() {
     let platform = FakeKube::new(json!({"servers": 1, "clients": 2}));
     store_foreign(&platform, "statefulsets", "demo-client");
     let before = content(&platform, "statefulsets", "demo-client");
@@ -253,7 +253,7 @@ async fn a_new_server_does_not_get_the_volume_of_another_application() {
 }
 
 #[tokio::test]
-async fn an_object_that_a_policy_forbids_holds_up_nothing_else() {
+async fn an_object_forbidden_by_a_policy_blocks_nothing_else() {
     let platform = settled(three()).await;
     settle(&platform).await;
     platform.world().forbidden = "networkpolicies";
@@ -334,7 +334,7 @@ async fn a_port_that_is_no_longer_served_is_removed_from_the_services() {
 }
 
 #[tokio::test]
-async fn the_remedy_for_a_claim_with_a_bad_class_keeps_it_from_returning() {
+async fn the_remedy_for_an_unbound_claim_recreates_it_with_the_new_storage_class() {
     let platform = settled(json!({"servers": 3, "storage": {"storageClassName": "typo"}})).await;
     crate::security::rest(&platform).await;
     let pod = "demo-server-0";

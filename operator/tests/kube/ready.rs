@@ -56,7 +56,7 @@ async fn a_cluster_is_ready_with_its_node_agents_and_stays_so_while_nodes_come_a
 }
 
 #[tokio::test]
-async fn a_planned_restart_is_no_healing_and_an_outage_is_no_second_bootstrap() {
+async fn a_planned_restart_is_not_healing_and_an_outage_does_not_repeat_bootstrapped() {
     let platform = settled(three()).await;
     platform
         .world()
@@ -79,7 +79,7 @@ async fn a_planned_restart_is_no_healing_and_an_outage_is_no_second_bootstrap() 
 }
 
 #[tokio::test]
-async fn the_first_kill_for_memory_is_a_warning_and_in_the_status() {
+async fn the_first_oom_kill_is_reported_as_an_event_and_in_the_status() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     let ended = json!({"exitCode": 137, "reason": "OOMKilled", "finishedAt": platform.world().now});

@@ -74,7 +74,7 @@ async fn a_lost_quorum_is_recovered_once_with_the_code_in_the_condition() {
             let config = world.get("configmaps", "demo-config").unwrap();
             assert!(
                 config["data"]["recovery.json"].is_null(),
-                "the order is taken back"
+                "the recovery order must be removed afterwards"
             );
         }
         assert_ne!(codes[0], codes[1]);

@@ -29,7 +29,7 @@ async fn configure(platform: &FakeKube, operator: &Worker, config: Value, key: &
 }
 
 #[tokio::test]
-async fn a_new_log_level_reaches_every_agent_and_restarts_nobody() {
+async fn a_new_log_level_reaches_every_agent_without_a_restart() {
     let (platform, operator) = steady(json!({})).await;
     let before = pods(&platform);
     platform
@@ -59,7 +59,7 @@ async fn a_new_log_level_reaches_every_agent_and_restarts_nobody() {
 }
 
 #[tokio::test]
-async fn any_other_setting_restarts_every_agent() {
+async fn a_setting_that_is_not_reloadable_restarts_every_agent() {
     let (platform, operator) = steady(json!({"log_level": "DEBUG"})).await;
     let before = pods(&platform);
     let config = json!({"log_level": "INFO", "raft_trailing_logs": 5000});
@@ -174,7 +174,7 @@ fn former_label(template: &Value, config: &Value) -> String {
 }
 
 #[tokio::test]
-async fn an_upgrade_of_the_operator_and_a_later_reload_restart_nobody() {
+async fn an_operator_upgrade_and_a_later_reload_restart_no_agent() {
     let (platform, _) = steady(json!({"log_level": "DEBUG"})).await;
     {
         let mut world = platform.world();

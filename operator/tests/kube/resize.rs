@@ -183,7 +183,7 @@ async fn a_node_without_room_is_waited_for_and_then_the_server_restarts() {
 
 #[tokio::test]
 #[ignore = "make test-all"]
-async fn a_change_that_is_taken_back_half_way_restarts_no_server() {
+async fn a_resize_that_is_reverted_midway_restarts_no_server() {
     for resizing in [Resizing::InPlace, Resizing::Pending("Deferred")] {
         for count in [1, 2, 3, 5, 8] {
             let (platform, operator) = steady(3).await;

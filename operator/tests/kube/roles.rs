@@ -16,7 +16,7 @@ fn of_pods(platform: &FakeKube, pointer: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_role_has_its_settings_over_the_shared_ones_and_restarts_alone() {
+async fn role_settings_override_shared_ones_and_restart_only_that_role() {
     let tolerations = json!([{"key": "shared", "operator": "Exists"}]);
     let platform = settled(json!({
         "servers": 1, "clients": 1, "config": {"limits": {"rpc_rate": 1, "rpc_max_burst": 2}},

@@ -137,7 +137,7 @@ pub(crate) async fn edited(fields: Value) -> (FakeKube, Timeline) {
 }
 
 #[tokio::test]
-async fn a_check_that_is_refused_as_a_server_would_be_stops_none_and_goes_on_by_itself() {
+async fn a_check_blocked_by_a_missing_dependency_stops_no_server_and_resumes_by_itself() {
     for (fields, cause) in [
         (json!({"priorityClassName": MISSING}), "PriorityClass"),
         (json!({"serviceAccountName": MISSING}), "serviceaccount"),
@@ -272,7 +272,7 @@ async fn a_crash_after_its_turn_rolls_all_servers_back_until_a_retry() {
 }
 
 #[tokio::test]
-async fn a_reboot_a_lost_node_and_a_crash_of_an_unchanged_server_are_no_verdict() {
+async fn reboots_lost_nodes_and_crashes_of_unchanged_servers_do_not_fail_a_trial() {
     let harms: [fn(&mut World); 3] = [
         |world| world.agents.kill("demo-server-2"),
         |world| world.lose_node("demo-server-2"),
@@ -354,7 +354,7 @@ async fn a_pod_waits_ten_minutes_for_a_node_and_is_tried_again_when_one_appears(
 }
 
 #[tokio::test]
-async fn a_rollout_that_lacked_a_secret_for_its_sidecar_goes_on_when_that_appears() {
+async fn a_rollout_resumes_when_the_missing_secret_of_a_sidecar_appears() {
     let sidecar = json!({"name": "shipper", "image": "shipper:1", "env": missing_secret()});
     let (platform, mut timeline) =
         edited(json!({"sidecars": [sidecar], "updatePolicy": {"progressDeadlineSeconds": 20}}))
@@ -405,7 +405,7 @@ async fn the_only_server_gets_one_automatic_retry() {
 }
 
 #[tokio::test]
-async fn a_server_that_starts_late_is_not_rolled_back_any_more() {
+async fn a_server_that_starts_after_the_deadline_keeps_the_change() {
     let mut spec = unprotected(1);
     spec["env"] = missing_secret();
     spec["updatePolicy"] = json!({"checkImage": false, "progressDeadlineSeconds": 30});
@@ -430,7 +430,7 @@ async fn a_server_that_starts_late_is_not_rolled_back_any_more() {
 }
 
 #[tokio::test]
-async fn a_drain_late_in_a_long_trial_is_no_verdict() {
+async fn a_drain_late_in_a_long_trial_does_not_fail_it() {
     let policy = json!({"minReadySeconds": 120, "progressDeadlineSeconds": 30});
     let (platform, mut timeline) =
         edited(json!({"image": "agent:2", "updatePolicy": policy})).await;
@@ -443,7 +443,7 @@ async fn a_drain_late_in_a_long_trial_is_no_verdict() {
 }
 
 #[tokio::test]
-async fn an_unproven_change_is_taken_back_if_the_next_one_fails_its_check() {
+async fn an_unproven_change_is_rolled_back_if_the_next_one_fails_its_check() {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
     let is_on_trial = |world: &World| updated(world) == 1 && is_whole(world);
     timeline.until("the first turn", 60, is_on_trial).await;
@@ -614,7 +614,7 @@ async fn a_reload_ends_after_a_downgrade_to_release_0_4_0_and_an_upgrade() {
 }
 
 #[tokio::test]
-async fn a_trial_of_release_0_5_0_goes_on_without_a_further_restart_and_can_be_rolled_back() {
+async fn a_trial_of_release_0_5_0_continues_without_a_restart_and_can_be_rolled_back() {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
     let former =
         platform.world().get("statefulsets", "demo-server").unwrap()["spec"]["template"].clone();
@@ -802,7 +802,7 @@ async fn the_only_server_comes_back_if_an_unchecked_rollback_cannot_start() {
 }
 
 #[tokio::test]
-async fn a_crashing_change_that_is_retried_in_an_outage_stops_the_only_server_no_more() {
+async fn a_crashing_change_retried_in_an_outage_is_not_retried_again_on_a_single_server() {
     let platform = settled(unprotected(1)).await;
     platform.world().admission = Admission::FullQuota;
     platform.world().change("resources", resources("500m", 1));
@@ -845,7 +845,7 @@ async fn a_refused_initial_restore_stalls_the_cluster_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_server_that_loads_its_state_gets_no_advice_to_delete_the_others() {
+async fn a_slowly_loading_server_does_not_trigger_the_advice_to_delete_pods() {
     let (platform, mut timeline) =
         edited(json!({"image": "agent:2", "updatePolicy": {"progressDeadlineSeconds": 60}})).await;
     platform.world().load_seconds = 450;

@@ -81,7 +81,7 @@ fn has_event(platform: &FakeKube, reason: &str) -> bool {
 }
 
 #[tokio::test]
-async fn an_unchecked_mistake_reaches_one_server_and_its_revert_leaves_nothing_behind() {
+async fn an_unchecked_bad_edit_reaches_one_server_and_its_revert_leaves_nothing_behind() {
     let start = settled(unprotected(3)).await;
     start.world().admission = Admission::FullQuota;
     start
@@ -119,7 +119,7 @@ async fn an_unchecked_mistake_reaches_one_server_and_its_revert_leaves_nothing_b
 }
 
 #[tokio::test]
-async fn two_unchecked_mistakes_in_a_row_do_not_reach_two_servers() {
+async fn two_unchecked_bad_edits_in_a_row_do_not_reach_two_servers() {
     let start = settled(unprotected(3)).await;
     start
         .world()
@@ -156,7 +156,7 @@ async fn a_check_runs_where_a_limit_range_refuses_small_pods() {
 }
 
 #[tokio::test]
-async fn a_key_for_servers_fails_the_check_of_clients_or_reaches_one_of_them() {
+async fn a_server_only_key_fails_the_client_check_or_reaches_only_one_client() {
     let mut spec = unprotected(1);
     spec["clients"] = json!(3);
     let platform = settled(spec).await;
@@ -241,7 +241,7 @@ async fn an_operator_with_the_permissions_of_release_0_4_0_rolls_out_with_a_warn
 }
 
 #[tokio::test]
-async fn one_of_three_commands_at_once_deletes_a_volume() {
+async fn only_one_of_three_concurrent_replace_commands_deletes_a_volume() {
     let platform = settled(unprotected(3)).await;
     assert_eq!(replace_at_once(&platform, 3).await, 1);
     settle(&platform).await;
@@ -275,7 +275,7 @@ async fn voters_are_unknown_at_a_rate_limit_and_no_server_is_replaced() {
 }
 
 #[tokio::test]
-async fn a_change_that_works_in_one_server_reaches_no_other_before_its_turn_unless_somebody_asks() {
+async fn a_change_reaches_no_server_before_its_turn_unless_the_trial_is_skipped() {
     let platform = settled(unprotected(3)).await;
     let next_image = |ordinal| {
         let world = platform.world();
@@ -372,13 +372,15 @@ async fn an_edit_of_the_template_in_a_trial_stops_no_server_while_another_one_is
     let template = &mut world.edit("statefulsets", "demo-server")["spec"]["template"];
     template["metadata"]["annotations"]["edited"] = json!("by hand");
     world.turn();
-    let pod = world.get("pods", "demo-server-2").expect("it stays");
+    let pod = world
+        .get("pods", "demo-server-2")
+        .expect("the pod must not be deleted");
     assert_eq!(pod["spec"]["containers"][0]["image"], "agent:2");
     assert!(pod["metadata"]["deletionTimestamp"].is_null());
 }
 
 #[tokio::test]
-async fn the_repair_of_a_server_gives_no_turn_to_one_that_is_being_deleted() {
+async fn repairing_one_server_does_not_update_another_that_is_being_deleted() {
     let platform = settled(unprotected(3)).await;
     platform.world().agents.corrupt("demo-server-0");
     platform.world().kubelet_delay = 12;
@@ -421,7 +423,7 @@ async fn a_change_for_pods_without_their_stateful_set_stalls_with_remedies_that_
 }
 
 #[tokio::test]
-async fn a_configuration_that_outgrows_its_copies_gets_a_config_map_that_fits() {
+async fn a_very_large_configuration_still_fits_in_a_config_map() {
     let platform = settled(unprotected(1)).await;
     let services = json!([{"name": "web", "tags": ["x".repeat(150_000)]}]);
     platform
@@ -438,7 +440,7 @@ async fn a_configuration_that_outgrows_its_copies_gets_a_config_map_that_fits() 
 }
 
 #[tokio::test]
-async fn the_daemon_set_has_its_former_template_while_a_pod_fails_with_the_new_one() {
+async fn the_daemon_set_is_rolled_back_when_a_pod_fails_with_the_new_template() {
     let mut spec = unprotected(1);
     spec["clientDaemonSet"] = json!(true);
     let platform = settled(spec).await;
@@ -482,7 +484,7 @@ async fn the_daemon_set_has_its_former_template_while_a_pod_fails_with_the_new_o
 }
 
 #[tokio::test]
-async fn a_daemon_set_whose_template_fits_no_annotation_is_still_updated() {
+async fn a_daemon_set_whose_template_is_too_large_for_an_annotation_is_still_updated() {
     let mut spec = unprotected(1);
     spec["clientDaemonSet"] = json!(true);
     spec["env"] = json!([{"name": "LARGE", "value": "x".repeat(256 << 10)}]);

@@ -282,7 +282,10 @@ impl Simulation {
         .await;
         crate::ended(&self.platform, self.setting.shape.servers, "the end");
         let world = self.platform.world();
-        assert!(world.agents.lost().is_empty(), "acknowledged and lost");
+        assert!(
+            world.agents.lost().is_empty(),
+            "an acknowledged write was lost"
+        );
         for key in ["log_level", "enable_debug", "log_file"] {
             assert!(
                 world

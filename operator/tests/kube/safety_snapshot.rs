@@ -84,7 +84,7 @@ async fn another_image_and_a_scale_down_each_wait_for_one_snapshot() {
 }
 
 #[tokio::test]
-async fn a_failed_snapshot_holds_up_no_repair_and_both_remedies_work() {
+async fn a_failed_snapshot_blocks_no_repair_and_both_remedies_work() {
     let platform = scheduled().await;
     platform.world().change("servers", json!(1));
     let failed = json!({"phase": "Failed", "message": "there is no bucket"});
@@ -126,7 +126,7 @@ async fn a_bad_image_is_reverted_without_a_snapshot() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_refused_names_the_way_out() {
+async fn a_refused_snapshot_names_the_remedy() {
     let platform = scheduled().await;
     platform.world().forbidden = SNAPSHOTS;
     platform.world().change("servers", json!(1));

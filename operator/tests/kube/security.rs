@@ -44,7 +44,7 @@ pub(crate) async fn rest(platform: &FakeKube) {
         }
     }
     let message = platform.world().cluster()["status"]["security"].clone();
-    panic!("never at rest: {message}; {}", platform.why());
+    panic!("did not converge: {message}; {}", platform.why());
 }
 
 pub(crate) fn annotate(platform: &FakeKube, annotation: &str, value: &str) {
@@ -100,7 +100,11 @@ async fn an_old_cluster_is_unchanged_until_the_spec_enables_security() {
     }
     let before = pods(&platform);
     rest(&platform).await;
-    assert_eq!(pods(&platform), before, "a new operator restarts nobody");
+    assert_eq!(
+        pods(&platform),
+        before,
+        "a new operator must not restart any pod"
+    );
     assert!(platform.world().list("secrets").next().is_none());
     turn_on(&platform);
     rest(&platform).await;
@@ -176,7 +180,7 @@ async fn a_replaced_management_token_stays_revoked_after_a_restore_and_an_edit()
     let consul = platform.world().consul.clone();
     assert!(
         consul.has_token(&old) && !consul.is_management(&old),
-        "a leader would create a deleted one again"
+        "the old token must be revoked but kept, or a leader would recreate it"
     );
     rest(&platform).await;
     let new = token();
@@ -213,7 +217,7 @@ async fn a_restore_before_the_restarts_of_a_rotation_revives_no_token() {
 }
 
 #[tokio::test]
-async fn a_token_with_a_final_newline_waits_for_a_refused_edit_and_then_replaces_the_old_one() {
+async fn an_edited_token_with_a_trailing_newline_is_applied_once_a_refused_edit_is_reverted() {
     use base64::Engine as _;
     const NEW: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
     let platform = settled(json!({"servers": 1})).await;

@@ -30,7 +30,7 @@ fn service(platform: &FakeKube, name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_service_loses_what_only_its_former_type_allows() {
+async fn changing_the_service_type_removes_the_fields_of_the_old_type() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     rest(&platform, &operator).await;
@@ -62,14 +62,14 @@ async fn a_service_loses_what_only_its_former_type_allows() {
     fields.sort();
     assert_eq!(fields, ["clusterIP", "ports", "selector", "type"]);
     assert_eq!(spec["type"], "ClusterIP");
-    assert_eq!(spec["clusterIP"], address, "applications keep their way");
+    assert_eq!(spec["clusterIP"], address, "the cluster IP must not change");
     assert!(spec["ports"][0]["nodePort"].is_null());
     assert_eq!(closed["metadata"]["annotations"], json!({"cloud/b": "2"}));
     assert!(closed["metadata"]["labels"]["team"].is_null());
 }
 
 #[tokio::test]
-async fn the_service_for_dns_comes_and_goes_and_changes_its_address() {
+async fn the_dns_service_is_created_readdressed_and_removed() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     rest(&platform, &operator).await;
@@ -89,7 +89,7 @@ async fn the_service_for_dns_comes_and_goes_and_changes_its_address() {
 
 /// The disruption budget is still updated while the API server refuses a Service.
 #[tokio::test]
-async fn a_refused_service_holds_up_no_other_object() {
+async fn a_refused_service_blocks_no_other_object() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     rest(&platform, &operator).await;
@@ -127,7 +127,7 @@ async fn servers_whose_sidecar_fails_are_formed_and_replaced() {
 }
 
 #[tokio::test]
-async fn the_grpc_port_comes_and_goes_with_the_mesh() {
+async fn the_grpc_port_exists_only_while_the_mesh_is_enabled() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     rest(&platform, &operator).await;

@@ -485,16 +485,23 @@ impl Run {
         assert_eq!(
             looked,
             Looked::Step(Step::Steady),
-            "it never ends: {}",
+            "the cluster does not converge: {}",
             world.condition("Stalled")
         );
-        assert_eq!(world.agents.flagged(), 0, "the flag is still about");
+        assert_eq!(
+            world.agents.flagged(),
+            0,
+            "a server still runs with -bootstrap"
+        );
         assert_eq!(world.agents.formed, 1, "clusters formed");
         assert_eq!(world.agents.voters_anywhere(), self.servers, "voters");
         assert_eq!(world.list("pods").count(), self.servers, "pods");
         let majority = u32::try_from(self.servers / 2 + 1).unwrap();
-        assert_eq!(world.agents.min_quorum(), majority, "autopilot's bound");
-        assert!(world.agents.lost().is_empty(), "acknowledged and lost");
+        assert_eq!(world.agents.min_quorum(), majority, "autopilot's MinQuorum");
+        assert!(
+            world.agents.lost().is_empty(),
+            "an acknowledged write was lost"
+        );
         assert!(
             !world.agents.has_lost_address(),
             "Ready with a lost address"
@@ -599,7 +606,7 @@ fn safety_rules_hold_under_random_faults() {
         "seeds that break a rule, or never end: {broken:?}"
     );
     println!(
-        "{seeds} runs, {looks} looks, {writes} writes, no rule broken; faults: {}",
+        "{seeds} runs, {looks} reconciles, {writes} writes, no rule broken; faults: {}",
         kinds.join(", ")
     );
     assert!(

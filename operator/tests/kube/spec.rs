@@ -18,7 +18,7 @@ fn is_certified(platform: &FakeKube, name: &str) -> bool {
 }
 
 #[tokio::test]
-async fn settings_without_their_expected_effect_are_named() {
+async fn settings_that_cannot_take_effect_are_named_in_the_status() {
     let start = settled(json!({"servers": 3, "resources": {"limits": {"memory": "128Mi"}}})).await;
     let apart = |label: &str| {
         let term =

@@ -21,7 +21,7 @@ fn store_trial(world: &mut World, mut trial: Value) {
 }
 
 #[tokio::test]
-async fn a_trial_goes_on_without_a_further_restart_and_can_be_rolled_back() {
+async fn a_trial_continues_without_another_restart_and_can_be_rolled_back() {
     let (platform, _) = in_the_second_turn().await;
     let trial = serde_json::from_str(include_str!("upgrade/second-turn.json")).unwrap();
     store_trial(&mut platform.world(), trial);
@@ -32,7 +32,10 @@ async fn a_trial_goes_on_without_a_further_restart_and_can_be_rolled_back() {
     timeline.until("the rollout", 180, is_rolled_out).await;
     assert_eq!(updated(&platform.world()), 3);
     assert_eq!(server_uids(&platform.world())[1..], before[1..]);
-    assert!(!timeline.story().contains("demo-server-2"), "it had passed");
+    assert!(
+        !timeline.story().contains("demo-server-2"),
+        "demo-server-2 had already passed its trial"
+    );
 
     failing.world().crash("demo-server-2");
     let is_back = |world: &World| is_rolled_back(world) && updated(world) == 0;

@@ -196,7 +196,7 @@ async fn only_a_watch_that_stays_broken_is_reported_and_it_delays_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_that_is_deleted_during_an_outage_leaves_the_metrics() {
+async fn a_cluster_deleted_during_an_outage_is_removed_from_the_metrics() {
     let scene = Scene::start(formed().await).await;
     assert!(scene.metrics.text(true).contains("demo"));
 
@@ -250,7 +250,7 @@ async fn every_watch_recovers_in_a_simulation_of_faults() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_at_rest_has_one_full_reconcile_in_ten_minutes() {
+async fn an_idle_cluster_gets_one_full_reconcile_in_ten_minutes() {
     let scene = Scene::start(formed().await).await;
     // The status has the system's time, which is not paused.
     scene.platform.world().edit("consulclusters", "demo")["status"]["observedTime"] =

@@ -25,7 +25,7 @@ async fn next_snapshot(scene: &Scene) -> String {
 }
 
 #[tokio::test]
-async fn a_test_restores_the_newest_snapshot_once_and_has_no_access_to_the_cluster() {
+async fn a_restore_test_uses_the_newest_snapshot_once_without_cluster_access() {
     let (scene, first) = scene(json!({"minIntervalHours": 2})).await;
     assert_eq!(scene.schedule().await["restoreTest"]["phase"], "Running");
     let arguments = scene.arguments();
@@ -55,7 +55,7 @@ async fn a_test_restores_the_newest_snapshot_once_and_has_no_access_to_the_clust
 }
 
 #[tokio::test]
-async fn a_failed_test_stalls_the_schedule_until_another_one_succeeds() {
+async fn a_failed_restore_test_stalls_the_schedule_until_one_succeeds() {
     let (scene, _) = scene(json!({})).await;
     scene.schedule().await;
     scene.end(&End::Said("the snapshot is truncated or corrupt"));
@@ -78,7 +78,7 @@ async fn a_failed_test_stalls_the_schedule_until_another_one_succeeds() {
 }
 
 #[tokio::test]
-async fn a_file_that_the_retention_has_deleted_is_no_failed_test() {
+async fn a_file_deleted_by_retention_does_not_fail_the_restore_test() {
     let (scene, first) = scene(json!({})).await;
     scene.schedule().await;
     let second = next_snapshot(&scene).await;
@@ -107,7 +107,7 @@ async fn a_refused_job_is_reported() {
 }
 
 #[tokio::test]
-async fn a_suspended_test_gives_way_to_that_of_the_next_snapshot() {
+async fn a_suspended_restore_test_is_replaced_by_the_next_one() {
     let (scene, _) = scene(json!({})).await;
     scene.schedule().await;
     let job = scene.names("jobs").pop().unwrap();

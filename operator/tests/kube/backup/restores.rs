@@ -29,7 +29,11 @@ async fn agents_get_their_tokens_back_after_a_restore() {
     scene.platform.world().consul.forget_acls();
     scene.end(&End::Saved(&[]));
     assert_eq!(scene.restore("back").await["phase"], "Completed");
-    assert_ne!(version(), before, "no watch reports the restore");
+    assert_ne!(
+        version(),
+        before,
+        "the StatefulSet must change, to trigger a reconcile"
+    );
 
     // A restore with the agent's CLI triggers no watch, so the quick check must detect the missing tokens.
     quick_checks(1).await;
@@ -181,7 +185,7 @@ async fn a_stuck_restore_does_not_outlive_its_cluster() {
 }
 
 #[tokio::test]
-async fn a_later_restore_cancels_a_stuck_one_and_holds_back_one_that_waits() {
+async fn a_later_restore_cancels_a_stuck_one_and_a_pending_one_needs_confirmation() {
     let scene = with_stuck_restore().await;
     let spec = json!({"cluster": "demo", "source": {"snapshot": "missing"}});
     scene.make("ConsulRestore", "waiting", spec);
@@ -208,7 +212,7 @@ async fn a_later_restore_cancels_a_stuck_one_and_holds_back_one_that_waits() {
 }
 
 #[tokio::test]
-async fn the_cause_outlives_the_pod_that_is_deleted_at_the_time_limit() {
+async fn the_failure_cause_is_kept_when_the_pod_is_deleted_at_the_deadline() {
     let scene = with_stuck_restore().await;
     let cause = "persistentvolumeclaim keep not found";
     scene.pod(
