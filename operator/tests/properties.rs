@@ -392,7 +392,8 @@ proptest! {
         let before = fake.bootstrap.clone();
         // There is no hibernation record if all agents were already dead.
         let recorded = fake.hibernation.is_some();
-        for change in changes.iter().filter(|_| recorded) {
+        let changes = if recorded { changes } else { Vec::new() };
+        for change in &changes {
             strike(&mut fake, change);
         }
         fake.desired.hibernate = false;
@@ -540,7 +541,8 @@ fn agent() -> impl Strategy<Value = Agent> {
     let data = prop::sample::select(vec![RaftData::Absent, RaftData::Blank, RaftData::Present]);
     (process(), data, prop::option::of(answers())).prop_map(|(process, raft_data, answers)| {
         // Only running agents respond.
-        let answers = answers.filter(|_| matches!(process, Process::Running(_)));
+        let is_running = matches!(process, Process::Running(_));
+        let answers = if is_running { answers } else { None };
         Agent {
             process,
             raft_data,
@@ -595,7 +597,11 @@ fn observed() -> impl Strategy<Value = Observed> {
             bootstrap,
             servers,
             clients,
-            image_check: image_check.filter(|_| hibernation.is_none()),
+            image_check: if hibernation.is_none() {
+                image_check
+            } else {
+                None
+            },
             hibernation,
             backup,
             copy,
@@ -683,8 +689,8 @@ proptest! {
             }
             Step::StartServers(launches) | Step::StartClients(launches) => prop_assert!(launches.iter().all(|l| !l.bootstrap)),
             Step::StartAgain(launch) | Step::RestartDead(launch) => prop_assert!(!launch.bootstrap),
-            Step::Join { agent: one, to, .. } => {
-                if let (Some(a), Some(b)) = (agent(one).cluster(), agent(to).cluster()) {
+            Step::Join { agent: joiner, to, .. } => {
+                if let (Some(a), Some(b)) = (agent(joiner).cluster(), agent(to).cluster()) {
                     prop_assert_eq!(a, b, "rule 3");
                 }
             }

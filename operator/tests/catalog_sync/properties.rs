@@ -110,7 +110,8 @@ proptest! {
 
     #[test]
     fn the_catalog_converges_and_never_drops_a_live_instance(events in vec(event(), 0..50)) {
-        let (mut kubernetes, mut catalog) = (Kubernetes::default(), Catalog::default());
+        let mut kubernetes = Kubernetes::default();
+        let mut catalog = Catalog::default();
         let mut sync = planner(OWNER, &kubernetes, KINDS.len());
         catalog.settle(&mut sync);
         let foreign = json!({"ID": "db", "Service": "db", "Address": "10.9.9.9", "Port": 1, "Tags": ["k8s"]});
@@ -145,7 +146,8 @@ proptest! {
                     }
                 }
             }
-            let (after, alive) = (without_status(&catalog), kubernetes.expected());
+            let after = without_status(&catalog);
+            let alive = kubernetes.expected();
             let removed: Vec<_> = before.difference(&after).collect();
             prop_assert!(removed.iter().all(|it| !alive.contains_key(*it)), "{removed:?}");
             // No instance is removed while a live instance is still missing from the catalog.
@@ -182,7 +184,8 @@ proptest! {
             let kind = if has_cluster_ip { "ClusterIP" } else { "ExternalName" };
             let spec = typed(&json!({"toKubernetes": {"serviceType": kind, "port": 80}}));
             let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
-            let (mut catalog, mut expected) = (BTreeMap::new(), vec!["s0:1".to_owned()]);
+            let mut catalog = BTreeMap::new();
+            let mut expected = vec!["s0:1".to_owned()];
             for (id, instances) in services {
                 let line = |((host, port), healthy): (&(u8, u16), &bool)| {
                     format!("10.0.0.{host} {port} {}", if *healthy { "warning" } else { "critical" })

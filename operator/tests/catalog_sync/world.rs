@@ -68,7 +68,10 @@ impl Catalog {
             return Outcome::of_refusal(&response).unwrap();
         }
         let mut next = self.clone();
-        let results = operations.iter().map(|one| next.operate(one)).enumerate();
+        let results = operations
+            .iter()
+            .map(|operation| next.operate(operation))
+            .enumerate();
         let errors =
             results.filter_map(|(at, result)| Some(json!({"OpIndex": at, "What": result.err()?})));
         let errors: Vec<Value> = errors.collect();

@@ -90,7 +90,7 @@ impl Fake {
             .nodes
             .get(agent)
             .is_some_and(|node| node.gossip.is_empty());
-        if let Some(to) = leaders.next().filter(|_| is_alone) {
+        if is_alone && let Some(to) = leaders.next() {
             self.join(agent, &to);
         }
     }
@@ -218,7 +218,10 @@ impl Fake {
             .nodes
             .get(name)
             .is_some_and(|n| n.moved.iter().any(|t| t == token));
-        let Some(folder) = self.folder(name).filter(|_| !moved) else {
+        if moved {
+            return;
+        }
+        let Some(folder) = self.folder(name) else {
             return;
         };
         let stranger = folder

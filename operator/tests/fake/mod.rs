@@ -270,7 +270,10 @@ impl Fake {
             voters.map(|m| m.name.as_str()).eq([name])
         });
         let own = self.nodes.get(name).and_then(|node| node.run.as_ref());
-        own.filter(|_| !is_only_voter).is_some_and(|own| {
+        if is_only_voter {
+            return false;
+        }
+        own.is_some_and(|own| {
             if self.connections_last {
                 is_majority && own.late && !own.lost
             } else {
@@ -339,10 +342,11 @@ impl Fake {
         let mut observed = Observed {
             bootstrap: self.bootstrap.clone(),
             hibernation: self.hibernation.clone(),
-            image_check: self
-                .image_check
-                .clone()
-                .filter(|_| self.hibernation.is_none()),
+            image_check: if self.hibernation.is_none() {
+                self.image_check.clone()
+            } else {
+                None
+            },
             ..Observed::default()
         };
         for (name, node) in &self.nodes {
@@ -438,7 +442,11 @@ impl Fake {
             members,
             peers,
             node_id: name.to_owned(),
-            min_quorum: truth.filter(|_| leads).map(|c| c.min_quorum),
+            min_quorum: if leads {
+                truth.map(|c| c.min_quorum)
+            } else {
+                None
+            },
             ..Answers::default()
         }
     }
@@ -604,9 +612,9 @@ impl Fake {
         let mut pool: BTreeSet<String> = alive(&self.nodes[agent]);
         pool.extend::<BTreeSet<String>>(alive(&self.nodes[to]));
         pool.extend([agent.to_owned(), to.to_owned()]);
-        for one in &pool {
-            for other in pool.iter().filter(|other| *other != one) {
-                if let Some(node) = self.nodes.get_mut(one) {
+        for member in &pool {
+            for other in pool.iter().filter(|other| *other != member) {
+                if let Some(node) = self.nodes.get_mut(member) {
                     node.gossip.insert(other.clone(), GossipStatus::Alive);
                 }
             }
@@ -649,7 +657,10 @@ impl Fake {
         let run = self.nodes.get(name).and_then(|node| node.run.as_ref());
         // A server with a lost address is exempt from the rules, because only its restart restores the quorum.
         let is_lost = run.is_some_and(|run| run.lost);
-        for cluster in self.clusters.values().filter(|_| !is_lost) {
+        for cluster in self.clusters.values() {
+            if is_lost {
+                break;
+            }
             let voters: Vec<_> = cluster.config.iter().filter(|m| m.voter).collect();
             let Some(own) = voters
                 .iter()
@@ -723,7 +734,7 @@ impl Fake {
                 && self
                     .folder(to)
                     .is_some_and(|f| f.log >= self.clusters[&id].committed);
-            if let Some(cluster) = self.clusters.get_mut(&id).filter(|_| full) {
+            if full && let Some(cluster) = self.clusters.get_mut(&id) {
                 (cluster.leader, cluster.term) = (Some(to.to_owned()), cluster.term + 1);
             }
         }

@@ -110,7 +110,7 @@ impl Fake {
         let active: Vec<_> = voters.iter().filter(|m| self.takes_part(m)).collect();
         if active.len() <= voters.len() / 2 {
             let last = cluster.leader.take().or(cluster.deposed.take());
-            cluster.deposed = last.filter(|_| self.has_stale_leaders);
+            cluster.deposed = if self.has_stale_leaders { last } else { None };
         } else if !cluster
             .leader
             .as_ref()
@@ -183,11 +183,10 @@ impl Fake {
 
         for (name, status) in &gossip {
             let node = &self.nodes[name];
-            let Some(folder) = node
-                .folder
-                .as_ref()
-                .filter(|_| node.server && *status == GossipStatus::Alive && self.answers(name))
-            else {
+            if !node.server || *status != GossipStatus::Alive || !self.answers(name) {
+                continue;
+            }
+            let Some(folder) = &node.folder else {
                 continue;
             };
             if folder.cluster.is_some_and(|theirs| theirs != id) {

@@ -92,7 +92,7 @@ pub(super) fn has_other_controller(object: &Value, body: &Value) -> bool {
         owners.find(|owner| owner["controller"] == true)
     };
     match (controller(object), controller(body)) {
-        (Some(one), Some(other)) => one["uid"] != other["uid"],
+        (Some(live), Some(applied)) => live["uid"] != applied["uid"],
         _ => false,
     }
 }

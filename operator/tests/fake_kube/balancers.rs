@@ -13,7 +13,9 @@ fn address(service: &Value) -> &Value {
 impl World {
     /// Assigns an address to each load balancer without one, and cuts off the servers that advertise a different address.
     pub(super) fn turn_balancers(&mut self) {
-        let is_new = |one: &&Value| one["spec"]["type"] == "LoadBalancer" && address(one).is_null();
+        let is_new = |service: &&Value| {
+            service["spec"]["type"] == "LoadBalancer" && address(service).is_null()
+        };
         let new: Vec<_> = self.list("services").filter(is_new).map(name).collect();
         for service in new {
             self.version += 1;

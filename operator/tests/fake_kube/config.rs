@@ -31,7 +31,8 @@ pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// Why the agent of a pod refuses its arguments or these files.
 fn refusal(pod: &Value, files: &Value) -> Option<String> {
-    let (agent, config) = (&pod["spec"]["containers"][0], read(files, "agent.json"));
+    let agent = &pod["spec"]["containers"][0];
+    let config = read(files, "agent.json");
     let mut args = agent["args"].as_array().into_iter().flatten();
     let why = if config["log_level"] == BAD_LEVEL {
         format!("Invalid log level: {BAD_LEVEL}")
@@ -86,11 +87,11 @@ impl World {
             volume["configMap"]["name"].as_str().unwrap()
         });
         let key = ("configmaps".to_owned(), name.to_owned());
-        let old = self
-            .history
-            .front()
-            .filter(|_| !is_new)
-            .and_then(|old| old.get(&key));
+        let old = if is_new {
+            None
+        } else {
+            self.history.front().and_then(|old| old.get(&key))
+        };
         let Some(map) = old.or(self.objects.get(&key)) else {
             return json!({});
         };

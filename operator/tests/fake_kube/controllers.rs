@@ -113,12 +113,7 @@ impl World {
                 let gone =
                     set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete";
                 let claim = ("persistentvolumeclaims".to_owned(), format!("data-{pod}"));
-                if let Some(claim) = self
-                    .objects
-                    .get_mut(&claim)
-                    .filter(|_| gone)
-                    .map(Arc::make_mut)
-                {
+                if gone && let Some(claim) = self.objects.get_mut(&claim).map(Arc::make_mut) {
                     claim["metadata"]["deletionTimestamp"] = json!(START);
                 }
             }

@@ -55,11 +55,13 @@ impl World {
         let current = set["status"]["currentRevision"]
             .as_str()
             .filter(|name| self.revisions.contains_key(*name));
-        let (mut pod, revision) =
-            match current.filter(|_| partition(set).is_some_and(|first| ordinal < first)) {
-                Some(current) => (self.revisions[current].clone(), current.to_owned()),
-                None => (set["spec"]["template"].clone(), self.update_revision(set)),
-            };
+        let is_below_partition = partition(set).is_some_and(|first| ordinal < first);
+        let (mut pod, revision) = match current {
+            Some(current) if is_below_partition => {
+                (self.revisions[current].clone(), current.to_owned())
+            }
+            _ => (set["spec"]["template"].clone(), self.update_revision(set)),
+        };
         pod["metadata"]["name"] = json!(format!("{}-{ordinal}", name(set)));
         pod["metadata"]["labels"][HASH] = json!(revision);
         let image = &mut pod["spec"]["containers"][0]["image"];

@@ -223,8 +223,8 @@ impl World {
 pub(super) fn contains(value: &Value, part: &str) -> bool {
     match value {
         Value::String(text) => text.contains(part),
-        Value::Array(all) => all.iter().any(|one| contains(one, part)),
-        Value::Object(all) => all.values().any(|one| contains(one, part)),
+        Value::Array(all) => all.iter().any(|item| contains(item, part)),
+        Value::Object(all) => all.values().any(|field| contains(field, part)),
         _ => false,
     }
 }

@@ -15,8 +15,8 @@ fn defaults(platform: &FakeKube) -> Value {
     let pod = &world.get("pods", "demo-server-0").unwrap()["spec"];
     let agent = &pod["containers"][0];
     let env = agent["env"].as_array().unwrap().iter();
-    let delays = env.filter(|one| one["name"] == "AGENT_SHUTDOWN_DELAY");
-    let delays: Vec<_> = delays.map(|one| &one["value"]).collect();
+    let delays = env.filter(|variable| variable["name"] == "AGENT_SHUTDOWN_DELAY");
+    let delays: Vec<_> = delays.map(|variable| &variable["value"]).collect();
     json!([
         agent["resources"]["requests"]["cpu"],
         pod["topologySpreadConstraints"][0]["topologyKey"],

@@ -13,7 +13,7 @@ fn is_ready(platform: &FakeKube) -> bool {
 
 fn count(platform: &FakeKube, reason: &str) -> usize {
     let world = platform.world();
-    world.events.iter().filter(|one| *one == reason).count()
+    world.events.iter().filter(|event| *event == reason).count()
 }
 
 #[tokio::test]

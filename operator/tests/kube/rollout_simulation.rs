@@ -513,11 +513,11 @@ impl Simulation {
 #[tokio::test]
 async fn no_edit_reaches_an_agent_before_its_turn_and_bad_ones_are_undone() {
     let first = number("FIRST");
-    let found = FOUND.into_iter().filter(|_| first.is_none());
+    let found: &[u64] = if first.is_none() { &FOUND } else { &[] };
     let first = first.unwrap_or(0);
     let mut clusters = BTreeMap::new();
     let mut broken = Vec::new();
-    for seed in (first..first + number("SEEDS").unwrap_or(SEEDS)).chain(found) {
+    for seed in (first..first + number("SEEDS").unwrap_or(SEEDS)).chain(found.iter().copied()) {
         let mut random = Random(seed);
         let setting = Setting::draw(seed, &mut random);
         let (start, old_token) = match clusters.entry(setting.shape) {

@@ -151,11 +151,11 @@ impl Run {
 
     async fn round(&mut self) -> Looked {
         let first = if self.rivals { self.random.below(2) } else { 0 };
-        let one = &self.operators[first];
+        let active = &self.operators[first];
         let other = &self.operators[1 - first];
         let is_fresh =
             self.platform.world().sees_all() & !std::mem::take(&mut self.is_scaled_by_hand);
-        let looked = self.platform.round_beside(one, other).await;
+        let looked = self.platform.round_beside(active, other).await;
         self.check_config();
         if is_fresh && self.is_ready(&looked) {
             self.check_reached();
@@ -619,9 +619,12 @@ fn safety_rules_hold_under_random_faults() {
 #[ignore = "make test-all"]
 fn the_same_seed_gives_the_same_run() {
     for seed in [1, 2, 3] {
-        let one = simulate(seed, false);
-        let other = simulate(seed, false);
-        assert_eq!(one.story, other.story, "seed {seed}");
-        assert_eq!(one.platform.world().writes, other.platform.world().writes);
+        let first = simulate(seed, false);
+        let second = simulate(seed, false);
+        assert_eq!(first.story, second.story, "seed {seed}");
+        assert_eq!(
+            first.platform.world().writes,
+            second.platform.world().writes
+        );
     }
 }

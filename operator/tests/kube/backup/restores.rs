@@ -367,7 +367,9 @@ async fn variable_of_restore(scene: &Scene, name: &str) -> Value {
     scene.restore("back").await;
     let env = scene.job()["spec"]["template"]["spec"]["containers"][0]["env"].take();
     let mut env = env.as_array().unwrap().iter();
-    env.find(|one| one["name"] == name).unwrap().clone()
+    env.find(|variable| variable["name"] == name)
+        .unwrap()
+        .clone()
 }
 
 #[tokio::test]
