@@ -1,4 +1,4 @@
-//! Packs the web interface into the program: `ui/index.html` and everything in `ui/assets/`.
+//! Embeds the web UI in the binary: `ui/index.html` and everything in `ui/assets/`.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -18,9 +18,9 @@ fn main() {
     packed.expect("agent/ui has an index.html and a directory assets");
 }
 
-/// Writes `web_interface.rs` to the folder `to`: a list of each file's name and gzip, sorted by name.
+/// Writes `web_interface.rs` to the directory `to`: a list of each file's name and gzipped content, sorted by name.
 ///
-/// The same files give the same bytes, whatever their times and order on disk.
+/// The output is reproducible: it does not depend on file timestamps or directory order.
 fn pack(from: &Path, to: &Path) -> io::Result<()> {
     let mut names = vec!["index.html".to_owned()];
     list(from, "assets", &mut names)?;
@@ -39,7 +39,7 @@ fn pack(from: &Path, to: &Path) -> io::Result<()> {
     fs::write(to.join("web_interface.rs"), table)
 }
 
-/// Lists the files in and below a folder, by their paths below `root`. Hidden files, such as those of editors, are left out.
+/// Recursively lists the files in a directory, as paths relative to `root`. Hidden files, such as editor files, are skipped.
 fn list(root: &Path, folder: &str, names: &mut Vec<String>) -> io::Result<()> {
     for entry in fs::read_dir(root.join(folder))? {
         let entry = entry?;

@@ -1,4 +1,4 @@
-//! What the HTTP API needs from a node.
+//! The HTTP API's interface to a node.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -28,13 +28,14 @@ use agent_types::coordinate::Coordinate;
 
 use super::GaugeSource;
 
-/// Declares [`Api`] and implements it for [`Node`] by the methods of the same names. `in` names the part that has one.
+/// Declares [`Api`] and implements it for [`Node`] by delegating to the methods of the same names. `in X` delegates to the
+/// component that `node.X()` returns.
 macro_rules! api_of_node {
     (
         $(async fn $waits:ident(&self $(, $argument:ident: $of:ty)*) -> $later:ty $(, in $owner:ident)?;)*
         $(fn $answers:ident(&self $(, $given:ident: $type:ty)*) -> $now:ty $(, in $part:ident)?;)*
     ) => {
-        /// What the API needs from a node: methods of [`Node`] with the same names. Tests use a fake.
+        /// The methods of [`Node`] that the API uses. Tests use a fake.
         pub trait Api: Send + Sync + Sized + 'static {
             $(
                 #[doc = concat!("See `", stringify!($waits), "` of the node or its part.")]

@@ -23,10 +23,10 @@ pub(super) use headers::{
     BodyMeta, FILTERED_BY_ACLS, Headers, INDEX, effective, mark_filtered, set_leader_headers,
 };
 
-/// How a request reads, by its parameters and the agent's settings.
+/// The options of one read, derived from the request's parameters and the agent's settings.
 pub(super) struct Read {
     options: ReadOptions,
-    /// For `?cached`, on an endpoint that has it.
+    /// Set for `?cached`, if the endpoint supports it.
     cache: Option<CacheControl>,
     /// Whether the response has `X-Consul-Effective-Consistency`.
     has_effective: bool,
@@ -48,7 +48,8 @@ impl Read {
             has_effective: has_effective(query),
         };
         if is_cached(query) {
-            // As in Consul: the entries of these are refreshed in the background, so a client never gives up on one.
+            // As in Consul, these cache entries are refreshed in the background, so a client agent ignores `Cache-Control` and
+            // never expires them.
             let control = if settings.server {
                 params.cache_control
             } else {
@@ -56,6 +57,7 @@ impl Read {
             };
             read.use_cache(server, params, control);
         }
+
         let options = &mut read.options;
         let may_be_old = settings.discovery_max_stale;
         if !may_be_old.is_zero()
@@ -93,8 +95,8 @@ impl Read {
         }
         self.cache = Some(control);
         if has_own_state(server) && self.options.consistency == Consistency::Default {
-            // The state of a server is its cache, and the last contact with the leader its age. Within
-            // `stale-if-error` it does not try the leader, with which it has no contact.
+            // A server's own state serves as its cache, and the time since the last leader contact is the entry's age. Within
+            // `stale-if-error`, the server does not try the leader, since it has no contact with it.
             self.options.consistency = Consistency::Stale;
             let seconds = control
                 .max_age
@@ -126,7 +128,7 @@ impl Read {
         }
     }
 
-    /// The headers for what was found, with this index.
+    /// Builds the response headers for a result with this index.
     pub(super) fn headers<A: Api>(&self, server: &Server<A>, found: &Found, index: u64) -> Headers {
         let is_own = has_own_state(server) && self.options.consistency == Consistency::Stale;
         let age = if is_own {
@@ -154,7 +156,7 @@ fn has_own_state<A: Api>(server: &Server<A>) -> bool {
     server.settings().server && !server.is_remote_datacenter()
 }
 
-/// An answer with the addresses that this agent's clients can reach.
+/// Translates the addresses in an answer to WAN addresses, if that is enabled and the answer is from another datacenter.
 pub(super) fn translated<A: Api>(server: &Server<A>, mut answer: Answer) -> Answer {
     if server.settings().translate_wan_addrs && server.is_remote_datacenter() {
         translate::to_wan(&mut answer);
@@ -172,6 +174,7 @@ pub(super) fn read<'s, A: Api>(
         Ok(read) => read,
         Err(error) => return Either::Right(Either::Left(ready(Err(error)))),
     };
+
     if read.cache.is_some() {
         return Either::Right(Either::Right(Box::pin(async move {
             let found = read.find(server, &query).await?;
@@ -183,6 +186,7 @@ pub(super) fn read<'s, A: Api>(
             ))
         })));
     }
+
     let blocks = read.blocks();
     let has_effective = read.has_effective;
     let consistency = read.consistency();
@@ -192,6 +196,7 @@ pub(super) fn read<'s, A: Api>(
     } else {
         Either::Right(reply)
     };
+
     Either::Left(reply.map(move |reply| {
         let reply = reply?;
         let headers = Headers {
@@ -221,6 +226,7 @@ pub(super) async fn read_or_last_known<A: Api>(
     if cached.consistency() != Consistency::Default || !server.settings().use_cache {
         return read(server, params, query).await;
     }
+
     cached.cache = Some(CacheControl::default());
     cached.options.consistency = Consistency::Stale;
     let asks_leader = if cached.blocks() {
@@ -228,23 +234,25 @@ pub(super) async fn read_or_last_known<A: Api>(
     } else if has_own_state(server) {
         server.api().leader_address().await?.is_some()
     } else {
-        // Keeps the entry in the cache for an outage. Only the first lookup asks the servers.
+        // This read also keeps the entry cached for an outage. Only the first lookup reaches the servers.
         cached.find(server, &query).await?.known_leader
     };
-    // The cache may lack a write that the caller has just made.
+
+    // Prefer the leader, because the cache may lack a write that the caller has just made.
     if asks_leader {
         match read(server, params, query.clone()).await {
             Err(error) if error.status.is_server_error() => {}
             result => return result,
         }
     }
+
     let found = cached.find(server, &query).await?;
     let headers = cached.headers(server, &found, found.index(&query));
     let reply = found.reply(&query).await;
     Ok((reply.answer, headers.filtered(server, reply.filtered)))
 }
 
-/// Waits for a reply, but at most until the shutdown begins: a query may block for minutes.
+/// Waits for a reply, but fails when shutdown begins, because a query may block for minutes.
 ///
 /// Not an `async fn`, which would store the future twice while it waits.
 fn until_shutdown<'s, A: Api, T, F>(
@@ -299,7 +307,7 @@ fn options_without_wait<A: Api>(server: &Server<A>, params: &Params) -> Result<R
 
 /// Reads more data for a response, without blocking.
 ///
-/// Uses the consistency mode of the first read, so that this read does not lack what the first one found.
+/// Uses the consistency mode of the first read, so that this read does not miss data that the first one found.
 pub(super) async fn read_now<A: Api>(
     server: &Server<A>,
     params: &Params,
@@ -322,6 +330,7 @@ pub(super) fn options(
                 .map_err(|_| Error::bad_request(format!("Invalid max_stale value {text:?}")))?,
         ),
     };
+
     let stale = params.has("stale") || max_stale.is_some();
     let consistent = params.has("consistent");
     if consistent && (stale || params.has("cached")) {
@@ -330,6 +339,7 @@ pub(super) fn options(
             "Cannot specify ?{other} with ?consistent, conflicting semantics."
         )));
     }
+
     let consistency = match (stale, consistent) {
         (true, _) => Consistency::Stale,
         (_, true) => Consistency::Consistent,
@@ -344,9 +354,9 @@ pub(super) fn options(
     })
 }
 
-/// The index that a blocking query waits for, and the longest time, with jitter.
+/// Returns the index that a blocking query waits for, and its maximum wait time including jitter.
 ///
-/// Without `?index=` the time is zero, unless `always` is set.
+/// Without `?index=` the wait time is zero, unless `always` is set.
 pub(super) fn wait(
     settings: &Settings,
     random: &dyn Random,
@@ -367,7 +377,7 @@ pub(super) fn wait(
     Ok((min_index, wait + random.time_below(wait / JITTER_FRACTION)))
 }
 
-/// The longest time of a blocking query, without jitter.
+/// The maximum wait time of a blocking query, without jitter.
 pub(super) fn requested_wait(settings: &Settings, params: &Params) -> Result<Duration, Error> {
     let requested = match params.non_empty("wait") {
         None => Duration::ZERO,
@@ -380,7 +390,7 @@ pub(super) fn requested_wait(settings: &Settings, params: &Params) -> Result<Dur
     })
 }
 
-/// A blocking query may exceed its time limit by up to one part in this many. Consul's value.
+/// The maximum jitter of a blocking query is its wait time divided by this number, as in Consul.
 const JITTER_FRACTION: u32 = 16;
 
 /// Whether Consul's agents cache this read for `?cached`.
@@ -403,7 +413,7 @@ mod tests {
     use super::*;
     use crate::tests::settings;
 
-    /// Always the largest number.
+    /// A random source that always returns the largest number.
     struct Most;
 
     impl Random for Most {

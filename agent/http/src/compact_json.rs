@@ -1,7 +1,7 @@
-//! Writes the same bytes as `serde_json::to_writer`, faster, for the rows of lists and of keys.
+//! A faster JSON serializer for list and KV rows, with the same output as `serde_json::to_writer`.
 //!
-//! serde_json searches every field name for characters to escape, one byte at a time, and names are most of a row's JSON.
-//! Here they are copied. Texts that need escapes, numbers, and whatever else is rare are left to serde_json.
+//! serde_json scans every field name byte by byte for characters to escape, and names make up most of a row's JSON. This
+//! serializer copies them as they are. It delegates numbers, strings that need escaping and other rare values to serde_json.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -32,7 +32,8 @@ impl serde::ser::Error for Unsupported {
 type Written<T = ()> = Result<T, Unsupported>;
 type Never = Impossible<(), Unsupported>;
 
-/// In an array or object, it ends each member with a comma, and replaces the last one by the bracket.
+/// The serializer. It writes a comma after each member of an array or object, and replaces the last comma with the closing
+/// bracket.
 struct Writer<'a>(&'a mut Vec<u8>);
 
 impl Writer<'_> {
@@ -75,7 +76,7 @@ impl Writer<'_> {
     }
 }
 
-/// Without a branch for each byte, so that the compiler can use vector instructions.
+/// Whether a string needs JSON escaping. The loop is branch-free so that the compiler can vectorize it.
 fn needs_escapes(text: &[u8]) -> bool {
     let is_special = |byte: u8| (byte < b' ') | (byte == b'"') | (byte == b'\\');
     text.iter().fold(false, |any, byte| any | is_special(*byte))
@@ -161,7 +162,7 @@ impl Serializer for Writer<'_> {
 
     #[inline]
     fn serialize_struct(self, name: &'static str, _: usize) -> Written<Self> {
-        // serde_json's own types, such as `RawValue`, pose as structures with such a name.
+        // serde_json's special types, such as `RawValue`, serialize as structs whose name starts with `$`.
         if name.starts_with('$') {
             return Err(Unsupported);
         }

@@ -15,7 +15,7 @@ pub(super) struct Error {
 }
 
 impl Error {
-    /// 400.
+    /// Creates a 400 error.
     pub(super) fn bad_request(text: impl Into<Cow<'static, str>>) -> Self {
         Self {
             status: StatusCode::BAD_REQUEST,
@@ -23,7 +23,7 @@ impl Error {
         }
     }
 
-    /// 404.
+    /// Creates a 404 error.
     pub(super) fn not_found(text: impl Into<Cow<'static, str>>) -> Self {
         Self {
             status: StatusCode::NOT_FOUND,
@@ -31,7 +31,7 @@ impl Error {
         }
     }
 
-    /// 500. As in Consul, also for commands that the state machine refuses.
+    /// Creates a 500 error. As in Consul, this status is also used for commands that the state machine refuses.
     pub(super) fn internal(text: impl Into<Cow<'static, str>>) -> Self {
         Self {
             status: StatusCode::INTERNAL_SERVER_ERROR,
@@ -39,8 +39,8 @@ impl Error {
         }
     }
 
-    /// 413 for a body above the limit. `len` is its `Content-Length`, or the number of bytes read so far. `setting` allows
-    /// larger bodies, if one does.
+    /// Creates a 413 error for a body above the limit. `len` is its `Content-Length`, or the number of bytes read so far.
+    /// `setting` names the setting that raises the limit, if any.
     pub(super) fn too_large(len: u64, limit: usize, setting: Option<&str>) -> Self {
         let mut text = format!("Request body({len} bytes) too large, max size: {limit} bytes.");
         if let Some(setting) = setting {
@@ -84,7 +84,7 @@ impl From<Error> for Response {
         );
         let mut response = response::text(error.status, error.text.into_owned());
         if passes {
-            // Nothing was done: seconds after which another try makes sense.
+            // The request had no effect, so the client may retry after one second.
             response.set("Retry-After", Value::Number(1));
         }
         response

@@ -16,11 +16,11 @@ use agent_types::duration;
 /// Objects whose keys are data, and therefore keep their case.
 const DATA: [&str; 4] = ["meta", "nodemeta", "servicemeta", "taggedaddresses"];
 
-/// Fields that programs send back with an object that they have read.
+/// Index fields that clients send back with an object that they have read.
 const INDEXES: [&str; 2] = ["createindex", "modifyindex"];
 
-/// Decodes an object whose keys match in any case. `T` has lower-case field names. Also returns the unknown fields that
-/// have a value. `ignored` has the fields that Consul knows and that have no effect.
+/// Decodes an object with case-insensitive keys. `T` must have lower-case field names. Also returns the unknown fields that have
+/// a value. `ignored` lists fields that Consul accepts but that have no effect.
 ///
 /// # Errors
 /// 400 `Request decode failed: ...`.
@@ -31,7 +31,8 @@ pub(super) fn decode_with_unknown<T: DeserializeOwned>(
     parse_with_unknown(body, ignored).map_err(undecodable)
 }
 
-/// As [`decode_with_unknown`], but refuses these fields. For what grants access: a misspelt limit must not be dropped.
+/// Like [`decode_with_unknown`], but rejects unknown fields. Use it for objects that grant access, where a misspelled restriction
+/// must not be dropped silently.
 ///
 /// # Errors
 /// 400 `Request decode failed: ...`.
@@ -42,7 +43,7 @@ pub(super) fn decode_strict<T: DeserializeOwned>(
     decode_refusing(body, ignored, |_| true)
 }
 
-/// As [`decode_strict`], but refuses only the unknown fields whose name, in lower case, `is_unsafe` selects.
+/// Like [`decode_strict`], but rejects only the unknown fields for whose lower-case name `is_unsafe` returns true.
 ///
 /// # Errors
 /// 400 `Request decode failed: ...`.
@@ -86,7 +87,7 @@ fn parse_with<T: DeserializeOwned>(
         }
     });
     let decoded = decoded.map_err(|error| error.to_string())?;
-    // Each spelling costs a pass over the body, so only the keys that are kept are looked up.
+    // Recovering a key's original spelling scans the whole body, so do it only for the keys that are kept.
     let unknown: UnknownFields = unknown.into_iter().collect();
     Ok((decoded, unknown.map(|key| as_sent(body, key))))
 }
@@ -102,7 +103,7 @@ fn find<'a>(root: &'a Value, path: &Path<'_>) -> Option<&'a Value> {
     }
 }
 
-/// Whether a field says anything. Go's client sends the zero values of fields that only newer versions know.
+/// Whether a field has a meaningful value. Consul's Go client sends zero values for fields that only newer versions know.
 fn has_effect(key: &str, value: &Value) -> bool {
     match value {
         Value::String(text) if text == "default" => {
@@ -113,7 +114,7 @@ fn has_effect(key: &str, value: &Value) -> bool {
     }
 }
 
-/// A lower-case key as the body spells it.
+/// Returns the spelling that the body uses for a lower-case key.
 fn as_sent(body: &[u8], key: &str) -> String {
     let body = String::from_utf8_lossy(body);
     let at = body.to_ascii_lowercase().find(&format!("\"{key}\""));
@@ -195,7 +196,7 @@ fn repaired(body: &[u8]) -> Option<Value> {
     }
     let mut values = serde_json::Deserializer::from_str(&text).into_iter();
     let value = values.next()?.ok()?;
-    // Unlike Go: fields after a misplaced brace must not be dropped.
+    // Unlike Go, reject trailing strings, so that fields after a misplaced brace are not silently dropped.
     (!text[values.byte_offset()..].contains('"')).then_some(value)
 }
 
@@ -219,7 +220,7 @@ fn fold(value: &mut Value) {
             let folded = std::mem::take(fields)
                 .into_iter()
                 .filter_map(|(key, mut value)| {
-                    // Go's null leaves a field as it is.
+                    // In Go, `null` leaves a field unchanged.
                     if value.is_null() {
                         return None;
                     }
@@ -240,7 +241,7 @@ fn fold(value: &mut Value) {
     }
 }
 
-/// Folds the values of a map or list of data. As in Go, `null` is an empty string there.
+/// Folds the values of a data map or list. As in Go, `null` becomes an empty string.
 fn fold_values(value: &mut Value) {
     let fold_one = |one: &mut Value| match one {
         Value::Null => *one = "".into(),

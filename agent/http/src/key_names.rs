@@ -1,4 +1,5 @@
-//! Names of keys that Consul refuses since 1.22, because a program that takes them for paths could leave its folder. Pure.
+//! Detects KV key names that Consul rejects since 1.22, because they allow path traversal in programs that use keys as file
+//! paths. Pure.
 
 use super::Settings;
 use super::error::Error;
@@ -9,7 +10,7 @@ pub(super) fn problem(key: &str) -> Option<&'static str> {
     if key.starts_with(' ') || key.ends_with(' ') {
         return Some("it starts or ends with a space");
     }
-    // Somebody may decode the name once more.
+    // Also check the percent-decoded name, because a consumer may decode it a second time.
     let decoded = || {
         let lower = key.to_ascii_lowercase();
         lower.replace("%2e", ".").replace("%2f", "/")
@@ -18,7 +19,7 @@ pub(super) fn problem(key: &str) -> Option<&'static str> {
     climbs.then_some("it contains the path segment \"..\"")
 }
 
-/// Refuses to write such a key, if the agent's configuration says so. Keys that exist can always be read and deleted.
+/// Rejects a write to a problematic key if key validation is enabled. Existing keys can always be read and deleted.
 ///
 /// # Errors
 /// 400 with the reason and the setting.

@@ -1,11 +1,11 @@
-//! The HTTP API under `/v1`: Consul's paths, codes, headers and texts.
+//! The HTTP API under `/v1`, with Consul's paths, status codes, headers and messages.
 //!
 //! To add a route:
 //! 1. `server/route.rs`: add its path and methods to the table, and a variant to the enum of its family. Its query
 //!    parameters go into `server/parameters.rs`.
-//! 2. `server/authorization.rs`: say who checks its permission. What this agent checks has its permission there. A route that
-//!    reads or changes the cluster's state is `CheckedByServer`: its permission belongs to the query or command that it
-//!    sends, in `agent/acl/src/query_permissions.rs` and `command_permissions.rs`.
+//! 2. `server/authorization.rs`: declare where the route is authorized. If this agent checks it, name the permission there.
+//!    A route that reads or changes the cluster's state is `CheckedByServer`: its permission belongs to the query or
+//!    command that it sends, in `agent/acl/src/query_permissions.rs` and `command_permissions.rs`.
 //! 3. `server/dispatch.rs`: call its handler from the function of its family.
 //! 4. Write the handler in the file of the family, such as `endpoints/catalog.rs`, and its test in `tests/`.
 //! 5. Add a row to the table of permissions in `tests/access/requests.txt`, and one to the compatibility table in
@@ -13,7 +13,7 @@
 //!
 //! The API uses the rest of the node only through [`Api`]. It has no router library, because Consul matches the decoded
 //! path, answers a wrong method with its own body and `Allow` header, and labels metrics with the endpoint's pattern.
-//! HTTP/1 is implemented in `server/http1.rs`, which explains why. Paths outside the API belong to the web interface, in `pages.rs`.
+//! HTTP/1 is implemented in `server/http1.rs`, which explains why. Paths outside the API belong to the web UI, in `pages.rs`.
 
 #![cfg_attr(
     test,
@@ -66,7 +66,7 @@ pub static PROCESS_ID: std::sync::OnceLock<u32> = std::sync::OnceLock::new();
 /// A function that returns the current value of every gauge.
 pub type GaugeSource = Box<dyn Fn() -> Vec<Gauge> + Send + Sync>;
 
-/// What the API needs from the process that runs the node.
+/// The API's interface to the process that runs the node.
 pub trait Process: Send + Sync {
     /// Subscribes to log lines of this level and above, each with its newline. Dropping the stream ends the
     /// subscription.
@@ -75,7 +75,7 @@ pub trait Process: Send + Sync {
     /// Reloads the configuration files, and applies the settings that can change at run time.
     ///
     /// # Errors
-    /// The mistake in the files. Nothing has changed then.
+    /// The files are invalid. The configuration is then left unchanged.
     fn reload(&self) -> Result<(), Box<dyn std::error::Error>>;
 
     /// The changed settings that the last reload could not apply.
@@ -83,8 +83,8 @@ pub trait Process: Send + Sync {
         Vec::new()
     }
 
-    /// Counts the changes of TLS after which clients have to connect again. A connection from before such a change is
-    /// closed after its next response.
+    /// Counts the TLS changes that require clients to reconnect. A connection opened before such a change is closed after its
+    /// next response.
     fn tls_changes(&self) -> u64 {
         0
     }

@@ -1,7 +1,7 @@
 //! JSON arrays that are encoded piece by piece, as the client reads them.
 //!
-//! A list keeps its rows, which are pointers into one version of the state, and never all of its JSON. Readers that get
-//! the same list share its pieces.
+//! A list holds its rows, which point into one version of the state, and never holds all of its JSON. Readers of the same list
+//! share its encoded pieces.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -18,10 +18,10 @@ use super::server::gzip;
 use super::sharing::{Memory, Question};
 use agent_state::{PREFETCH_ROWS, SMALL_ROWS_MAX};
 
-/// Size at which a piece ends. A list of one piece is sent as a whole, with its length.
+/// Target size of a piece. A list that fits in one piece is sent whole, with a `Content-Length`.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// Most pieces that a list keeps for other readers. One who is further behind than that encodes its own.
+/// Maximum number of pieces that a list caches for other readers. A reader that falls further behind encodes its own.
 const KEPT_PIECES_MAX: usize = 128;
 
 /// A JSON array of more than one piece.
@@ -30,18 +30,18 @@ pub(super) struct List {
     /// Pieces that other readers may still need, by their first row and whether they are compressed.
     pieces: Mutex<BTreeMap<(usize, bool), KeptPiece>>,
     memory: Memory,
-    /// What must live as long as somebody reads the list: its share of the memory, and the entry by which others find it.
+    /// Resources held while the list has readers: its memory permit, and the entry through which other requests find it.
     held: OnceLock<(OwnedSemaphorePermit, Option<Arc<Question>>)>,
 }
 
-/// A piece with its share of the memory. The first one needs none.
+/// A cached piece with its memory permit. The first piece needs no permit.
 type KeptPiece = (Piece, Option<OwnedSemaphorePermit>);
 
 /// A part of a list.
 #[derive(Clone)]
 pub(super) struct Piece {
     pub(super) bytes: Bytes,
-    /// Of the JSON, if `bytes` are compressed.
+    /// Checksum of the uncompressed JSON. Set only if `bytes` are compressed.
     pub(super) checksum: Arc<Crc>,
     /// The first row of the next piece, if there is one.
     pub(super) next: Option<usize>,
@@ -65,7 +65,7 @@ impl Elements<'_> {
             self.bytes.push(b',');
         }
         if self.pretty {
-            // As an array of its own, for the indentation.
+            // Encode the element in a one-element array to get the right indentation, then strip the brackets.
             let alone = response::encode(&[element], true);
             self.bytes
                 .extend_from_slice(&alone["[".len()..alone.len() - "\n]\n".len()]);
@@ -76,7 +76,7 @@ impl Elements<'_> {
 }
 
 trait Rows: Send + Sync {
-    /// The JSON from this row on, up to about [`PIECE_BYTES`].
+    /// Encodes the rows starting at `first`, up to about [`PIECE_BYTES`].
     fn encode(&self, first: usize) -> Piece;
 }
 
@@ -102,6 +102,7 @@ impl<T: Send + Sync, F: Fn(&T, &mut Elements<'_>) + Send + Sync> Rows for RowsOf
             is_empty: first == 0,
         };
         elements.bytes.extend((first == 0).then_some(b'['));
+
         let mut next = first;
         while next < self.rows.len() && elements.bytes.len() < PIECE_BYTES {
             if self.rows.len() > SMALL_ROWS_MAX && next.is_multiple_of(PREFETCH_ROWS) {
@@ -110,6 +111,7 @@ impl<T: Send + Sync, F: Fn(&T, &mut Elements<'_>) + Send + Sync> Rows for RowsOf
             (self.show)(&self.rows[next], &mut elements);
             next += 1;
         }
+
         let next = Some(next).filter(|next| *next < self.rows.len());
         let end: &[u8] = match (next, self.pretty, elements.is_empty) {
             (Some(_), ..) => b"",
@@ -126,7 +128,7 @@ impl<T: Send + Sync, F: Fn(&T, &mut Elements<'_>) + Send + Sync> Rows for RowsOf
     }
 }
 
-/// A response with an array. `show` adds the element of a row, and `prefetch` loads the rows that it gets next.
+/// Builds a JSON array response. `show` writes the element for a row, and `prefetch` loads the upcoming rows.
 pub(super) fn json<T: Send + Sync + 'static>(
     rows: Vec<T>,
     prefetch: fn(&[T]),
@@ -154,7 +156,7 @@ pub(super) fn json_in_object<T: Serialize + Send + Sync + 'static>(
     memory: &Memory,
 ) -> Response {
     let mut head = response::encode(head, false);
-    // The closing brace.
+    // Remove the closing brace.
     head.pop();
     head.extend_from_slice(format!(",\"{name}\":").as_bytes());
 
@@ -201,7 +203,7 @@ fn response_with(rows: impl Rows + 'static, memory: &Memory) -> Response {
 }
 
 impl List {
-    /// Keeps these until the last reader has gone.
+    /// Holds the memory permit and the sharing entry until the last reader is done.
     pub(super) fn hold(&self, memory: OwnedSemaphorePermit, question: Option<Arc<Question>>) {
         let _ = self.held.set((memory, question));
     }
@@ -218,11 +220,13 @@ impl List {
         if let Some(piece) = known(compressed) {
             return piece;
         }
+
         let mut piece = known(false).unwrap_or_else(|| self.rows.encode(first));
         if compressed {
             let (bytes, checksum) = gzip::compress_piece(&piece.bytes);
             (piece.bytes, piece.checksum) = (bytes, Arc::new(checksum));
         }
+
         if Arc::strong_count(self) > 1
             && let Some(memory) = self.memory.keep(piece.bytes.len())
         {

@@ -16,7 +16,7 @@ pub(super) const CALLER: &str = "_ip";
 pub(super) struct NearSort(Option<RttOrder>);
 
 impl NearSort {
-    /// The order from the request's `?near=`. A node without network coordinates has none.
+    /// Builds the order from the request's `?near=`. Results stay unsorted if that node has no network coordinates.
     pub(super) async fn from_params<A: Api>(
         server: &Server<A>,
         params: &Params,

@@ -1,7 +1,7 @@
-//! The web interface: a page with its scripts and styles, built in or from `ui_config.dir`.
+//! Serves the web UI: one page with its scripts and styles, either built in or from `ui_config.dir`.
 //!
-//! The endpoints that only this page uses are in `ui.rs`. ACLs do not apply to files: the page asks for a token, and sends it
-//! with its requests.
+//! The endpoints that only the UI uses are in `ui.rs`. ACLs do not apply to the files: the page asks the user for a token and
+//! sends it with its API requests.
 
 use std::path::Path;
 
@@ -27,16 +27,16 @@ mod template;
 
 use content_type::content_type;
 
-/// The file that is the page. It is a template.
+/// The UI's HTML page, which is a template.
 const INDEX: &str = "index.html";
 
-/// The folder of scripts and styles. What is missing here is an error; every other unknown path is one of the page's own.
+/// The directory of scripts and styles. A missing file in it is an error; any other unknown path is a client-side route.
 const ASSETS: &str = "assets/";
 
-/// What crawlers read if there is no such file.
+/// The default `robots.txt`, served if the UI has none.
 const ROBOTS: (&str, &str) = ("robots.txt", "User-agent: *\nDisallow: /\n");
 
-/// Headers of the built-in page, which needs nothing from elsewhere and must not be shown inside another page.
+/// Headers for the built-in UI, which loads nothing from other origins and must not be framed.
 const BUILT_IN_HEADERS: &[(&str, &str)] = &[
     ("Cache-Control", "no-cache"),
     (
@@ -49,7 +49,7 @@ const BUILT_IN_HEADERS: &[(&str, &str)] = &[
     ("X-Frame-Options", "DENY"),
 ];
 
-/// Headers of files from a folder, which may contain scripts in the page itself.
+/// Headers for files from `ui_config.dir`, whose page may use inline scripts.
 const FOLDER_HEADERS: &[(&str, &str)] = &[
     ("Cache-Control", "no-cache"),
     ("Content-Security-Policy", "frame-ancestors 'none'"),
@@ -57,16 +57,16 @@ const FOLDER_HEADERS: &[(&str, &str)] = &[
     ("X-Content-Type-Options", "nosniff"),
 ];
 
-/// What a path outside the API stands for.
+/// The target of a path outside the API.
 #[derive(Debug, PartialEq, Eq)]
 enum Target<'a> {
-    /// Another name of the content path.
+    /// An alias that redirects to the content path.
     Redirect,
-    /// A file by its path in the folder, or an address of the page.
+    /// A file path relative to the UI directory, or a client-side route.
     File(&'a str),
 }
 
-/// Finds what a path stands for; `None` if it is outside the web interface.
+/// Resolves a path to its target, or `None` if the path is outside the web UI.
 fn target<'a>(content_path: &str, path: &'a str) -> Option<Target<'a>> {
     match path.strip_prefix(content_path) {
         Some(INDEX) => Some(Target::Redirect),
@@ -79,7 +79,7 @@ fn target<'a>(content_path: &str, path: &'a str) -> Option<Target<'a>> {
     }
 }
 
-/// A file as it is sent.
+/// A file that is ready to be served.
 #[derive(Debug, PartialEq, Eq)]
 struct File {
     content_type: &'static str,
@@ -97,7 +97,7 @@ impl File {
         }
     }
 
-    /// Identifies the content, whether it is packed or not.
+    /// The entity tag of the content, which is the same whether or not it is compressed.
     fn tag(&self) -> String {
         let checksum = if self.is_packed {
             gzip::checksum(&self.bytes)
@@ -109,7 +109,7 @@ impl File {
         format!("{checksum:x}")
     }
 
-    /// The response to a client that may have the file with the tag `known`.
+    /// Builds the response, which is 304 if the client's entity tag `known` matches.
     fn into_response(self, known: Option<&str>) -> Response {
         let tag = self.tag();
         let mut response = if known == Some(tag.as_str()) {
@@ -132,7 +132,7 @@ impl File {
 /// Finds the file for a path below the content path. `data` is for the template.
 ///
 /// # Errors
-/// 404 for an unknown asset, and if a folder has no page; 500 for a file that cannot be served.
+/// 404 for an unknown asset or a directory without `index.html`; 500 for a file that cannot be served.
 fn find(dir: Option<&Path>, name: &str, data: &serde_json::Value) -> Result<File, Error> {
     let read = |name: &str| match dir {
         Some(dir) => folder::read(dir, name),
@@ -171,7 +171,8 @@ fn render(index: &File, data: &serde_json::Value) -> Result<File, Error> {
     Ok(File::new(INDEX, page.into()))
 }
 
-/// What the template can show, with Consul's names. `DNSDomain`, `NodeName`, `Release` and `Version` are this project's own.
+/// The template's variables, under Consul's names. `DNSDomain`, `NodeName`, `Release` and `Version` are additions of this
+/// project.
 fn template_data<A: Api>(server: &Server<A>) -> serde_json::Value {
     let settings = server.settings();
     json!({
@@ -194,7 +195,7 @@ fn template_data<A: Api>(server: &Server<A>) -> serde_json::Value {
     })
 }
 
-/// Logs a warning if a configured folder has no page. As in Consul, the agent starts in any case.
+/// Logs a warning if `ui_config.dir` has no `index.html`. As in Consul, the agent starts anyway.
 pub(super) fn check_folder(ui: &UiConfig) {
     if let Some(dir) = &ui.dir
         && !dir.join(INDEX).is_file()
@@ -217,6 +218,7 @@ pub(super) fn respond<'a, A: Api>(
     let Some(target) = found else {
         return now(without_page(&request.path));
     };
+
     if !matches!(request.method.as_str(), "GET" | "HEAD") {
         return now(wrong_method(request.method.as_str(), &["GET", "HEAD"]));
     }
@@ -227,6 +229,7 @@ pub(super) fn respond<'a, A: Api>(
         add_headers(&mut response, settings);
         return now(response);
     };
+
     let name = name.to_owned();
     let known = request.params.get(ENTITY_TAG).map(str::to_owned);
     let data = template_data(server);
@@ -239,6 +242,7 @@ pub(super) fn respond<'a, A: Api>(
                 found.unwrap_or_else(|error| Err(Error::internal(error.to_string())))
             }
         };
+
         let mut response = match file {
             Ok(file) => file.into_response(known.as_deref()),
             Err(error) => {
@@ -253,7 +257,7 @@ pub(super) fn respond<'a, A: Api>(
     })
 }
 
-/// The response to a path that nobody has.
+/// The response for a path that belongs to neither the API nor the UI.
 fn without_page(path: &str) -> Response {
     match path {
         "/" => response::text(
@@ -264,7 +268,7 @@ fn without_page(path: &str) -> Response {
     }
 }
 
-/// Adds the headers that protect the page, except those that `http_config.response_headers` set.
+/// Adds the UI's security headers, except those that `http_config.response_headers` sets.
 fn add_headers(response: &mut Response, settings: &Settings) {
     let headers = match settings.ui.dir {
         Some(_) => FOLDER_HEADERS,

@@ -1,4 +1,4 @@
-//! The way of a read whose response may be large: wait, then take the body of another request, or build one.
+//! Handles reads whose response may be large: waits for the result, then reuses another request's body or renders a new one.
 
 use std::sync::Arc;
 
@@ -16,17 +16,17 @@ use agent_node::Found;
 use agent_node::WholeCatalog;
 use agent_state::{Answer, Query};
 
-/// Length of `?filter=` from which it may take long even for few rows.
+/// Length of `?filter=` above which evaluation may be slow even for few rows.
 const SHORT_FILTER_BYTES_MAX: usize = 1024;
 
-/// A function that turns the answer to a read into a response. `T` is what the endpoint kept for it.
+/// A function that turns the answer to a read into a response. `T` is the endpoint's context value.
 pub(super) type Render<'s, A, T> =
     fn(&'s Server<A>, Params, T, Answer, Headers) -> ResponseFuture<'s>;
 
-/// What an endpoint keeps for its [`Render`] function.
+/// A context value that an endpoint passes to its [`Render`] function.
 pub(super) trait Kept: Send {
-    /// The response, for a token that may read the whole catalog of this server. `None` if the endpoint needs the
-    /// [`Answer`], which has a copy of, or a counted reference to, each row that it reads.
+    /// Renders the response directly from this server's catalog, for a token that may read all of it. Returns `None` if the
+    /// endpoint needs the [`Answer`], which holds a copy of, or a counted reference to, each row.
     fn render_from_catalog<A: Api>(
         &self,
         _: &Server<A>,
@@ -43,7 +43,7 @@ impl Kept for String {}
 impl Kept for ResultFilter {}
 impl<T: Send> Kept for (ResultFilter, T) {}
 
-/// Tells apart the responses that endpoints make of the same query.
+/// Distinguishes the responses that different endpoints render from the same query.
 #[derive(Clone, Copy)]
 pub(super) enum Shape {
     Nodes,
@@ -58,10 +58,10 @@ pub(super) enum Shape {
 
 /// Reads from the node, then renders the response.
 ///
-/// `query` comes with a value that `render` receives. Thousands of blocking queries may wait here, so that the future
-/// holds little more than the query, the parameters and that value. What rendering needs is allocated afterwards.
+/// `query` comes with a context value for `render`. Thousands of blocking queries may wait here, so the future holds little more
+/// than the query, the parameters and that value. Memory for rendering is allocated after the wait.
 ///
-/// `shared_as` is for a response that follows from the answer and the parameters alone, so that requests can share it.
+/// Set `shared_as` if the response depends only on the answer and the parameters, so that requests can share it.
 pub(super) fn read_and_render<'s, A: Api, T: Kept + 's>(
     server: &'s Server<A>,
     params: Params,
@@ -75,7 +75,7 @@ pub(super) fn read_and_render<'s, A: Api, T: Kept + 's>(
         Ok(prepared) => prepared,
         Err(error) => return Box::pin(ready(Err(error))),
     };
-    // Before the wait: the first watcher that wakes must see that there are others.
+    // Join before waiting, so that the first watcher to wake up sees that there are others.
     let question = read
         .blocks()
         .then(|| question(server, &params, &query, shared_as))
@@ -93,14 +93,14 @@ pub(super) fn read_and_render<'s, A: Api, T: Kept + 's>(
     })
 }
 
-/// The entry under which requests share the body for this query and these parameters, if they can.
+/// Returns the entry through which requests with this query and these parameters share a body, or `None` if they cannot.
 fn question<A: Api>(
     server: &Server<A>,
     params: &Params,
     query: &Query,
     shape: Option<Shape>,
 ) -> Option<Arc<Question>> {
-    // The order by distance changes with the coordinates.
+    // Do not share results sorted by distance, because their order changes with the coordinates.
     if params.non_empty("near").is_some() {
         return None;
     }
@@ -115,7 +115,7 @@ fn question<A: Api>(
     Some(server.questions().join(&key))
 }
 
-/// A request that has ended its wait.
+/// A request whose blocking wait has ended.
 struct Request<'s, A> {
     server: &'s Server<A>,
     params: Params,
@@ -139,6 +139,7 @@ impl<'s, A: Api> Request<'s, A> {
             read,
             mut question,
         } = self;
+
         let has_long_filter = params
             .get("filter")
             .is_some_and(|text| text.len() > SHORT_FILTER_BYTES_MAX);
@@ -147,6 +148,7 @@ impl<'s, A: Api> Request<'s, A> {
             agent_env::move_to_pool().await;
             question = question.or_else(|| self::question(server, &params, &query, shared_as));
         }
+
         let headers = read.headers(server, &found, found.index(&query));
         let mut place = match &question {
             Some(question) => Some(question.lock(found.version(&query)).await),
@@ -158,12 +160,14 @@ impl<'s, A: Api> Request<'s, A> {
                 .filtered(server, is_filtered)
                 .add_to(response::with_json(body)));
         }
+
         let mut memory = None;
         if is_large {
             agent_env::move_to_pool().await;
             memory = Some(server.memory().reserve(found.bytes(&query)).await);
             agent_env::move_to_pool().await;
         }
+
         let catalog = found.whole_catalog();
         let direct = catalog.and_then(|store| with.render_from_catalog(server, &params, store));
         let (response, is_filtered) = match direct {
@@ -178,6 +182,7 @@ impl<'s, A: Api> Request<'s, A> {
                 )
             }
         };
+
         if let (Some(place), true) = (&mut place, response.status.is_success()) {
             **place = SharedBody::of(&response.body, is_filtered, server.memory());
         }

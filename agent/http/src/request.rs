@@ -14,7 +14,7 @@ use agent_rpc::traffic::Sample;
 use agent_types::percent;
 use agent_types::{Secret, go_bool, name};
 
-/// How long a client may take to send a body. The largest allowed body needs 9 KB/s.
+/// Timeout for receiving a body. The largest allowed body then needs 9 KB/s.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Size above which a body is decoded on the pool.
@@ -37,7 +37,8 @@ pub(super) struct Request {
     pub(super) params: Params,
     /// The ACL token; empty if there is none.
     pub(super) token: Secret,
-    /// Whether its token or address is over its limit, so that the handler must refuse all but bad news.
+    /// Whether the request's token or address is over its rate limit. The handler must then refuse it unless it is exempt, such
+    /// as a report of a failing check.
     pub(super) is_over_limit: bool,
     /// The connection; `None` in a copy.
     http1: Option<Http1Stream>,
@@ -49,12 +50,14 @@ impl Request {
     pub(super) fn new(head: RequestHead, http1: Http1Stream) -> Result<Self, Error> {
         let mut path = head.target;
         let mut params = Params::default();
-        // A client puts two there when the address that it was given ends in one.
+        // Collapse leading slashes. A client sends two if its configured address ends in a slash.
         let doubled = path.bytes().take_while(|b| *b == b'/').skip(1).count();
         if doubled > 0 {
             path.drain(..doubled);
         }
-        // As the parameter, because a field for it would take memory in every request that waits.
+
+        // Encode the Prometheus `Accept` header as a query parameter, because a separate field would take memory in every waiting
+        // request.
         if head.prometheus
             && let Some(rest) = path.strip_prefix("/v1/agent/metrics")
             && (rest.is_empty() || rest.starts_with('?'))
@@ -62,17 +65,20 @@ impl Request {
             let query = rest.trim_start_matches('?');
             path = format!("/v1/agent/metrics?format=prometheus&{query}");
         }
+
         if let Some(query) = path.find('?') {
             params = Params::parse(&path[query + 1..]);
             path.truncate(query);
         }
         params.cache_control = head.cache_control;
-        // The clients of this project send no `User-Agent`, and those of release 0.2.0 cannot read Consul's container.
+        // Default to Consul's snapshot format only for other clients. This project's clients send no `User-Agent`, and those of
+        // release 0.2.0 cannot read that format.
         if head.has_user_agent && path == "/v1/snapshot" && !params.has("format") {
             params.put_first("format", "consul");
         }
+
         match decode(&path, false) {
-            // As it is, without a copy.
+            // Nothing to decode, so keep the path without copying it.
             Some(Cow::Borrowed(_)) => {}
             Some(Cow::Owned(decoded)) => path = decoded,
             None => {
@@ -86,11 +92,13 @@ impl Request {
                 "Invalid URL path: a character is not printable",
             ));
         }
+
         if let Some(name) = head.enterprise {
             return Err(Error::bad_request(format!(
                 "Invalid header: \"X-Consul-{name:?}\" - {name:?}s are a Consul Enterprise feature"
             )));
         }
+
         let token = match params.non_empty("token") {
             Some(token) => Secret(token.to_owned()),
             None => head.token.unwrap_or_default(),
@@ -131,11 +139,12 @@ impl Request {
         }
     }
 
-    /// Reads the body, of at most `limit` bytes. `setting` allows larger ones, if one does. Empty if it was read before.
+    /// Reads a body of at most `limit` bytes. `setting` names the setting that raises the limit, if any. Returns an empty body if
+    /// it was already read.
     ///
     /// # Errors
-    /// 413 when it is larger, before it is read if the client announced it; 408 when it takes too long; 400 when the
-    /// client breaks off.
+    /// 413 if the body is too large, without reading it if the client announced its length; 408 if it takes too long; 400 if the
+    /// client disconnects.
     pub(super) async fn body(
         &mut self,
         limit: usize,
@@ -144,7 +153,7 @@ impl Request {
         self.body_within(limit, setting, BODY_TIMEOUT).await
     }
 
-    /// Reads the body of a request that is neither a value, a transaction nor a snapshot.
+    /// Reads a JSON body. KV values, transactions and snapshots have their own limits and do not use this method.
     ///
     /// # Errors
     /// Those of [`Request::body`].
@@ -176,7 +185,7 @@ impl Request {
     }
 }
 
-/// Parameters that are ignored if their value is malformed: switches that delete more, and those that only delay a read.
+/// Parameters that are ignored if their value is malformed: flags that widen a deletion, and parameters that only delay a read.
 const IGNORED_IF_MALFORMED: [&str; 5] = [
     "recurse",
     "prune",
@@ -199,7 +208,7 @@ pub(super) struct Params {
 }
 
 impl Params {
-    /// Parses a query string. Text that cannot be decoded stays as it is: dropping it could remove a condition or a filter.
+    /// Parses a query string. Undecodable text is kept as it is, because dropping it could remove a condition or a filter.
     pub(super) fn parse(query: &str) -> Self {
         let mut text = String::with_capacity(query.len());
         let mut ends = Vec::with_capacity(query.bytes().filter(|byte| *byte == b'&').count() + 1);
@@ -207,21 +216,23 @@ impl Params {
             if pair.is_empty() {
                 continue;
             }
+
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let is_ignored = IGNORED_IF_MALFORMED.contains(&name)
                 && (value.contains(';') || decode(value, true).is_none());
             let [mut name, value] =
                 [name, value].map(|raw| decode(raw, true).unwrap_or(Cow::Borrowed(raw)));
             if is_ignored {
-                // No route has this name, so the response warns of it.
+                // No route accepts this name, so the response gets an unknown-parameter warning.
                 name.to_mut().push_str(" (malformed)");
             }
+
             let name_end = text.len() + name.len();
             let ends_at = (
                 u32::try_from(name_end),
                 u32::try_from(name_end + value.len()),
             );
-            // A head is far shorter.
+            // Cannot overflow in practice, because a request head is far shorter than 4 GiB.
             let (Ok(name_end), Ok(value_end)) = ends_at else {
                 break;
             };
@@ -236,7 +247,7 @@ impl Params {
         }
     }
 
-    /// Puts a parameter before all others, so that it hides one of the same name.
+    /// Inserts a parameter before all others, so that it overrides any other with the same name.
     pub(super) fn put_first(&mut self, name: &str, value: &str) {
         let pairs = std::iter::once((name, value)).chain(self.pairs());
         let parsed = Self::parse(&join_pairs(pairs));
@@ -258,7 +269,7 @@ impl Params {
         })
     }
 
-    /// The query string again, with its question mark; empty without parameters.
+    /// Encodes the query string with its leading `?`. Empty if there are no parameters.
     pub(super) fn to_query(&self) -> String {
         let query = join_pairs(self.pairs());
         if query.is_empty() {
@@ -288,7 +299,7 @@ impl Params {
         &'a self,
         name: &'n str,
     ) -> impl Iterator<Item = &'a str> + use<'a, 'n> {
-        // A read looks for a dozen names. As bytes, most differ by their length alone.
+        // A read looks up a dozen names. Comparing byte slices is fast, because most names differ in length.
         let mut next = 0;
         self.ends.iter().filter_map(move |&(name_end, value_end)| {
             let name_end = name_end as usize;
@@ -312,7 +323,7 @@ impl Params {
         })
     }
 
-    /// Whether a switch is on: present without a value, or with a true one.
+    /// Whether a boolean flag is set: present without a value, or with a true one.
     pub(super) fn is_set(&self, name: &str) -> bool {
         self.get(name)
             .is_some_and(|value| go_bool::parse(value) != Some(false))

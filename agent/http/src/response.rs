@@ -40,7 +40,7 @@ impl Response {
     pub(super) fn new(status: StatusCode, body: Body) -> Self {
         Self {
             status,
-            // All that a read has.
+            // Enough for all headers of a read.
             headers: Vec::with_capacity(8),
             body,
         }
@@ -88,7 +88,7 @@ pub(super) fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Vec<u8> 
     } else {
         serde_json::to_writer(&mut bytes, value)
     };
-    // Maps have string keys and numbers are finite, and a vector takes every byte.
+    // Cannot fail: maps have string keys, numbers are finite, and writing to a `Vec` always succeeds.
     written.expect("every value of this API has a JSON form");
     bytes
 }

@@ -75,9 +75,9 @@ pub struct Parts<A> {
     pub settings: Settings,
     /// Receives the metrics of requests, and is shown by `/v1/agent/metrics`.
     pub metrics: Arc<Metrics>,
-    /// The process around the node.
+    /// The process that runs the node.
     pub process: Arc<dyn Process>,
-    /// Stops every listener, then every request.
+    /// Stops the listeners first, and then the requests.
     pub shutdown: CancellationToken,
 }
 
@@ -86,12 +86,12 @@ pub struct Server<A> {
     api: A,
     /// The datacenter that `api` reads and writes, if it is not this agent's.
     remote_datacenter: Option<String>,
-    /// The permissions of the request's token. They deny everything unless this agent has resolved it.
+    /// The permissions of the request's token. They deny everything unless this agent has resolved the token.
     permissions: Permissions,
     context: Arc<ServerContext>,
 }
 
-/// What is shared by all requests, whatever their datacenter and token.
+/// State shared by all requests, regardless of their datacenter and token.
 struct ServerContext {
     env: Env,
     settings: Settings,
@@ -131,6 +131,7 @@ impl<A: Api> Server<A> {
             process,
             shutdown,
         } = parts;
+
         pages::check_folder(&settings.ui);
         // Requests use these permissions only while `has_token` is false.
         let permissions = if settings.acl {
@@ -163,7 +164,7 @@ impl<A: Api> Server<A> {
         })
     }
 
-    /// This API for requests to a datacenter.
+    /// Returns a handle for requests to the given datacenter.
     pub(super) fn for_datacenter(&self, datacenter: &str) -> Self {
         let is_own = datacenter == self.context.settings.datacenter;
         Self {
@@ -185,7 +186,7 @@ impl<A: Api> Server<A> {
         self.datacenter() == self.primary_datacenter()
     }
 
-    /// This API with the permissions of a token.
+    /// Returns a handle that uses the given token.
     pub(super) fn with_token(&self, secret: &str) -> Self {
         Self {
             api: self.api.with_token(secret),
@@ -195,7 +196,7 @@ impl<A: Api> Server<A> {
         }
     }
 
-    /// This API with the permissions that the request's token has by now, for requests that have waited.
+    /// Returns a handle with the token's freshly resolved permissions, for requests that have blocked.
     ///
     /// # Errors
     /// 403 if the token no longer exists.
@@ -207,7 +208,7 @@ impl<A: Api> Server<A> {
         })
     }
 
-    /// This API with the agent's own permissions, whatever the request's token allows.
+    /// Returns a handle with the agent's own permissions, regardless of the request's token.
     pub(super) fn as_agent(&self, grant: AgentGrant) -> Self {
         Self {
             api: self.api.as_agent(grant),
@@ -283,7 +284,7 @@ impl<A: Api> Server<A> {
         }
     }
 
-    /// Handles one request. Its future is allocated with as much room as its route needs.
+    /// Handles one request. The boxed future is only as large as its route needs.
     fn respond_unaudited(
         &self,
         head: RequestHead,
@@ -296,6 +297,7 @@ impl<A: Api> Server<A> {
             let path = head.target.split('?').next().unwrap_or_default();
             Box::new((head.method.clone(), audit::path_for_log(path)))
         });
+
         let of_api = head.target.starts_with("/v1/");
         let policy = self.default_policy();
         let finish = move |mut response: Response| {
@@ -314,6 +316,7 @@ impl<A: Api> Server<A> {
             }
             response
         };
+
         let request = restrictions::check_origin(&head).and_then(|()| Request::new(head, http1));
         match request.map(|request| self.route(request, started, from)) {
             Ok(Either::Left(of_key)) => Box::pin(of_key.map(finish)),
@@ -322,7 +325,7 @@ impl<A: Api> Server<A> {
         }
     }
 
-    /// Finds the route of a request, and dispatches it. Most are about a key: theirs is the left future.
+    /// Routes and dispatches a request. KV requests are the most common and get the left future.
     fn route(
         &self,
         mut request: Request,
@@ -346,16 +349,19 @@ impl<A: Api> Server<A> {
                 },
             }
         };
+
         let endpoint = &ENDPOINTS[at];
         let by_method = endpoint.methods.iter().position(|m| request.method == *m);
         let Some(by_method) = by_method else {
             let response = wrong_method(request.method.as_str(), endpoint.methods);
             return at_once(now(response));
         };
+
         let ip = (from != agent_env::NO_ADDRESS).then_some(from.ip());
         if let Err(error) = restrictions::check_write(self.settings(), &request.method, ip) {
             return at_once(now(error));
         }
+
         let arrival = traffic::Arrival {
             route: endpoint.route,
             pattern: endpoint.pattern,
@@ -367,18 +373,21 @@ impl<A: Api> Server<A> {
             Ok(is_over_limit) => request.is_over_limit = is_over_limit,
             Err(error) => return at_once(now(error)),
         }
+
         let method = endpoint.methods[by_method];
         let warning = parameters::warning(endpoint.route, method, &request.params);
         if let (Route::Query(route::Query::One), Some(ip)) = (endpoint.route, ip) {
             let address = ip.to_canonical().to_string();
             request.params.put_first(near_sort::CALLER, &address);
         }
-        // The path after the pattern. The whole path is not needed any more.
+
+        // Keep only the path after the pattern, reusing the allocation of the full path.
         let mut rest = std::mem::take(&mut request.path);
         rest.drain(..rest_start);
         datacenter::apply_alias(endpoint.route, &mut request.params);
         let requested = request.params.non_empty("dc");
         let to = destination(self.settings(), endpoint.route, method, requested);
+
         let finish = move |answer: Result<Response, Error>| {
             self.context.timers[at][by_method].record(started.elapsed());
             let mut response = answer.unwrap_or_else(|error| {
@@ -399,6 +408,7 @@ impl<A: Api> Server<A> {
             }
             response
         };
+
         if let Some(cause) = Cause::of(endpoint.route, &request, self.has_acls()) {
             let routed = Routed {
                 endpoint: at,
@@ -410,7 +420,8 @@ impl<A: Api> Server<A> {
             let answer = self.dispatch_until_changed(routed, cause);
             return Either::Right(Either::Left(answer.map(finish)));
         }
-        // Without another box: this is the most frequent request.
+
+        // Avoid another box for the most frequent kind of request.
         if endpoint.route == Route::Kv && to.is_none() && !self.has_token(&request) {
             return Either::Left(kv::handle(self, request, rest).map(finish));
         }
@@ -420,7 +431,7 @@ impl<A: Api> Server<A> {
 }
 
 impl<A: Api> Server<A> {
-    /// Whether a request has a token, if only the anonymous one.
+    /// Whether a request has a token, including the implicit anonymous token.
     fn has_token(&self, request: &Request) -> bool {
         self.has_acls() || !request.token.0.is_empty()
     }
@@ -430,7 +441,7 @@ impl<A: Api> Server<A> {
         self.settings().acl || self.api.has_acls()
     }
 
-    /// The name of the ACL default policy in force. A client inherits only `deny`.
+    /// The name of the effective ACL default policy. A client inherits the servers' policy only if it is `deny`.
     pub(super) fn default_policy(&self) -> &'static str {
         if self.api.inherits_policy() {
             "deny"
@@ -439,7 +450,8 @@ impl<A: Api> Server<A> {
         }
     }
 
-    /// Whether services may connect where no intention matches: `default_intention_policy`, or else the policy in force.
+    /// Whether services may connect when no intention matches: `default_intention_policy`, or else the effective ACL default
+    /// policy.
     pub(super) fn intentions_allow_by_default(&self) -> bool {
         self.settings().intentions_allow_by_default && !self.api.inherits_intention_policy()
     }
@@ -475,7 +487,7 @@ impl<A: Api> Server<A> {
             let api = self.api.with_token(&request.token.0);
             let permission = match to {
                 Some(Destination::Remote(_)) => authorization::remote_permission(route, method),
-                // A secondary forwards most of these to the primary.
+                // A secondary datacenter forwards most ACL writes to the primary.
                 None if matches!(route, Route::Acl(_))
                     && method != "GET"
                     && !self.is_of_primary() =>
@@ -486,6 +498,7 @@ impl<A: Api> Server<A> {
                     authorization::required_permission(route, method)
                 }
             };
+
             let permissions = match permission {
                 Permission::Public | Permission::CheckedByServer => Permissions::Unresolved,
                 Permission::Host(resource, access) => {
@@ -498,6 +511,7 @@ impl<A: Api> Server<A> {
                     Box::pin(api.permissions()).await?
                 }
             };
+
             let server = Self {
                 api,
                 permissions,
@@ -507,6 +521,7 @@ impl<A: Api> Server<A> {
             if let Permission::Agent(resource, access) = permission {
                 server.authorize(resource, &self.settings().node_name, access)?;
             }
+
             let may_wait = method == "GET" && request.params.non_empty("index").is_some();
             let response = match to {
                 None => server.dispatch(route, request, rest),
@@ -556,7 +571,7 @@ impl<A: Api> Server<A> {
         &*self.context.env.random
     }
 
-    /// Whether long work runs on separate threads: not in a simulation.
+    /// Whether long work runs on separate threads. False in a simulation.
     pub(super) fn wants_threads(&self) -> bool {
         self.context.env.disk.wants_threads()
     }
@@ -595,7 +610,7 @@ impl<A: Api> Server<A> {
         response::json(value, self.is_pretty(params))
     }
 
-    /// A response of an endpoint, with the warning about the fields that it has ignored.
+    /// Adds a warning to a response about the unknown fields that the endpoint ignored.
     pub(super) fn with_warning(
         &self,
         endpoint: &'static str,
@@ -646,7 +661,7 @@ impl<A: Api> Server<A> {
         )
     }
 
-    /// As [`Server::json`], but faster, and with more code for each type.
+    /// Like [`Server::json`], but faster at the cost of more generated code for each type.
     pub(super) fn compact_json<T: Serialize + ?Sized>(
         &self,
         params: &Params,
@@ -698,7 +713,7 @@ impl<A: Api> Server<A> {
     }
 }
 
-/// A response that is there already.
+/// Wraps a response in a ready future.
 pub(super) fn now<'a>(response: impl Into<Response>) -> BoxFuture<'a, Response> {
     Box::pin(ready(response.into()))
 }

@@ -28,7 +28,7 @@ pub struct Settings {
     pub central_config: bool,
     /// Whether this agent is a server.
     pub server: bool,
-    /// Version and build date of the program.
+    /// Version and build date of the binary.
     pub build: Build,
     /// Largest KV value in bytes. Default 524288.
     pub kv_max_value_size: usize,
@@ -40,7 +40,7 @@ pub struct Settings {
     pub validate_kv_keys: bool,
     /// How long a blocking query without `wait` is held. Default 300 s.
     pub default_query_time: Duration,
-    /// Longest `wait` of a blocking query; more is cut to this. Default 600 s.
+    /// Maximum `wait` of a blocking query; larger values are capped. Default 600 s.
     pub max_query_time: Duration,
     /// Maximum age of catalog reads without a consistency mode. 0 reads from the leader. Default 0.
     pub discovery_max_stale: Duration,
@@ -58,7 +58,8 @@ pub struct Settings {
     pub down_policy: &'static str,
     /// Whether services may connect where no intention matches. Default true.
     pub intentions_allow_by_default: bool,
-    /// Whether that follows from `default_intention_policy`, and not from the ACL default policy. Default false.
+    /// Whether `intentions_allow_by_default` comes from `default_intention_policy` rather than the ACL default policy. Default
+    /// false.
     pub has_intention_policy: bool,
     /// Port of gRPC without TLS. Default none.
     pub grpc_port: Option<u16>,
@@ -84,7 +85,7 @@ pub struct Settings {
     pub ui: UiConfig,
 }
 
-/// Version and build date of the program.
+/// Version and build date of the binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Build {
     /// The version of Consul that the agent reports, for compatibility.

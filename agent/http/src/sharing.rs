@@ -1,7 +1,7 @@
 //! Lets requests for the same list share one evaluation and one encoding, and bounds the memory of all lists.
 //!
-//! Each request waits, and has its consistency and its token checked, by itself. Only then does it look for a body of the
-//! [`Version`] that it has found.
+//! Each request blocks and has its consistency mode and token checked independently. Only then does it look for a shared body for
+//! the [`Version`] that it has found.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -13,13 +13,13 @@ use super::list::List;
 use super::response::Body;
 use agent_node::Version;
 
-/// Memory for the rows of all lists that are being sent. Further large reads wait for it.
+/// Memory budget for the rows of all lists that are being sent. Further large reads wait until memory is free.
 const ROWS_BYTES_MAX: u32 = 256 << 20;
 
-/// Memory for JSON that is kept for other readers. Without it, they encode their own.
+/// Memory budget for JSON that is cached for other readers. When it is exhausted, readers encode their own.
 const KEPT_BYTES_MAX: usize = 64 << 20;
 
-/// Most bodies that are kept for one question: tokens with other permissions have other ones.
+/// Maximum number of bodies cached for one `Question`. Tokens with different permissions get different bodies.
 const VERSIONS_MAX: usize = 8;
 
 /// The memory that large responses may use together. Cloning is cheap.
@@ -39,7 +39,8 @@ impl Default for Memory {
 }
 
 impl Memory {
-    /// Waits until there is memory for the rows of a list. One that exceeds the limit waits until it is alone.
+    /// Waits until there is memory for the rows of a list. A list larger than the whole budget waits until no other list holds
+    /// any.
     pub(super) async fn reserve(&self, bytes: usize) -> OwnedSemaphorePermit {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let permit = self
@@ -49,7 +50,7 @@ impl Memory {
         permit.await.expect("the semaphore is never closed")
     }
 
-    /// Memory to keep JSON for other readers, if there is any left.
+    /// Reserves memory to cache JSON for other readers, if any is left.
     pub(super) fn keep(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(bytes).ok()?;
         self.kept.clone().try_acquire_many_owned(bytes).ok()
@@ -58,14 +59,14 @@ impl Memory {
 
 type Key = Arc<[u8]>;
 
-/// Where a body is kept. Locked by the request that builds it.
+/// The slot for a shared body. The request that builds the body holds the lock.
 type Place = Arc<tokio::sync::Mutex<Option<SharedBody>>>;
 
-/// The questions that requests are waiting or reading for.
+/// The distinct queries that requests are currently waiting on or reading, by key.
 #[derive(Clone, Default)]
 pub(super) struct Questions(Arc<Mutex<BTreeMap<Key, Weak<Question>>>>);
 
-/// The bodies for one question. It exists while a request for it does.
+/// The shared bodies for one distinct query. It exists as long as any request for that query does.
 pub(super) struct Question {
     all: Questions,
     key: Key,
@@ -81,12 +82,13 @@ enum KeptBody {
         bytes: Bytes,
         _memory: OwnedSemaphorePermit,
     },
-    /// Only while somebody reads it, or watchers that wait would keep its memory from others.
+    /// A weak reference, so that the list lives only while it is being read. Otherwise idle watchers would pin its memory.
     List(Weak<List>),
 }
 
 impl Questions {
-    /// The question with this key, which says everything that its body depends on, apart from the [`Version`].
+    /// Returns the `Question` with this key, creating it if needed. The key must cover everything that the body depends on,
+    /// except the [`Version`].
     pub(super) fn join(&self, key: &[u8]) -> Arc<Question> {
         let mut all = lock(&self.0);
         if let Some(question) = all.get(key).and_then(Weak::upgrade) {
@@ -103,7 +105,7 @@ impl Questions {
 }
 
 impl Question {
-    /// The place for the body of a version, once no other request is building that.
+    /// Locks the slot for a version's body, waiting while another request is building it.
     pub(super) async fn lock(&self, version: Version) -> OwnedMutexGuard<Option<SharedBody>> {
         let place = {
             let mut versions = lock(&self.versions);
@@ -160,7 +162,7 @@ impl SharedBody {
 }
 
 fn lock<T>(what: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No operation under the lock can panic half way.
+    // Poisoning is harmless, because no operation under the lock can leave a partial update.
     what.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -1,4 +1,4 @@
-//! The API over real connections in memory, with a node that is one store.
+//! Tests of the API over in-memory connections, with a fake node backed by a single store.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -124,7 +124,7 @@ pub(super) fn settings() -> Settings {
     }
 }
 
-/// A node that is its store.
+/// A fake node backed by a single store.
 struct FakeNode {
     store: Mutex<Store>,
     shared: SharedStore,
@@ -138,13 +138,13 @@ struct FakeNode {
     upgrading: AtomicBool,
     local: Local,
     events: Events,
-    /// Its datacenter.
+    /// The node's datacenter.
     datacenter: &'static str,
-    /// The other datacenters that it knows, the nearest first; each is a node that is a store too.
+    /// The other known datacenters, nearest first, each with its own fake node.
     others: Mutex<Vec<(String, Arc<FakeNode>)>>,
-    /// Why every request fails.
+    /// If set, every request fails with this error.
     broken: Option<NodeError>,
-    /// What was asked of it, besides reads and proposals.
+    /// The recorded calls, other than reads and proposals.
     calls: Mutex<Vec<String>>,
     /// The permissions of every request's token, which may change while a request waits.
     permissions: Mutex<Result<Permissions, NodeError>>,
@@ -208,7 +208,7 @@ impl FakeNode {
         self.led()
     }
 
-    /// A datacenter that cannot be asked.
+    /// Creates a node on which every request fails with `why`.
     fn broken(why: NodeError) -> Self {
         Self {
             broken: Some(why),
@@ -242,7 +242,7 @@ fn address(text: &str) -> SocketAddr {
     text.parse().unwrap()
 }
 
-/// A log of two lines that then waits for ever, and a configuration with a mistake in it.
+/// A fake process. Its log has two lines and then blocks forever, and its configuration fails to reload.
 struct FakeProcess;
 
 impl Process for FakeProcess {
@@ -262,7 +262,7 @@ impl Process for FakeProcess {
     }
 }
 
-/// Hands out the ends of connections in memory.
+/// A listener that accepts in-memory connections.
 struct MemoryListener {
     incoming: mpsc::UnboundedReceiver<(DuplexStream, SocketAddr)>,
 }
@@ -375,7 +375,7 @@ impl TestServer {
         TestResponse::parse(&response)
     }
 
-    /// The first answer, on a connection that stays open.
+    /// Sends bytes and returns the first response, without waiting for the connection to close.
     async fn first_answer(&self, request: &[u8]) -> TestResponse {
         let mut stream = self.connect();
         stream.write_all(request).await.unwrap();
@@ -402,7 +402,7 @@ impl TestServer {
         std::mem::take(&mut *self.fake.calls.lock().unwrap())
     }
 
-    /// A node with a passing serfHealth.
+    /// Registers a node with a passing `serfHealth` check.
     fn register(&self, node: &str) {
         let check = Check {
             check_id: SERF_HEALTH.into(),

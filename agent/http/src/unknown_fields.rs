@@ -1,6 +1,6 @@
 //! Fields of a request's body that the agent does not know, and the warning about them.
 //!
-//! Programs send such fields, so they are ignored. ACL objects, intentions and config entries refuse them instead, see
+//! Real clients send such fields, so they are ignored. ACL objects, intentions and config entries reject them instead; see
 //! [`super::json::decode_strict`].
 
 use std::collections::BTreeSet;
@@ -11,11 +11,11 @@ use super::response::{Response, Value};
 /// The response header that names the ignored fields.
 const WARNING: &str = "X-Consul-Body-Warning";
 
-/// Most fields in a warning, and most characters of each. Proxies limit the size of headers.
+/// Maximum number of fields in a warning, and maximum length of each, because proxies limit the size of headers.
 const NAMES_MAX: usize = 8;
 const NAME_CHARS_MAX: usize = 64;
 
-/// Most warnings that are remembered as logged. Beyond that, all are logged once more.
+/// Maximum number of logged warnings to remember. When the set is full it is cleared, so warnings are logged again.
 const LOGGED_MAX: usize = 256;
 
 /// The unknown fields of a body that have a value, as the body spells them.
@@ -23,12 +23,12 @@ const LOGGED_MAX: usize = 256;
 #[must_use = "the response must name them"]
 pub(super) struct UnknownFields(Vec<String>);
 
-/// The warnings that are in the log. A program sends the same body again and again.
+/// The warnings that have already been logged. Clients tend to send the same body repeatedly.
 #[derive(Default)]
 pub(super) struct LoggedWarnings(Mutex<BTreeSet<(&'static str, String)>>);
 
 impl FromIterator<String> for UnknownFields {
-    /// Takes the first few different names.
+    /// Keeps the first `NAMES_MAX` distinct names.
     fn from_iter<T: IntoIterator<Item = String>>(names: T) -> Self {
         let mut seen = BTreeSet::new();
         let names = names.into_iter().filter(|name| seen.insert(name.clone()));
@@ -37,17 +37,17 @@ impl FromIterator<String> for UnknownFields {
 }
 
 impl UnknownFields {
-    /// These fields and more.
+    /// Adds more field names.
     pub(super) fn and(self, more: impl Iterator<Item = String>) -> Self {
         self.0.into_iter().chain(more).collect()
     }
 
-    /// The same fields in another spelling.
+    /// Changes the spelling of each name.
     pub(super) fn map(self, spell: impl Fn(&str) -> String) -> Self {
         Self(self.0.iter().map(|name| spell(name)).collect())
     }
 
-    /// Refuses the first field, for requests that would do harm without it.
+    /// Fails on the first unknown field. Used for requests in which ignoring a field could do harm.
     ///
     /// # Errors
     /// The reason, with Go's text.
@@ -58,7 +58,7 @@ impl UnknownFields {
         }
     }
 
-    /// Names the fields in the response, and the first time in the log.
+    /// Adds a warning header that lists the fields, and logs it the first time it occurs.
     pub(super) fn warn(
         self,
         logged: &LoggedWarnings,
@@ -76,7 +76,7 @@ impl UnknownFields {
         response
     }
 
-    /// The names, in characters that a header may have.
+    /// Joins the names, replacing characters that are not valid in a header.
     pub(super) fn names(&self) -> String {
         let printable = |c: char| if matches!(c, ' '..='~') { c } else { '?' };
         let names = self.0.iter().map(|name| {
@@ -89,7 +89,7 @@ impl UnknownFields {
 
 impl LoggedWarnings {
     fn is_new(&self, endpoint: &'static str, text: &str) -> bool {
-        // No operation under the lock can panic half way.
+        // Poisoning is harmless, because no operation under the lock can leave a partial update.
         let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.len() >= LOGGED_MAX {
             logged.clear();

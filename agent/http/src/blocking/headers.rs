@@ -19,7 +19,7 @@ pub(crate) struct Headers {
     pub(super) last_contact: u64,
     /// `X-Consul-Effective-Consistency`.
     pub(super) effective: &'static str,
-    /// Whether that is in the response, as for reads of the catalog.
+    /// Whether the response includes `X-Consul-Effective-Consistency`, as it does for catalog reads.
     pub(super) has_effective: bool,
     /// For `?cached`: whether the response came from the cache (`X-Cache`), and its age in seconds (`Age`).
     pub(super) cached: Option<(bool, u64)>,
@@ -27,7 +27,7 @@ pub(crate) struct Headers {
     pub(super) translated: bool,
     /// Whether ACLs removed entries from the result.
     pub(super) filtered: bool,
-    /// Whether the request had no token. As in Consul, its response does not say that there is more.
+    /// Whether the request had no token. As in Consul, such a response does not reveal that results were filtered.
     pub(super) anonymous: bool,
 }
 
@@ -51,7 +51,7 @@ impl Headers {
         }
     }
 
-    /// These headers for a result from which ACLs have removed entries, or not.
+    /// Records whether ACLs removed entries from the result.
     pub(crate) fn filtered<A: Api>(self, server: &Server<A>, filtered: bool) -> Self {
         Self {
             filtered,
@@ -65,7 +65,7 @@ impl Headers {
         self.filtered
     }
 
-    /// These headers without the note that ACLs removed entries.
+    /// Clears the flag that ACLs removed entries.
     pub(crate) fn unfiltered(self) -> Self {
         Self {
             filtered: false,
@@ -73,7 +73,7 @@ impl Headers {
         }
     }
 
-    /// These headers with `X-Consul-Effective-Consistency`.
+    /// Enables `X-Consul-Effective-Consistency`.
     pub(crate) fn with_effective_consistency(self) -> Self {
         Self {
             has_effective: true,
@@ -147,7 +147,7 @@ impl BodyMeta {
     }
 }
 
-/// Says whether ACLs removed entries, in a response without [`Headers`].
+/// Sets the header for ACL-filtered results on a response that does not use [`Headers`].
 pub(crate) fn mark_filtered<A: Api>(
     server: &Server<A>,
     mut response: Response,
@@ -163,7 +163,7 @@ fn is_anonymous<A: Api>(server: &Server<A>) -> bool {
     server.api().secret() == ANONYMOUS_SECRET
 }
 
-/// Adds the headers about the leader to a response that has no others of [`Headers`].
+/// Adds the leader headers to a response that does not use the rest of [`Headers`].
 pub(crate) fn set_leader_headers(response: &mut Response, reply: &Reply) {
     let known = if reply.known_leader { "true" } else { "false" };
     let last_contact = u64::try_from(reply.last_contact.as_millis()).unwrap_or(u64::MAX);

@@ -32,7 +32,7 @@ mod roles;
 mod templates;
 mod tokens;
 
-/// Fields of ACL objects that the server sets, and that programs send back.
+/// Server-set fields of ACL objects. Clients send them back in updates, so they are ignored.
 const IGNORED_FIELDS: &[&str] = &[
     "hash",
     "createtime",
@@ -242,7 +242,7 @@ struct Link<'a> {
     name: &'a str,
 }
 
-/// References with names. Objects that no longer exist are left out.
+/// Resolves IDs to links with names. Objects that no longer exist are omitted.
 fn links<'a>(ids: &[Uuid], names: &'a Names) -> Vec<Link<'a>> {
     let links = ids.iter().filter_map(|id| {
         let name = names.get(id)?;
@@ -276,7 +276,7 @@ struct TemplatedView<'a> {
     datacenters: &'a [String],
 }
 
-/// Unlike everything else here, Consul shows this key in lower case.
+/// The variables of a templated policy. Unlike all other keys here, Consul writes this key in lower case.
 #[derive(Serialize)]
 struct VariablesView<'a> {
     name: &'a str,
@@ -327,7 +327,7 @@ impl<'a> GrantsView<'a> {
     }
 }
 
-/// The `Hash` field: changes with the content.
+/// Computes the `Hash` field from an object's content.
 fn hash(content: &impl Serialize) -> String {
     let bytes = postcard::to_stdvec(content).unwrap_or_default();
     STANDARD.encode(Sha256::digest(&bytes))

@@ -113,7 +113,7 @@ pub(crate) fn self_<A: Api>(server: &Server<A>, request: &Request) -> Response {
     server.json(&request.params, &view)
 }
 
-/// Where proxies connect, and the supported versions of Envoy; `None` without gRPC.
+/// The gRPC ports for proxies and the supported Envoy versions; `None` if gRPC is disabled.
 fn xds_view(settings: &Settings) -> Option<serde_json::Value> {
     let number = |port: Option<u16>| port.map_or(-1, i32::from);
     Some(serde_json::json!({
@@ -149,6 +149,7 @@ pub(crate) async fn join<A: Api>(
     if accepts_primary && !is_wan(&request.params) {
         return Err(Error::bad_request("?accept-primary requires ?wan"));
     }
+
     let joined = if is_wan(&request.params) {
         server.api().join_wan(&address).await
     } else {
@@ -164,11 +165,12 @@ pub(crate) async fn join<A: Api>(
             | JoinError::OtherCluster { address, .. }
             | JoinError::Refused { address, .. } => address.to_string(),
         };
-        // The form in which Consul lists failures, though there is only one.
+        // Consul's multi-error format, although there is only one error.
         Error::internal(format!(
             "1 error occurred:\n\t* Failed to join {at}: {error}\n\n"
         ))
     })?;
+
     if accepts_primary {
         server.api().accept_primary().await?;
     }
@@ -243,7 +245,7 @@ pub(crate) fn metrics<A: Api>(server: &Server<A>, request: &Request) -> Response
     }
 }
 
-/// `GET /v1/agent/metrics/stream`: [`metrics`] at once, then at the end of each interval.
+/// `GET /v1/agent/metrics/stream`: streams [`metrics`] immediately and then at the end of each interval.
 pub(crate) fn metrics_stream<A: Api>(server: &Server<A>) -> Response {
     let metrics = server.shared_metrics();
     let gauges = server.api().later_gauges();

@@ -64,7 +64,7 @@ impl From<Autopilot> for Settings {
     }
 }
 
-/// The body of a configuration update. Missing fields get their defaults. Keys are matched in any case.
+/// The body of a configuration update. Missing fields get their defaults. Keys are case-insensitive.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "lowercase")]
 struct ConfigurationBody {
@@ -126,8 +126,8 @@ fn time(sent: Option<Value>, default: Duration) -> Result<Duration, String> {
     }
 }
 
-/// `/v1/operator/autopilot/configuration`: reads or writes it. With `?cas=`, writes only if it was last modified at
-/// that index.
+/// `/v1/operator/autopilot/configuration`: reads or writes the configuration. With `?cas=`, writes only if it was last modified
+/// at that index.
 pub(crate) async fn configuration<A: Api>(
     server: &Server<A>,
     mut request: Request,
@@ -140,6 +140,7 @@ pub(crate) async fn configuration<A: Api>(
         let settings = Settings::from(row.unwrap_or_default());
         return Ok(headers.add_to(server.json(&request.params, &settings)));
     }
+
     check_scope(server.settings(), &request.params)?;
     let cas = match request.params.get("cas") {
         None => None,
@@ -149,12 +150,14 @@ pub(crate) async fn configuration<A: Api>(
             ))
         })?),
     };
+
     let body = request.json_body(server.settings()).await?;
     let malformed =
         |why: &str| Error::bad_request(format!("Error parsing autopilot config: {why}"));
     let (sent, unknown) =
         json::parse_with_unknown::<ConfigurationBody>(&body, &[]).map_err(|why| malformed(&why))?;
     let config = sent.into_settings().map_err(|why| malformed(&why))?;
+
     let command = Command::SetAutopilot {
         config: Box::new(config),
         cas,
@@ -215,11 +218,11 @@ impl<'a> From<&'a ServerHealth> for HealthEntry<'a> {
 fn last_contact(server: &ServerHealth) -> String {
     const NEVER: Duration = Duration::from_secs(i64::MAX as u64 / 1_000_000_000);
     let age = server.last_contact.unwrap_or(NEVER);
-    // Whole milliseconds: more digits say nothing.
+    // Truncate to milliseconds, because finer precision is meaningless.
     duration::print(Duration::from_millis(age.as_millis() as u64))
 }
 
-/// The part of a server in Raft.
+/// The server's role in Raft.
 pub(crate) fn status(server: &ServerHealth) -> &'static str {
     match (server.leader, server.voter) {
         (true, _) => "leader",

@@ -94,8 +94,8 @@ pub(crate) fn connect<A: Api>(
     })
 }
 
-/// Counts a query for a service in Consul's metrics. Consul counts on the server, this program on the agent that
-/// receives the request.
+/// Counts a query for a service under Consul's metric names. Consul counts on the server, whereas this implementation counts on
+/// the agent that receives the request.
 pub(crate) fn count_query<A: Api>(
     server: &Server<A>,
     family: &str,
@@ -107,13 +107,13 @@ pub(crate) fn count_query<A: Api>(
     }
     let metrics = server.metrics();
     if server.api().inherits_policy() {
-        // Anybody may read the metrics of such a client, so they must not name services.
+        // The metrics of a client that inherits the ACL policy are readable without a token, so omit service names.
         return metrics.count_bounded(&format!("{family}.query"), &[]);
     }
     metrics.count_bounded(&format!("{family}.query"), &[("service", service)]);
     let mut tags: Vec<_> = params.all("tag").collect();
     if !tags.is_empty() {
-        // In one order, whatever the request's; and in one label, for Prometheus takes no two of a name.
+        // Sort the tags for a stable value, and join them into one label, because Prometheus forbids duplicate label names.
         tags.sort_unstable();
         let labels = [("service", service), ("tag", &*tags.join(","))];
         metrics.count_bounded(&format!("{family}.query-tags"), &labels);
@@ -270,7 +270,8 @@ pub(crate) async fn deregister<A: Api>(
     if node.is_empty() {
         return Err(Error::internal("Must provide node"));
     }
-    // With both ids Consul removes the service, whose checks go with it.
+
+    // If both IDs are set, Consul removes the service, which also removes its checks.
     let what = if !serviceid.is_empty() {
         let id = serviceid;
         Deregister::Service { node, id }
@@ -278,13 +279,14 @@ pub(crate) async fn deregister<A: Api>(
         let id = checkid;
         Deregister::Check { node, id }
     } else {
-        // Whoever misspells the id of a service or check does not mean the whole node.
+        // Reject misspelled service or check fields, so that a typo does not deregister the whole node.
         let is_selector = |name: &str| name.starts_with("service") || name.starts_with("check");
         let ignored = bodies::IGNORED_IN_DEREGISTRATION;
         let selectors = json::decode_refusing(&sent, ignored, is_selector)?;
         require_whole_node(server, &node, selectors).await?;
         Deregister::Node { node }
     };
+
     let command = Command::Deregister(what);
     server.admit_command(&request, &command)?;
     server.apply(command).await?;
@@ -292,7 +294,8 @@ pub(crate) async fn deregister<A: Api>(
     Ok(server.with_warning("/v1/catalog/deregister", unknown, response))
 }
 
-/// Refuses to remove a node for a body that names something else. Programs may send back a node that they have read.
+/// Refuses to remove a node if the body's `ID`, `Name` or `PeerName` refers to something else. Matching values are accepted,
+/// because clients may send back a node that they have read.
 async fn require_whole_node<A: Api>(
     server: &Server<A>,
     node: &str,
@@ -371,7 +374,7 @@ pub(crate) fn named(name: String, missing: &'static str) -> Result<String, Error
     Ok(name)
 }
 
-/// The error for an answer of the wrong type, as from a server of another version.
+/// The error for an answer of the wrong type, for example from a server of another version.
 pub(crate) fn unexpected() -> Error {
     Error::internal("rpc error making call: unexpected response")
 }

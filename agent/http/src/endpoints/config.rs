@@ -17,10 +17,10 @@ use agent_state::entries::{self, ConfigEntry};
 use agent_state::filter::schema::Schema;
 use agent_state::{Answer, Command, ConfigEntryCommand, Outcome, Query};
 
-/// The filter schema: any field, because each kind has its own.
+/// The filter schema. It allows any field, because each kind of entry has different fields.
 static ANY: Schema = Schema::Any;
 
-/// Most warnings about an entry, and the length of each. Proxies limit the size of headers.
+/// Maximum number and length of warnings about an entry, because proxies limit the size of headers.
 const WARNINGS_MAX: usize = 8;
 const WARNING_CHARS_MAX: usize = 250;
 
@@ -38,6 +38,7 @@ pub(crate) async fn apply<A: Api>(
         entries::Error::Invalid(text) => Error::internal(text),
     })?;
     server.admit_entry(&request, &entry.kind)?;
+
     let cas = match request.params.non_empty("cas") {
         Some(_) => request.params.number("cas")?,
         None => None,
@@ -46,6 +47,7 @@ pub(crate) async fn apply<A: Api>(
     let name = entry.name.clone();
     let warning = warning(&entry);
     let entry = Box::new(entry);
+
     let written = change(server, ConfigEntryCommand::Set { entry, cas }).await?;
     let mut response = server.json(&request.params, &written);
     if written && !warning.is_empty() {
@@ -67,7 +69,7 @@ fn key_warning(entry: &serde_json::Value) -> Option<&'static str> {
     )
 }
 
-/// The fields of an entry that proxies do not apply, as the value of a header; empty if there are none.
+/// Builds the warning header value for the fields of an entry that proxies do not apply. Empty if there are none.
 fn warning(entry: &ConfigEntry) -> String {
     let body = entries::body(entry);
     let mut all = agent_xds::entry_warnings(&body);

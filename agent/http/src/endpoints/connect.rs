@@ -47,7 +47,7 @@ struct RootView<'a> {
     external_trust_domain: &'a str,
     not_before: String,
     not_after: String,
-    /// Until it expires; negative afterwards.
+    /// Days until the root expires; negative after expiry.
     days_remaining: i64,
     root_cert: &'a str,
     /// `null` if there are none, as Go encodes them.
@@ -82,7 +82,7 @@ impl<'a> RootView<'a> {
     }
 }
 
-/// Whole days from now until a time, rounded down: -1 on the day after it.
+/// Whole days from now until `unix_ms`, rounded down. The result is -1 during the first day after that time.
 fn days_until(unix_ms: u64, now_ms: u64) -> i64 {
     const DAY_MS: i64 = 24 * 3600 * 1000;
     let ms = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
@@ -114,7 +114,7 @@ pub(crate) async fn agent_roots<A: Api>(
     show(read_or_last_known(server, &request.params, Query::CaRoots).await?)
 }
 
-/// Checks a request for the roots. Returns the function that makes its response from the read.
+/// Validates a request for the CA roots, and returns a function that renders the response from the read's result.
 fn roots_format<A: Api>(
     server: &Server<A>,
     params: &Params,
@@ -174,7 +174,7 @@ fn chain(found: &CaRoots) -> Response {
 struct ConfigurationView<'a> {
     provider: &'a str,
     config: Map<String, Json>,
-    /// The provider's own state. Only settings for tests give the built-in provider one.
+    /// The provider's state. The built-in provider has state only with test settings.
     state: Option<Map<String, Json>>,
     force_without_cross_signing: bool,
     create_index: u64,
@@ -207,25 +207,28 @@ pub(crate) async fn configuration<A: Api>(
         let row = row.ok_or_else(|| Error::internal("CA has not finished initializing"))?;
         return Ok(headers.add_to(server.json(params, &configured(&row))));
     }
+
     let cas = match params.non_empty("cas") {
         None => None,
         Some(_) => params.number("cas").map_err(|error| {
             Error::bad_request(format!("Request decode failed: {}", error.text))
         })?,
     };
+
     let body = request.json_body(server.settings()).await?;
     let (sent, unknown) = json::decode_with_unknown::<ConfigurationBody>(&body, &[])?;
-    // Whoever misspells `Config` does not mean to replace the CA by one with the defaults.
+    // Reject unknown fields here, so that a misspelled `Config` does not reset the CA to its defaults.
     if sent.config.is_empty() {
         unknown.refuse().map_err(json::undecodable)?;
     }
     check_enabled(server)?;
-    // Programs send back what they have read.
+    // Accept an unchanged `State`, because clients send back the configuration that they have read.
     if !sent.state.is_empty() && known_state(server).await? != Some(sent.state) {
         return Err(Error::bad_request(
             "Provider State is read-only. It must be omitted or identical to the current value",
         ));
     }
+
     let update = Update {
         provider: sent.provider,
         config: Json::Object(sent.config).to_string(),
@@ -308,6 +311,7 @@ pub(crate) async fn leaf<A: Api>(
     check_scope(server.settings(), params)?;
     check_enabled(server)?;
     let service = named(service, "Missing service name")?;
+
     let (min_index, time) = wait(server.settings(), server.random(), params, false)?;
     let (leaf, known) = tokio::select! {
         biased;
@@ -318,6 +322,7 @@ pub(crate) async fn leaf<A: Api>(
         let after_wait = server.with_current_permissions().await?;
         after_wait.authorize(Resource::Service, &service, Access::Write)?;
     }
+
     let mut response = server.json(params, &LeafView::from(&*leaf));
     response.set("X-Consul-Index", Value::Number(leaf.index));
     response.set("X-Cache", Value::Static(if known { "HIT" } else { "MISS" }));
@@ -355,6 +360,7 @@ pub(crate) async fn authorize<A: Api>(
     if asked.target.is_empty() {
         return refuse("Target service must be specified");
     }
+
     let target = bare(&asked.target)?;
     server.authorize(Resource::Service, target, Access::Write)?;
     let source = match spiffe::parse(&asked.clientcerturi) {
@@ -362,10 +368,11 @@ pub(crate) async fn authorize<A: Api>(
         Some(spiffe::Id::Agent(_) | spiffe::Id::Other) => {
             return refuse("ClientCertURI not a valid Service identifier");
         }
-        // Its trust domain is not looked at, as in Consul: that it may come from there, the handshake has found.
+        // As in Consul, the trust domain is not checked here, because the TLS handshake has already verified it.
         Some(spiffe::Id::Service(id)) if id.namespace == "default" => id.service,
         Some(spiffe::Id::Service(id)) => format!("{}/{}", id.namespace, id.service),
     };
+
     let (decision, headers) = decide_at_agent(server, &request.params, &source, target).await?;
     let headers = headers.with_effective_consistency();
     let (authorized, reason) = match decision {

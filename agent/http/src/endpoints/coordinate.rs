@@ -134,6 +134,7 @@ pub(crate) async fn update<A: Api>(
         segment: _,
         coord,
     } = body;
+
     let coord = coord.unwrap_or_default();
     let vec: [f64; DIMENSIONS] = coord
         .vec
@@ -148,6 +149,7 @@ pub(crate) async fn update<A: Api>(
     if !place.is_valid() {
         return Err(Error::internal("invalid coordinate"));
     }
+
     let target = named_in_body(server, &request.params, &datacenter);
     target.api().update_coordinate(&node, place).await?;
     Ok(server.with_warning("/v1/coordinate/update", unknown, empty(StatusCode::OK)))

@@ -54,7 +54,7 @@ pub(crate) async fn fire<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let name = named(name, "Missing name")?;
-    // What is smaller may still be too large, together with the names.
+    // A smaller payload may still exceed the limit together with the name and filters, which is checked below.
     let payload = request.body(events::SIZE_MAX, None).await?;
     let text = |name| request.params.get(name).unwrap_or_default().to_owned();
     let event = UserEvent {
@@ -84,13 +84,13 @@ pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
         let server = after_wait.as_ref().unwrap_or(server);
         changes.mark_unchanged();
         let (shown, now) = look(server, params);
-        // An index that is not the asker's is news, larger or not: it is made of an id.
+        // The index is derived from an event ID and is not monotonic, so any different index means a change.
         if index == 0 || now != index || timeout.is_elapsed() {
             return Ok(shown);
         }
         tokio::select! {
             biased;
-            // The sender is part of the node, which is there for as long as this request.
+            // Cannot fail: the sender belongs to the node, which outlives this request.
             _ = changes.changed() => {}
             () = server.shutdown().cancelled() => return Err(node::Error::ShuttingDown.into()),
             () = &mut timeout => {}

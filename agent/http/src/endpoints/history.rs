@@ -44,7 +44,7 @@ pub(crate) async fn history<A: Api>(
     }
 }
 
-/// `/v1/undo/TABLE/NAME`: shows what an undo would change, or carries that out.
+/// `/v1/undo/TABLE/NAME`: previews or performs an undo.
 pub(crate) async fn undo<A: Api>(
     server: &Server<A>,
     request: Request,
@@ -107,7 +107,7 @@ fn unix_ms(text: &str) -> Result<u64, Error> {
     ))
 }
 
-/// Proposes a command only if the history is on, because a server of 0.3.0 would stop at it.
+/// Proposes a command, but only if the history is enabled, because a 0.3.0 server would stop on this command.
 async fn change<A: Api>(
     server: &Server<A>,
     params: &Params,

@@ -1,7 +1,7 @@
 //! `/v1/agent/host`: facts about the machine.
 //!
-//! The only endpoint that looks past [`agent_env`]: it describes the real machine, and a simulated node is never
-//! asked. What cannot be read is left out and named in `Errors`.
+//! This is the only endpoint that bypasses [`agent_env`]: it describes the real machine, and simulations never call it. Data that
+//! cannot be read is omitted and listed in `Errors`.
 
 use std::fs;
 use std::io;
@@ -36,8 +36,8 @@ pub(crate) fn collect(unix_ms: u64) -> Value {
     })
 }
 
-/// Memory and threads of this process, under the names that Consul has for those of the Go runtime. Empty where the
-/// system does not tell them.
+/// Gauges for this process's memory and threads, under Consul's names for the Go runtime metrics. Empty if the system does not
+/// report them.
 pub fn process() -> Vec<Gauge> {
     runtime(&fs::read_to_string("/proc/self/status").unwrap_or_default())
 }

@@ -31,7 +31,7 @@ use agent_state::{Answer, ConfigEntry, ConfigEntryCommand, GraphAnswer, GraphQue
 
 /// Maximum number of attempts when the config entry is modified concurrently.
 const TRIES: u32 = 24;
-/// Pauses between them. Of the requests that try at the same time, only one succeeds.
+/// Backoff between attempts. Only one of several concurrent requests succeeds in each round.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// Fields of Consul's intentions that the server sets, or that have no effect.
@@ -114,6 +114,7 @@ async fn by_id<A: Api>(
             .ok_or_else(unknown)?;
         return Ok(headers.add_to(server.json(&request.params, &found.show())));
     }
+
     check_scope(server.settings(), &request.params)?;
     let found = entries_now(server).await?;
     let known = intentions::all(&found)
@@ -138,6 +139,7 @@ async fn by_id<A: Api>(
         .await?;
         return Ok(server.json(&request.params, &Created { id: &id }));
     }
+
     let known = known.ok_or_else(unknown)?;
     remove(server, &known.destination, |source| {
         source["LegacyID"] == id.as_str()
@@ -176,9 +178,10 @@ async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<R
     let source = source.to_owned();
     let destination = destination.to_owned();
     let body = decode(server, &mut request).await?;
+
     let mut meta = Map::new();
     if !body.meta.is_empty() {
-        // A program that changes what it has read sends the metadata back.
+        // A client that does a read-modify-write sends the metadata back, so accept it if unchanged.
         let found = entries_now(server).await?;
         let all = intentions::all(&found);
         let own = all.iter().find(|one| one.is_between(&source, &destination));
@@ -193,6 +196,7 @@ async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<R
             ));
         }
     }
+
     let wanted = IntentionRequest {
         source,
         destination,
@@ -226,6 +230,7 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
             ));
         }
     };
+
     required(params, "name")?;
     let services = params
         .all("name")
@@ -234,6 +239,7 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
         .collect();
     let query = Query::Graph(GraphQuery::Matching { end, services });
     let (found, headers) = read_intentions(server, params, query).await?;
+
     let mut shown: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for name in params.all("name") {
         let of = match end {
@@ -246,7 +252,7 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
     Ok(headers.add_to(server.json(params, &shown)))
 }
 
-/// Like [`bare`], but any other prefix is a part of the name.
+/// Like [`bare`], but treats an unsupported prefix as part of the name.
 fn service_of(name: &str) -> &str {
     bare(name).unwrap_or(name)
 }
@@ -272,7 +278,8 @@ async fn check<A: Api>(server: &Server<A>, request: &Request) -> Result<Response
     Ok(server.json(params, &Checked { allowed }))
 }
 
-/// What the intention says that decides on a connection, whether or not the token may see it; `None` if there is none.
+/// Returns the decision of the intention that matches a connection, even if the token may not read that intention. `None` if none
+/// matches.
 async fn decide<A: Api>(
     server: &Server<A>,
     params: &Params,
@@ -289,7 +296,7 @@ async fn decide<A: Api>(
     }
 }
 
-/// Like [`decide`], but also without a leader, if the token may read the intentions of the destination.
+/// Like [`decide`], but also works without a leader if the token may read the destination's intentions.
 pub(crate) async fn decide_at_agent<A: Api>(
     server: &Server<A>,
     params: &Params,
@@ -325,8 +332,8 @@ fn ends(params: &Params) -> Result<(&str, &str), Error> {
     Ok((source, bare(required(params, "destination")?)?))
 }
 
-/// A service's name without the partition and namespace that Consul's clients may put before it. An empty one is the
-/// default one too: Consul's own web interface asks for `/default/web`.
+/// Strips the partition and namespace prefix that Consul's clients may add to a service name. An empty partition or namespace
+/// means the default: Consul's own web UI requests `/default/web`.
 pub(crate) fn bare(name: &str) -> Result<&str, Error> {
     let Some((scope, bare)) = name.rsplit_once('/') else {
         return Ok(name);
@@ -406,6 +413,7 @@ async fn put<A: Api>(
                 wanted.source, wanted.destination
             )));
         }
+
         let entry = entry_of(&found, &wanted.destination);
         let cas = Some(entry.map_or(0, |entry| entry.modify_index));
         let entry = intentions::put(entry, wanted).map_err(refused)?;
@@ -453,7 +461,7 @@ async fn remove<A: Api>(
     Err(contended())
 }
 
-/// Fails if a destination has an entry that the token cannot read, because its name has another letter case.
+/// Fails if the destination has an entry that the token cannot read because the stored name differs in case.
 async fn refuse_hidden<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
     let kind = intentions::KIND.to_owned();
     let name = destination.to_owned();

@@ -35,6 +35,7 @@ pub(crate) async fn handle<A: Api>(
     struct Body {
         key: String,
     }
+
     check(&request)?;
     let own_only = request.params.switch("local-only")?;
     if own_only && request.method != "GET" {
@@ -42,6 +43,7 @@ pub(crate) async fn handle<A: Api>(
             "local-only can only be used with GET requests",
         ));
     }
+
     let (op, unknown) = match request.method.as_str() {
         "GET" => (KeyringOp::List, UnknownFields::default()),
         method => {
@@ -60,6 +62,7 @@ pub(crate) async fn handle<A: Api>(
             (op, unknown)
         }
     };
+
     let pools = server.api().keyring(op.clone(), own_only).await?;
     refuse_errors(&pools)?;
     if op != KeyringOp::List {
@@ -69,6 +72,7 @@ pub(crate) async fn handle<A: Api>(
         }
         return Ok(server.with_warning("/v1/operator/keyring", unknown, response));
     }
+
     let views = pools.iter().map(|pool| View {
         wan: pool.wan,
         datacenter: &pool.datacenter,
@@ -80,7 +84,7 @@ pub(crate) async fn handle<A: Api>(
     Ok(server.json(&request.params, &views.collect::<Vec<_>>()))
 }
 
-/// Returns the errors of all nodes, by gossip pool.
+/// Fails if any node reported an error, listing the errors by gossip pool.
 fn refuse_errors(pools: &[PoolKeys]) -> Result<(), Error> {
     let mut errors = Vec::new();
     for pool in pools.iter().filter(|pool| !pool.errors.is_empty()) {

@@ -24,7 +24,7 @@ pub(crate) fn handle<A: Api>(
     request: Request,
     key: String,
 ) -> impl Future<Output = Result<Response, Error>> + Send {
-    // Boxed, all but the one that many wait in for long.
+    // Box every future except GET, which blocking queries hold for a long time.
     let boxed: BoxFuture<'_, _> = match request.method.as_str() {
         "PUT" => match key_names::problem(&key) {
             None => Box::pin(put(server, request, key)),
@@ -39,7 +39,7 @@ pub(crate) fn handle<A: Api>(
     Either::Right(boxed)
 }
 
-/// Reads a key, the names under a prefix, or the entries there.
+/// Reads a single key, or the key names or entries under a prefix.
 fn read_any<A: Api>(
     server: &Server<A>,
     request: Request,
@@ -54,7 +54,7 @@ fn read_any<A: Api>(
     }
 }
 
-/// Reads `a/b` for `/a//b`, as Consul does after a redirect, unless something is stored under the name as it is.
+/// Reads `a/b` for `/a//b`, as Consul does after a redirect, unless data is stored under the literal name.
 async fn read_with_extra_slashes<A: Api>(
     server: &Server<A>,
     mut request: Request,
@@ -67,7 +67,7 @@ async fn read_with_extra_slashes<A: Api>(
     }
     let params = &mut request.params;
     if params.has("index") && !exists(server, params, cleaned.clone()).await? {
-        // Either may be created.
+        // Neither key exists yet, so wait for either to be created.
         let wait = |key: &String| Box::pin(read(server, params, first_level(params, key.clone())));
         if let Either::Right((Err(_), literal)) = select(wait(&key), wait(&cleaned)).await {
             let _ = literal.await;
@@ -78,7 +78,7 @@ async fn read_with_extra_slashes<A: Api>(
     read_any(server, request, if is_meant { cleaned } else { key }).await
 }
 
-/// The smallest query that finds something if a read with these parameters does.
+/// The cheapest query that has a result whenever a read with these parameters has one.
 fn first_level(params: &Params, key: String) -> Query {
     if params.has("keys") || params.has("recurse") {
         Query::KvKeys {
@@ -150,7 +150,7 @@ fn entries<A: Api>(server: &Server<A>, params: Params, prefix: String) -> Respon
 }
 
 fn keys<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
-    // The misspelling is older than the word, and clients still send it.
+    // `seperator` is the original misspelling, which clients still send.
     let separator = params.get("separator").or(params.get("seperator"));
     let separator = separator.unwrap_or_default().to_owned();
     if kv_pages::is_requested(&params) {
@@ -189,7 +189,7 @@ fn show_list<A: Api>(
     Box::pin(ready(Ok(headers.add_to(response))))
 }
 
-/// Writes a key that Consul refuses since 1.22. The response says so in the header that its client shows as a warning.
+/// Writes a key that Consul 1.22 and later reject, and sets the header that Consul's client shows as a warning.
 async fn put_questionable<A: Api>(
     server: &Server<A>,
     request: Request,
@@ -211,6 +211,7 @@ pub(crate) async fn put<A: Api>(
     let key = named(key)?;
     check_scope(server.settings(), &request.params)?;
     request.params.exclusive(&["cas", "acquire", "release"])?;
+
     let flags = request.params.number("flags")?.unwrap_or(0);
     let condition = match (
         request.params.number("cas")?,
@@ -228,11 +229,12 @@ pub(crate) async fn put<A: Api>(
         },
         (_, _, Some(session)) => match session_id(session)? {
             Some(session) => Condition::Release(session),
-            // A session of that name cannot hold anything.
+            // A session ID that is not a UUID cannot hold a lock.
             None => return Ok(server.json(&request.params, &false)),
         },
         _ => Condition::None,
     };
+
     let limit = server.settings().kv_max_value_size;
     let value = request.body(limit, Some("kv_max_value_size")).await?;
     let write = KvWrite { value, flags };

@@ -1,4 +1,4 @@
-//! `GET /v1/kv/PREFIX` with the parameters for pages and changes, which Consul does not have.
+//! `GET /v1/kv/PREFIX` with pagination or incremental changes. Consul does not have these parameters.
 
 use std::sync::Arc;
 

@@ -90,6 +90,7 @@ pub(crate) async fn service<A: Api>(
         None => Duration::ZERO,
         Some(_) => wait(server.settings(), server.random(), params, true)?.1,
     };
+
     let mut version = server.local().watch();
     let end = tokio::time::sleep(wait);
     tokio::pin!(end);
@@ -109,6 +110,7 @@ pub(crate) async fn service<A: Api>(
             response.set("X-Consul-Contenthash", Value::Text(hash));
             return Ok(response);
         }
+
         tokio::select! {
             () = &mut end => {}
             _ = version.changed() => {}
@@ -143,9 +145,9 @@ pub(crate) async fn register_service<A: Api>(
     Ok(server.with_warning("/v1/agent/service/register", unknown, empty(StatusCode::OK)))
 }
 
-/// The API with the token inside a definition, if that token authorizes the registration.
+/// Returns a handle with the token from the definition, if that token should authorize the registration.
 ///
-/// A client whose own settings ask for no token has callers that send theirs only in the definition.
+/// On a client agent whose own settings require no token, callers may send their token only in the definition.
 async fn registrant<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -285,7 +287,7 @@ pub(crate) async fn set_maintenance<A: Api>(
     Ok(empty(StatusCode::OK))
 }
 
-/// `GET /v1/agent/health/service/id/ID`: the health of one service, also as the response's status.
+/// `GET /v1/agent/health/service/id/ID`: the health of one service, which also sets the HTTP status.
 pub(crate) fn health_by_id<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -310,8 +312,8 @@ pub(crate) fn health_by_id<A: Api>(
     Ok(mark_filtered(server, response, health.checks.is_partial))
 }
 
-/// `GET /v1/agent/health/service/name/NAME`: the health of a service's instances on this agent. The worst sets the
-/// status.
+/// `GET /v1/agent/health/service/name/NAME`: the health of a service's instances on this agent. The least healthy instance sets
+/// the HTTP status.
 pub(crate) fn health_by_name<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -321,6 +323,7 @@ pub(crate) fn health_by_name<A: Api>(
     check_scope(server.settings(), params)?;
     let name = named(name, "Missing service Name")?;
     let found = server.local().health_by_name(&name)?;
+
     let mut code = 404;
     let mut why = format!("ServiceName {name} Not Found");
     let mut shown = Vec::new();
@@ -336,12 +339,13 @@ pub(crate) fn health_by_name<A: Api>(
             server.settings(),
         ));
     }
+
     let response = health_response(server, params, code, why, &shown);
     let is_partial = found.iter().any(|health| health.checks.is_partial);
     Ok(mark_filtered(server, response, is_partial))
 }
 
-/// The HTTP status and Consul's word for the aggregated status of checks.
+/// The HTTP status code and Consul's status name for the aggregated status of an instance's checks.
 fn aggregate_status(health: &InstanceHealth) -> (u16, &'static str) {
     if health.is_in_maintenance {
         return (503, "maintenance");
@@ -353,7 +357,7 @@ fn aggregate_status(health: &InstanceHealth) -> (u16, &'static str) {
     }
 }
 
-/// A response whose HTTP status is the health of the service. `?format=text` returns only the word.
+/// Builds a response whose HTTP status reflects the service's health. `?format=text` returns only the status name.
 fn health_response<A: Api>(
     server: &Server<A>,
     params: &Params,

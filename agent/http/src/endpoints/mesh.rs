@@ -50,12 +50,14 @@ pub(crate) async fn discovery_chain<A: Api>(
         datacenter: datacenter.unwrap_or_else(|| server.datacenter().to_owned()),
         ..ChainRequest::default()
     };
+
     let mut unknown = UnknownFields::default();
     if request.method == "POST" {
         check_scope(server.settings(), &request.params)?;
         let body = request.json_body(server.settings()).await?;
         unknown = overrides(&body, &mut wanted)?;
     }
+
     let params = &request.params;
     let (answer, headers) = read(server, params, Query::Chain(Box::new(wanted))).await?;
     let Answer::Chain(compiled) = answer else {
@@ -228,6 +230,7 @@ pub(crate) async fn assign_virtual_ips<A: Api>(
             "cannot associate more than {MANUAL_MAX} manual virtual IPs with the same service"
         )));
     }
+
     let mut seen: Vec<String> = Vec::new();
     for address in &addresses {
         let parsed: Ipv4Addr = address
@@ -241,6 +244,7 @@ pub(crate) async fn assign_virtual_ips<A: Api>(
         }
         seen.push(parsed);
     }
+
     let step = VirtualIpCommand::Assign {
         service,
         addresses: seen,

@@ -42,6 +42,7 @@ pub(crate) async fn all<A: Api>(
         let shown: Vec<_> = queries.iter().map(|query| with_nulls(&**query)).collect();
         return Ok(headers.add_to(server.json(&request.params, &shown)));
     }
+
     let id = match request.params.non_empty("id") {
         Some(text) => unused_id(server, text).await?,
         None => server.random().uuid(),
@@ -61,8 +62,8 @@ pub(crate) async fn all<A: Api>(
     Ok(server.with_warning("/v1/query", unknown, response))
 }
 
-/// The ID in `?id=`, with which `agent migrate` keeps the IDs that applications use. It needs `acl:write`, because an ID
-/// can hide a name, and is the only secret of a query without one.
+/// Validates `?id=`, which `agent migrate` uses to preserve the IDs that applications use. It requires `acl:write`, because an ID
+/// can shadow a query name and is the only secret that protects an unnamed query.
 async fn unused_id<A: Api>(server: &Server<A>, text: &str) -> Result<Uuid, Error> {
     let id = Uuid::try_parse(text)
         .map_err(|_| Error::bad_request(format!("Invalid id {text:?}: not a UUID")))?;
@@ -100,6 +101,7 @@ pub(crate) async fn one<A: Api>(
             };
         }
     }
+
     let id = Uuid::try_parse(&rest).map_err(|_| {
         Error::internal(format!(
             "failed prepared query lookup: {rest:?} is not a UUID"
@@ -108,7 +110,7 @@ pub(crate) async fn one<A: Api>(
     match request.method.as_str() {
         "PUT" => {
             let (query, unknown) = decode(server, &mut request, id).await?;
-            // With ACLs the leader puts the stored token back.
+            // With ACLs enabled, the leader replaces a redacted token with the stored one.
             if query.token == HIDDEN_SECRET && !server.has_acls() {
                 return Err(hidden_token());
             }
@@ -144,7 +146,8 @@ async fn listed<A: Api>(
     Ok((found, headers))
 }
 
-/// The query with this id, if ACL rules do not cover it because it has no name. Then its id is enough to read it.
+/// Returns the query with this ID if it is unnamed. ACL rules do not cover unnamed queries, so knowing the ID is enough to read
+/// one.
 async fn unlisted<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -156,7 +159,7 @@ async fn unlisted<A: Api>(
     let Answer::PreparedQuery(found) = read_now(server, &request.params, query).await? else {
         return Err(unexpected());
     };
-    // Not a template that answers any name.
+    // Compare the ID to exclude a catch-all template, which matches any name.
     let found = found.filter(|found| found.id == id).ok_or_else(not_found)?;
     match found.ruled_name() {
         None => Ok(found),
@@ -172,7 +175,7 @@ fn not_found() -> Error {
     Error::not_found("Query not found")
 }
 
-/// The error for a query that was copied from the answer to somebody who may not know its token.
+/// The error for a query definition that was copied from a response in which its token was redacted.
 fn hidden_token() -> Error {
     Error::internal(format!(
         "Invalid prepared query: Bad Token '{HIDDEN_SECRET}', it looks like a query definition with a redacted token was submitted: set Token to the token itself, or leave it empty"
@@ -224,6 +227,7 @@ async fn execute<A: Api>(
             .parse()
             .map_err(|_| Error::bad_request(format!("Bad limit {text:?}")))?,
     };
+
     let mut reader = RequestReader::new(server, params);
     let mut executed = match prepared::execute(&mut reader, name, params.is_set("connect")).await? {
         prepared::Outcome::Executed(executed) => *executed,
@@ -232,6 +236,7 @@ async fn execute<A: Api>(
     for (datacenter, error) in &executed.failures {
         tracing::error!(target: "http", %datacenter, error = %error.text, "Failed querying for service in datacenter");
     }
+
     let (headers, meta) = reader.last.take().ok_or_else(unexpected)?;
     shuffle(server, &mut executed.instances);
     let near = params
@@ -242,6 +247,7 @@ async fn execute<A: Api>(
     if !server.is_remote_datacenter() {
         executed.sort(&mut reader, origin).await?;
     }
+
     let query = &executed.query;
     let mut found = executed.instances;
     found.truncate(if limit == 0 { usize::MAX } else { limit });
@@ -256,11 +262,11 @@ async fn execute<A: Api>(
     Ok(headers.add_to(server.json(params, &executed)))
 }
 
-/// Reads as the parameters of a request say.
+/// Performs the reads of a prepared query according to the request's parameters.
 struct RequestReader<'a, A> {
     server: &'a Server<A>,
     params: &'a Params,
-    /// The headers of the last reply, and what the body repeats of them.
+    /// The headers of the last reply, and the metadata that the response body repeats.
     last: Option<(Headers, BodyMeta)>,
 }
 
@@ -311,7 +317,7 @@ impl<A: Api> prepared::Reader for RequestReader<'_, A> {
     }
 }
 
-/// The API with these permissions; `None` for those of the request.
+/// Returns a handle with the permissions of `authority`, or `None` to use the request's own.
 fn with_authority<A: Api>(server: &Server<A>, authority: Authority<'_>) -> Option<Server<A>> {
     match authority {
         Authority::Caller => None,
@@ -334,7 +340,7 @@ async fn explain<A: Api>(
     let mut reader = RequestReader::new(server, &request.params);
     let query = prepared::definition(&mut reader, Authority::Caller, name).await?;
     let (query, (headers, meta)) = query.zip(reader.last).ok_or_else(not_found)?;
-    // The answer to this query holds only what the token may list.
+    // The list is ACL-filtered, so it shows whether the token may read this query.
     let listed = read_now(server, &request.params, Query::PreparedQueries).await?;
     let Answer::PreparedQueries(listed) = listed else {
         return Err(unexpected());
@@ -437,7 +443,7 @@ impl Body {
         PreparedQuery {
             id,
             name,
-            // The state finds the queries of a session by this spelling.
+            // Normalize the UUID, because the state store looks up a session's queries by this string.
             session: Uuid::try_parse(&session).map_or(session, |id| id.to_string()),
             token,
             template: QueryTemplate {

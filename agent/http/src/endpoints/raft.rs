@@ -127,7 +127,7 @@ pub(crate) async fn verify<A: Api>(
     check_scope(server.settings(), &request.params)?;
     let report = server.api().verify_state().await?;
 
-    // The comparison is useful without this, for example with a leader of an earlier release.
+    // Do not fail on an error here, for example from an older leader: the state comparison is useful on its own.
     let files = server.api().verify_files().await;
     let with_files = |state: ServerState| {
         let files = match &files {

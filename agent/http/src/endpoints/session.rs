@@ -24,8 +24,8 @@ const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Smallest lock delay that is taken as nanoseconds. Smaller numbers are taken as seconds, as in Consul.
 const LOCK_DELAY_NANOSECONDS_MIN: u64 = 1000;
 
-/// Shorter lock delays count as none. Clients whose library takes 0 for the default ask for a millisecond, and want the
-/// lock to be free at once. The leader would need longer to end such a delay.
+/// Lock delays below this are treated as zero. Clients whose library treats 0 as the default ask for one millisecond to have the
+/// lock freed immediately, and the leader would take longer than that to end the delay.
 const LOCK_DELAY_MIN: Duration = Duration::from_millis(10);
 
 /// Parses a session id; `None` if it is not a UUID in the usual form.
@@ -47,6 +47,7 @@ pub(crate) async fn create<A: Api>(
     } else {
         json::decode_with_unknown(&body, &[])?
     };
+
     let session = body.into_session(settings, server.random().uuid())?;
     let session = Command::SessionCreate(Box::new(session));
     let id = match server.propose(session).await? {
@@ -56,11 +57,13 @@ pub(crate) async fn create<A: Api>(
         }
         _ => return Err(unexpected()),
     };
+
     #[derive(Serialize)]
     struct Created {
         #[serde(rename = "ID")]
         id: Uuid,
     }
+
     let response = server.json(&request.params, &Created { id });
     Ok(server.with_warning("/v1/session/create", unknown, response))
 }
@@ -72,7 +75,7 @@ pub(crate) async fn destroy<A: Api>(
     id: String,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    // What cannot be an id is as unknown as one that nobody has.
+    // Treat a malformed ID like an unknown session: the request succeeds.
     if let Some(id) = parse_id(&named(id, "Missing session")?) {
         server.apply(Command::SessionDestroy { id }).await?;
     }
@@ -104,7 +107,7 @@ pub(crate) async fn info<A: Api>(
     id: String,
 ) -> Result<Response, Error> {
     let text = named(id, "Missing session")?;
-    // No session has the nil id, so that an impossible one is answered with the headers of an unknown one.
+    // A malformed ID becomes the nil UUID, which no session has, so it gets the same headers as an unknown session.
     let id = parse_id(&text).unwrap_or_default();
     list_of(server, request, Query::Session { id }).await
 }
@@ -198,17 +201,17 @@ impl Creation {
     }
 }
 
-/// The checks that end a session, from today's field and the one before Consul 1.7.
+/// Combines `NodeChecks` and the pre-1.7 `Checks` field into the checks that invalidate a session.
 ///
-/// As in Consul, the old field only adds checks to the node's health, unless it is an empty list. So the locks of a
-/// lost node are released.
+/// As in Consul, `Checks` only adds to the node's health check, unless it is an empty list. This ensures that the locks of a
+/// failed node are released.
 fn node_checks(named: Option<Vec<String>>, old: Option<Vec<String>>) -> Vec<String> {
     let old = old.unwrap_or_else(|| vec![SERF_HEALTH.to_owned()]);
     if old.is_empty() {
         return old;
     }
     let mut checks = named.unwrap_or_else(|| vec![SERF_HEALTH.to_owned()]);
-    // This one alone is the default, which the new field replaces.
+    // `serfHealth` alone is the default of the old field, which the new field overrides.
     if !checks.is_empty() && old != [SERF_HEALTH] {
         for id in old {
             if !checks.contains(&id) {

@@ -29,23 +29,23 @@ use indexes::{Position, floor_above_running, index_floor};
 /// How long a client may take to send a snapshot.
 const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// How long a stale save waits for the values of its headers.
+/// How long a stale save waits for the leader information in its headers.
 const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The time since a contact that never was: the longest duration that Go clients can hold.
+/// Sentinel for a leader that was never contacted: the longest duration that Go clients can represent.
 const NEVER: Duration = Duration::from_nanos(i64::MAX as u64);
 
-/// What to do about a snapshot above [`current_snapshot_bytes_max`], which no setting changes.
+/// The remedy for a snapshot larger than [`current_snapshot_bytes_max`], a limit that is not configurable.
 const TOO_LARGE_REMEDY: &str = "Use an agent with four times as much memory as the snapshot, copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.";
 
-/// A snapshot that can be restored.
+/// A validated snapshot that is ready to be restored.
 struct Checked {
     /// The encoded state.
     state: Bytes,
-    /// Gossip tags of the features that it uses.
+    /// Gossip tags of the features that the snapshot uses.
     features: Vec<&'static str>,
     position: Position,
-    /// The response, for a snapshot of Consul.
+    /// The response body when restoring a Consul snapshot.
     report: Option<RestoreReport>,
 }
 
@@ -71,6 +71,7 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
             return Err(Error::bad_request(text));
         }
     };
+
     let leader = leader_contact(server, request).await?;
     let saved = server.api().save(request.params.has("stale")).await?;
     let index = saved.about.index.max(1);
@@ -84,6 +85,7 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
     });
     let pieces = pieces.await.flatten();
     let pieces = pieces.map_err(|error| Error::internal(error.to_string()))?;
+
     let body = Body::Stream(futures::stream::iter(pieces).boxed());
     let mut response = Response::new(StatusCode::OK, body);
     response.set("Content-Type", Value::Static("application/octet-stream"));
@@ -92,13 +94,13 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
     Ok(response)
 }
 
-/// A reply with the values of the headers about the leader.
+/// Returns a reply that supplies the values for the leader headers.
 async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result<Reply, Error> {
     let asked = reply_now(server, &request.params, Query::Noop);
     if !request.params.has("stale") {
         return Ok(asked.await?.0);
     }
-    // A server that has had no leader since its start answers no read, but has a state to save.
+    // A server that has had no leader since it started answers no reads, but still has state to save.
     match timeout(LEADER_CONTACT_TIMEOUT, asked).await {
         Ok(Ok((reply, _))) => Ok(reply),
         Ok(Err(error)) if !error.status.is_server_error() => Err(error),
@@ -112,13 +114,14 @@ async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result
     }
 }
 
-/// The highest index that clients of this cluster can know. That of [`Query::Noop`] lacks the offset of earlier restores.
+/// The highest index that clients of this cluster can have seen. The index of [`Query::Noop`] would lack the offset from earlier
+/// restores.
 async fn state_index<A: Api>(server: &Server<A>, request: &Request) -> Result<u64, Error> {
     let (reply, _) = reply_now(server, &request.params, Query::Txn(Vec::new())).await?;
     Ok(reply.index)
 }
 
-/// Restores nothing, but continues far above the index of another cluster, whose clients are going to move here.
+/// Raises this cluster's indexes far above those of another cluster whose clients are about to move here. Nothing is restored.
 async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     let other = request
         .params
@@ -140,10 +143,10 @@ async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<
     Ok(empty(StatusCode::OK))
 }
 
-/// Restores a snapshot, of this project or of Consul. The whole archive is checked first, so that an invalid one never
+/// Restores a snapshot in this project's format or Consul's. The whole archive is validated first, so that an invalid one never
 /// reaches the Raft log.
 async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
-    // An unknown datacenter is reported before a large archive has arrived, and whatever the archive is.
+    // Read the index first, so that an unknown datacenter is reported before a large archive is received or validated.
     let index = state_index(server, &request).await?;
     let bytes_max = current_snapshot_bytes_max();
     let body = request.body_within(bytes_max, None, ARRIVAL_TIME_MAX);
@@ -154,6 +157,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         },
         _ => error,
     })?;
+
     let token = request.token.0.clone();
     let acl = server.settings().acl;
     let initial_token = server.api().initial_token();
@@ -169,7 +173,8 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         position,
         report,
     } = checked.map_err(Error::bad_request)?;
-    // An older server would refuse in the log what the others restore, and have another state from then on.
+
+    // An older server would reject the restore entry that the others apply, and its state would diverge.
     if let Some(tag) = features
         .iter()
         .find(|tag| !server.api().servers_support(tag))
@@ -178,6 +183,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
             "a server in this cluster runs a version that cannot read this snapshot ({tag}): upgrade it first"
         )));
     }
+
     let (cluster, _) = reply_now(server, &request.params, Query::ClusterId).await?;
     let own = Position {
         cluster: match cluster.answer {
@@ -187,6 +193,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         index,
         unix_ms: server.unix_ms(),
     };
+
     let id = server.random().uuid();
     let crc32c = crc32c::crc32c(&state);
     let mut parts = 0;
@@ -197,7 +204,8 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         server.apply(Command::Restore(part)).await?;
         parts += 1;
     }
-    // The commit builds a new state beside the old one and the parts.
+
+    // Free the encoded state first, because the commit builds the new state while the old one and the parts are still in memory.
     let bytes = state.len();
     drop(state);
     match index_floor(&position, &own) {
@@ -211,9 +219,11 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         ),
         None => {}
     }
+
     let commit = RestoreCommand::Commit { id, parts, crc32c };
     server.apply(Command::Restore(commit)).await?;
     tracing::info!(target: "http", bytes, "Restored a snapshot");
+
     let Some(report) = report else {
         return Ok(empty(StatusCode::OK));
     };
@@ -223,7 +233,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     Ok(server.json(&request.params, &report))
 }
 
-/// Decodes an archive, and converts one of Consul.
+/// Decodes and validates an archive, converting it if it is a Consul snapshot.
 fn check(
     archive: &Bytes,
     bytes_max: usize,
@@ -250,16 +260,18 @@ fn check(
             report: Some(report),
         });
     }
+
     let (about, mut state) = archive::read(archive).map_err(|error| error.to_string())?;
     let mut store = Store::decode(&state)
         .map_err(|error| format!("the state in the snapshot cannot be read: {error}"))?;
     let position = Position::of(&about, &store);
+
     let is_missing =
         |token: &AclToken| store.acl().is_in_use() && store.acl().token_of(&token.secret).is_none();
     let missing_token = initial_token.filter(is_missing);
     let is_changed = store.reap_if_tombstone_is_large() || missing_token.is_some();
     if let Some(token) = missing_token {
-        // The leader would create it, but requests that follow the restore would fail until then.
+        // The leader would create the token later, but requests right after the restore would fail until then.
         consul_snapshot::add_token(&mut store, token);
     }
     if is_changed {

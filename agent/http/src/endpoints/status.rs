@@ -24,7 +24,7 @@ pub(crate) async fn peers<A: Api>(
     request: &Request,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    // This endpoint is asked to find out whether there is a cluster, so that no leader is an answer.
+    // Clients use this endpoint to find out whether a cluster exists, so a missing leader yields an empty list, not an error.
     let peers = match server.api().peer_addresses().await {
         Err(error @ (node::Error::NoPath | node::Error::Unreachable)) => return Err(error.into()),
         peers => peers.unwrap_or_default(),

@@ -31,19 +31,22 @@ pub(crate) async fn set_agent_token<A: Api>(
         return Err(unsupported::acl_disabled());
     }
     check_scope(server.settings(), &request.params)?;
+
     let of = TokenUse::parse(&name);
     let of = of.ok_or_else(|| Error::not_found(format!("Token {name:?} is unknown")))?;
     if of == TokenUse::AgentRecovery {
-        // That token reads all nodes, so the servers' policy decides who may choose it.
+        // The recovery token can read all nodes, so setting it must be authorized by the servers' policy.
         let checked = server.with_current_permissions().await?;
         checked.authorize(Resource::Agent, &server.settings().node_name, Access::Write)?;
     }
+
     let body = request.json_body(server.settings()).await?;
     let (Body { token }, unknown) = json::decode_with_unknown(&body, &[])?;
-    // Whoever misspells `Token` does not mean to remove the token.
+    // Reject unknown fields here, so that a misspelled `Token` does not clear the token.
     if token.is_empty() {
         unknown.refuse().map_err(json::undecodable)?;
     }
+
     let api = server.api().for_datacenter(server.datacenter());
     server
         .wait_for_disk(move || api.set_token(of, &token))
@@ -86,6 +89,7 @@ pub(crate) async fn authorize<A: Api>(
             "Refusing to process more than {AUTHORIZATIONS_MAX} authorizations at once"
         )));
     }
+
     let answers = questions.into_iter().map(|question| {
         let AuthorizeRequest {
             resource,

@@ -44,8 +44,9 @@ pub(crate) async fn handle<A: Api>(
     let (bodies, unknown) = decode(&body)
         .map_err(|reason| Error::bad_request(format!("Failed to parse body: {reason}")))?;
     let mut ops = read_ops(bodies, value_max)?;
+
     for NodeOpBody { verb, node } in ops.iter_mut().filter_map(|op| op.node.as_mut()) {
-        // Transactions in the log select nodes by name only.
+        // Transactions in the Raft log select nodes only by name, so resolve the ID first.
         if verb == "get" && node.node.is_empty() && !node.id.is_empty() {
             let query = Query::NodeServices {
                 node: node.id.clone(),
@@ -56,13 +57,14 @@ pub(crate) async fn handle<A: Api>(
             };
         }
     }
+
     let ops = check_ops(ops, server.datacenter(), settings);
     let response = run(server, &request, ops).await?;
     Ok(server.with_warning("/v1/txn", unknown, response))
 }
 
 fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
-    // Go encodes a list that nothing was added to as null.
+    // Go encodes a nil slice as `null`.
     let body = if body.trim_ascii() == b"null" {
         b"[]".as_slice()
     } else {
@@ -70,7 +72,7 @@ fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
     };
     let (bodies, unknown): (Vec<OpBody>, _) =
         json::parse_with_unknown(body, super::catalog::bodies::IGNORED_FIELDS)?;
-    // Whoever misspells the key of a tree does not mean all keys.
+    // Reject unknown fields here, so that a misspelled `Key` in `delete-tree` does not delete all keys.
     let mut of_keys = bodies.iter().filter_map(|body| body.kv.as_ref());
     let deletes_all = of_keys.any(|kv| kv.verb == "delete-tree" && kv.key.is_empty());
     if deletes_all {
@@ -100,8 +102,8 @@ async fn run<A: Api>(
     }
 }
 
-/// Answers a transaction that has invalid operations. A server tries the valid ones without writing, because the response
-/// names every operation that fails.
+/// Responds to a transaction that has invalid operations. The valid ones are dry-run on a server, because the response lists
+/// every operation that fails.
 async fn invalid<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -119,6 +121,7 @@ async fn invalid<A: Api>(
             Err(what) => errors.push(TxnError { op_index, what }),
         }
     }
+
     if !valid.is_empty() {
         let answer = read_now(server, &request.params, Query::Txn(valid)).await?;
         let Answer::Txn(answer) = answer else {
@@ -133,7 +136,7 @@ async fn invalid<A: Api>(
     Ok(failed(server, request, &errors, None))
 }
 
-/// Reads for a transaction. The response has no index.
+/// Runs a read-only transaction. The response has no index header.
 async fn read<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -246,7 +249,7 @@ fn read_ops(bodies: Vec<OpBody>, value_max: usize) -> Result<Vec<OpBody>, Error>
     Ok(bodies)
 }
 
-/// Converts the operations to commands. Errors are those that can be found without the state.
+/// Converts the operations to commands, with an error for each operation that fails stateless validation.
 fn check_ops(
     bodies: Vec<OpBody>,
     datacenter: &str,
@@ -272,7 +275,7 @@ fn is_write(op: &KvOp) -> bool {
     }
 }
 
-/// An operation. Only the first field that is set counts.
+/// A transaction operation. If several fields are set, only the first is used.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct OpBody {
@@ -500,7 +503,7 @@ impl ServiceOpBody {
         }
         let service = match verb {
             CatalogVerb::Set | CatalogVerb::Cas(_) => service.into_row().map_err(text)?,
-            // By its id, or by its name where that is the id.
+            // Other verbs need only the service's ID, which defaults to its name.
             _ => service.into_id().map_err(text)?,
         };
         Ok(TxnOp::Service {

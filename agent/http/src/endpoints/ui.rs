@@ -27,8 +27,8 @@ mod summary;
 pub(crate) mod syntax;
 pub(crate) mod topology;
 
-/// `GET /v1/internal/ui/nodes`: all nodes with their services and checks. With `?summary`, which Consul does not have,
-/// without those of services. With `?release`, also ours, each agent has its own version as `Release`.
+/// `GET /v1/internal/ui/nodes`: all nodes with their services and checks. `?summary` omits services and their checks, and
+/// `?release` adds each agent's own version as `Release`. Consul has neither parameter.
 pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
     let parsed = ResultFilter::from_params(&params, &schema::NODE_INFO)
@@ -185,7 +185,7 @@ impl<'a> Overview<'a> {
         let mut services = BTreeMap::new();
         let mut checks = BTreeMap::new();
         for info in infos {
-            // A node may have thousands of services.
+            // Index the checks by service, because a node may have thousands of services.
             let mut by_service: BTreeMap<&str, CheckStatus> = BTreeMap::new();
             for check in &info.checks {
                 let worst = by_service.entry(&check.service_id).or_insert(check.status);

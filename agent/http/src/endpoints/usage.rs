@@ -80,9 +80,11 @@ pub(crate) async fn usage<A: Api>(
     let headers = headers.filtered(server, reply.filtered);
     reply.last_contact = Duration::ZERO;
     let meta = BodyMeta::of(server, &reply, "leader");
+
     let Answer::NodeInfos(nodes) = reply.answer else {
         return Err(unexpected());
     };
+
     let mut all = vec![(server.datacenter().to_owned(), nodes, reply.filtered)];
     let mut missing = Vec::new();
     if params.has("global") {
@@ -113,11 +115,13 @@ pub(crate) async fn usage<A: Api>(
             }
         }
     }
+
     for (name, ..) in all.iter().filter(|(.., is_filtered)| *is_filtered) {
         missing.push(format!(
             "in {name}, only the nodes and services that this token may read are counted"
         ));
     }
+
     let usage = all
         .iter()
         .map(|(name, nodes, _)| (name.as_str(), count(nodes)))
@@ -139,6 +143,7 @@ fn count(nodes: &[NodeInfo]) -> Counts<'_> {
         ..Counts::default()
     };
     counts.connect_service_instances.insert("connect-native", 0);
+
     let mut names = BTreeSet::new();
     for service in nodes.iter().flat_map(|node| &node.services) {
         names.insert(&service.service);

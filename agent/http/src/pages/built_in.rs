@@ -1,11 +1,11 @@
-//! The files of the web interface that are part of the program. `build/web_interface.rs` packs them.
+//! The web UI files that are embedded in the binary. `build.rs` packs them.
 
 use bytes::Bytes;
 
 use super::File;
 use super::content_type::content_type;
 
-/// The gzip of each file, sorted by name. It stays on disk until somebody asks for it.
+/// The gzipped content of each file, sorted by name. It is not paged in from the binary until it is requested.
 static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/web_interface.rs"));
 
 /// Finds a file.

@@ -2,7 +2,7 @@
 
 const HTML: &str = "text/html; charset=utf-8";
 
-/// The media type of a file: by its name, or for one without an ending by how it begins.
+/// The media type of a file, from its extension or, if it has none, from its first bytes.
 pub(super) fn content_type(name: &str, bytes: &[u8]) -> &'static str {
     let file = name.rsplit('/').next().unwrap_or(name);
     let ending = file.rsplit_once('.').map(|(_, ending)| ending);

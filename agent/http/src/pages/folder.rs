@@ -7,13 +7,13 @@ use std::path::Path;
 use super::File;
 use crate::error::Error;
 
-/// Maximum size of a file, in bytes: it is read as a whole. The largest one of Consul's interface has 2 MB.
+/// Maximum file size in bytes, because files are read whole. The largest file in Consul's UI has 2 MB.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
-/// Reads a file by its path in the folder; `None` if there is none.
+/// Reads a file by its path relative to the directory; `None` if there is none.
 ///
-/// No path leads out of the folder, neither with `..` nor through a symbolic link. Hidden files are not served, because
-/// a folder in development may contain `.git` or `.env`.
+/// Paths cannot escape the directory, whether by `..` or by a symbolic link. Hidden files are not served, because a development
+/// directory may contain `.git` or `.env`.
 ///
 /// # Errors
 /// 500 if the file cannot be read, or is too large.
@@ -32,11 +32,12 @@ pub(super) fn read(folder: &Path, name: &str) -> Result<Option<File>, Error> {
     let path = match resolved {
         Ok(Some(path)) => path,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(failed(&error)),
-        // Any path may be an address of the page, and so too long for a file, or below one.
+        // Treat other errors as not found: the path may be a client-side route that is too long for a file name or lies below a
+        // file.
         Ok(None) | Err(_) => return Ok(None),
     };
     let about = fs::metadata(&path).map_err(|error| failed(&error))?;
-    // Neither folders, nor pipes and devices, which could be read for ever.
+    // Serve only regular files. Reading a pipe or device might never end.
     if !about.is_file() {
         return Ok(None);
     }

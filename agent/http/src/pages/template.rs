@@ -1,4 +1,4 @@
-//! The part of Go's templates that the `index.html` of Consul's interface uses. Pure.
+//! The subset of Go's template language that the `index.html` of Consul's UI uses. Pure.
 //!
 //! | expression | result |
 //! | --- | --- |
@@ -11,10 +11,10 @@ use serde_json::Value;
 
 use agent_state::entries::central_config::is_empty;
 
-/// Maximum number of blocks around an expression.
+/// Maximum nesting depth of blocks.
 const DEPTH_MAX: usize = 32;
 
-/// A template that cannot be filled in.
+/// An error from rendering a template.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("{line}: {message}")]
 pub(super) struct Error {
@@ -42,14 +42,14 @@ pub(super) fn render(template: &str, data: &Value) -> Result<String, Error> {
 
 struct Renderer<'a> {
     template: &'a str,
-    /// What is still to be read.
+    /// The unread remainder of the template.
     rest: &'a str,
     /// Number of blocks around `rest`.
     depth: usize,
     output: String,
 }
 
-/// What ends the text of a block.
+/// The token that ends a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BlockEnd {
     Else,
@@ -129,7 +129,7 @@ impl Renderer<'_> {
         };
         self.depth += 1;
         let start = self.rest;
-        // Without elements it is still read, to find its end.
+        // Parse the block once without output, to find its end even if the list is empty.
         let mut end = self.render_block(&Value::Null, false)?;
         for item in items {
             self.rest = start;
@@ -180,12 +180,12 @@ fn find<'v>(dot: &'v Value, path: &str) -> Option<&'v Value> {
     names.try_fold(dot, |value, name| value.get(name))
 }
 
-/// Whether Go takes a value for true.
+/// Whether Go's templates treat a value as true.
 fn is_true(value: &Value) -> bool {
     !is_empty(value)
 }
 
-/// JSON without the characters that mean something in HTML. They are only in strings, where they can be escaped.
+/// Encodes JSON with the HTML special characters escaped. They can occur only inside strings, where escapes are valid.
 fn json(value: &Value) -> String {
     let json = value.to_string();
     json.replace('<', "\\u003c")

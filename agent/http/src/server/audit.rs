@@ -26,11 +26,11 @@ pub(super) use redact::{path_for_log, without_misplaced_tokens};
 mod identity;
 mod redact;
 
-/// Most tokens that are resolved in the background, as when a client has lost its servers. Beyond that, a request waits
-/// for its own.
+/// Maximum number of concurrent background token lookups, for example while a client has lost its servers. Beyond that, a request
+/// waits for its own lookup.
 const LOOKUPS_MAX: usize = 1024;
 
-/// What the requests of an agent with an audit log share.
+/// Audit state shared by all requests.
 pub(super) struct Auditor {
     log: Arc<AuditLog>,
     env: Env,
@@ -38,8 +38,8 @@ pub(super) struct Auditor {
     lookups: Arc<Semaphore>,
 }
 
-/// One request. Its handler and the lookup of its token share it, and the last of them writes the second record, also if
-/// it is cancelled.
+/// One audited request, shared by its handler and its token lookup. The second record is written when both have finished or been
+/// cancelled.
 struct Operation {
     auditor: Arc<Auditor>,
     started_ms: u64,
@@ -47,7 +47,7 @@ struct Operation {
     progress: Mutex<Progress>,
 }
 
-/// A request as it was sent. What must be hidden is known only after the lookup of its token.
+/// A request as it was sent. It can be redacted only after its token has been looked up.
 struct Unredacted {
     id: Uuid,
     method: Method,
@@ -59,7 +59,7 @@ struct Unredacted {
     host: String,
 }
 
-/// What both records say about a request.
+/// The request details that both records contain.
 struct Description {
     auth: Value,
     request: Value,
@@ -87,7 +87,7 @@ impl Auditor {
 }
 
 impl<A: Api> Server<A> {
-    /// As [`Server::respond_unaudited`], with records.
+    /// Like [`Server::respond_unaudited`], but writes audit records.
     #[cold]
     pub(super) fn respond_audited(
         &self,
@@ -100,6 +100,7 @@ impl<A: Api> Server<A> {
         if redact::endpoint(path, "").is_none() {
             return self.respond_unaudited(head, http1, from);
         }
+
         let params = Params::parse(query);
         let in_header = head.token.as_ref().map_or("", |token| &token.0);
         let token = params.non_empty("token").unwrap_or(in_header).to_owned();
@@ -120,9 +121,11 @@ impl<A: Api> Server<A> {
             },
             progress: Mutex::default(),
         });
+
         let mut lookup = Box::pin(Arc::clone(&operation).identify(api));
         Box::pin(async move {
-            // Usually the token is known here. If servers must be asked, the request does not wait: probes need none.
+            // The token is usually cached. If servers must be asked, do it in the background, because probes must work without
+            // servers.
             if (&mut lookup).now_or_never().is_none() {
                 match Arc::clone(&operation.auditor.lookups).try_acquire_owned() {
                     Ok(permit) => drop(tokio::spawn(lookup.map(move |()| drop(permit)))),
@@ -148,7 +151,7 @@ impl Unredacted {
             "id": self.id,
             "operation": redact::text(self.method.as_str(), secret),
             "endpoint": endpoint.as_ref().map(|endpoint| &endpoint.safe),
-            // As Go names the client of a Unix socket.
+            // Go reports the client of a Unix socket as `@`.
             "remote_addr": if self.from == NO_ADDRESS { "@".to_owned() } else { self.from.to_string() },
             "user_agent": redact::text(&self.user_agent, secret),
             "host": redact::text(&self.host, secret),
@@ -159,7 +162,7 @@ impl Unredacted {
         Description {
             auth: identity.into_auth(),
             request,
-            // `OPTIONS` succeeds for every path.
+            // `OPTIONS` succeeds for every path, so its success does not prove that the path is free of secrets.
             whole_endpoint: endpoint
                 .and_then(|endpoint| endpoint.after_success)
                 .filter(|_| self.method != Method::OPTIONS),
@@ -182,7 +185,7 @@ impl Operation {
     }
 
     fn progress(&self) -> std::sync::MutexGuard<'_, Progress> {
-        // Each field is set at once.
+        // Poisoning is harmless, because each field is set in a single assignment.
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -222,6 +225,7 @@ impl Drop for Operation {
                 Some(response),
             );
         };
+
         if let Some(whole) = description
             .whole_endpoint
             .take()

@@ -33,13 +33,14 @@ pub(crate) enum Permission {
     CheckedByServer,
     /// This access to this resource, checked before the handler runs. The resource's name is this agent's node name.
     Agent(Resource, Access),
-    /// As [`Permission::Agent`], for the administration of this agent. Only its own ACL settings apply.
+    /// Like [`Permission::Agent`], for administering this agent. Only the agent's own ACL settings apply.
     Host(Resource, Access),
-    /// Depends on the request or filters the response. The handler gets data only in exchange for the token's permissions.
+    /// Checked by the handler, because the permission depends on the request or the response is filtered. The handler must pass
+    /// the token's permissions to get any data.
     CheckedByHandler,
-    /// As [`Permission::CheckedByHandler`], for a TTL report, which must not wait for absent servers.
+    /// Like [`Permission::CheckedByHandler`], for a TTL check update, which must not wait for unavailable servers.
     Report,
-    /// `operator:read`, for the diagnosis, which must also explain an outage. See [`Server::authorize_diagnosis`].
+    /// `operator:read`, for the cluster diagnosis, which must also work during an outage. See [`Server::authorize_diagnosis`].
     Diagnosis,
 }
 
@@ -153,7 +154,7 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
             Agent(Resource::Acl, if is_read { Read } else { Write }),
         ),
         Route::Tokens(Tokens::SetAgentToken) => Host(Resource::Agent, Write),
-        // Anybody may ask what their own token allows. The handler has it resolved in the request's datacenter.
+        // Any caller may ask what its own token allows. The handler resolves the token in the request's datacenter.
         Route::Tokens(Tokens::Authorize) => CheckedByServer,
         Route::Unsupported(
             Unsupported::Peering | Unsupported::Peerings | Unsupported::PeeredServices,
@@ -190,14 +191,14 @@ fn is_operator_summary(route: Route) -> bool {
     )
 }
 
-/// `for_objects` is the permission of the routes that read or write stored ACL objects.
+/// The permission of an ACL route. `for_objects` is used for routes that read or write stored ACL objects.
 fn acl_permission(route: Acl, for_objects: Permission) -> Permission {
     match route {
         // Bootstrap is protected by the reset index, and a token may always read itself.
         Acl::Bootstrap | Acl::TokenSelf => CheckedByServer,
         // A client that logs in has no token yet; one that it sends anyway is ignored.
         Acl::Login | Acl::OidcAuthUrl | Acl::OidcCallback => Public,
-        // Names alone: people choose one before they log in.
+        // This reveals only names, which users need in order to choose a method before they log in.
         Acl::OidcMethods => Public,
         // Checked against the token that is being logged out.
         Acl::Logout => CheckedByServer,
@@ -219,7 +220,7 @@ fn acl_permission(route: Acl, for_objects: Permission) -> Permission {
         | Acl::BindingRules
         | Acl::BindingRuleCreate
         | Acl::BindingRule => for_objects,
-        // Templates are constants of the program, so no server is asked.
+        // Templates are compiled into the binary, so no server is involved.
         Acl::TemplatedPolicies | Acl::TemplatedPolicyByName | Acl::TemplatedPolicyPreview => {
             Agent(Resource::Acl, Read)
         }
@@ -228,12 +229,12 @@ fn acl_permission(route: Acl, for_objects: Permission) -> Permission {
 
 fn agent_permission(route: AgentRoute) -> Permission {
     match route {
-        // `ready` is not in Consul. Probes have no token, and learn no more than from an open port.
+        // Probes have no token, and these routes reveal no more than an open port does. `ready` is not in Consul.
         AgentRoute::Ready | AgentRoute::Version => Public,
         AgentRoute::SelfInfo | AgentRoute::Metrics | AgentRoute::MetricsStream => {
             Host(Resource::Agent, Read)
         }
-        // The log names services, checks and nodes.
+        // The log contains the names of services, checks and nodes.
         AgentRoute::Monitor => Agent(Resource::Agent, Read),
         AgentRoute::Members => CheckedByHandler,
         AgentRoute::Join | AgentRoute::Reload => Host(Resource::Agent, Write),
@@ -244,12 +245,12 @@ fn agent_permission(route: AgentRoute) -> Permission {
     }
 }
 
-/// Time between two checks of the token of an endless response.
+/// Interval at which the token of a streaming response is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks for handlers of routes that are `Permission::CheckedByHandler`.
 impl<A: Api> Server<A> {
-    /// Checks that the request's token allows this.
+    /// Checks that the request's token allows this access to the named resource.
     ///
     /// # Errors
     /// 403 if it does not.
@@ -279,7 +280,7 @@ impl<A: Api> Server<A> {
 
     /// Checks a [`Permission::Diagnosis`] for the token of `api`, and returns the token's permissions.
     ///
-    /// While no server resolves tokens, a client without ACL settings shows its diagnosis to anybody, as it shows
+    /// While no server can resolve tokens, a client without ACL settings shows its diagnosis to any caller, as it does
     /// `/v1/agent/self`. The caller then has no permissions, so the names of other clients and of services stay hidden.
     pub(super) async fn authorize_diagnosis(&self, api: &A) -> Result<Permissions, Error> {
         let permissions = match api.permissions().await {
@@ -296,15 +297,16 @@ impl<A: Api> Server<A> {
         Ok(permissions)
     }
 
-    /// Lets the other datacenter check what the handler's own requests would not, by a read that needs that permission.
+    /// Has the remote datacenter check a permission that the handler's own requests would not need, by sending a read that
+    /// requires it.
     ///
     /// # Errors
-    /// 403 if the token lacks it there.
+    /// 403 if the token lacks the permission in that datacenter.
     pub(crate) async fn authorize_remotely(&self, route: Route, method: &str) -> Result<(), Error> {
         if is_operator_summary(route) {
             self.api().raft_configuration(true).await?;
         } else if route == Route::Snapshot && method == "PUT" {
-            // Before a body of any size is read. The leader checks `acl:write` for each part.
+            // Check before reading a possibly huge body. The leader also checks `acl:write` for each part.
             let query = Query::Acl(AclQuery::Policy(GLOBAL_MANAGEMENT));
             self.api().read(query, ReadOptions::default()).await?;
         }
@@ -327,7 +329,7 @@ impl<A: Api> Server<A> {
         Ok(response)
     }
 
-    /// Ends an endless response when its token may no longer read this agent.
+    /// Ends a streaming response when its token loses read access to this agent.
     pub(crate) fn until_denied(
         &self,
         route: AgentRoute,
@@ -337,7 +339,8 @@ impl<A: Api> Server<A> {
             return lines.boxed();
         }
         let server = self.for_datacenter(self.datacenter());
-        // A server knows without a request. No line waits for one, because the log matters most in an outage.
+        // A server can check the token locally for each line. Lines never wait for a lookup, because the log matters most during
+        // an outage.
         let lines = lines.take_while(move |_| {
             let is_denied =
                 server.settings().server && server.is_denied(route).now_or_never() == Some(true);

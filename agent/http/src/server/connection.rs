@@ -24,8 +24,8 @@ use crate::{Api, Server};
 use agent_env::BoxStream;
 use agent_env::connection_limit::ConnectionPermit;
 
-/// How long a client may take to send a request's head, and how long it may keep a connection without one. Consul's
-/// own client lets go of idle connections after 90 s, so it never meets a connection that is just being closed.
+/// Timeout for receiving a request's head, which is also the idle timeout of a connection. Consul's client drops idle connections
+/// after 90 s, so it never reuses a connection that is just being closed.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long requests may continue after the shutdown began.
@@ -33,8 +33,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How much of a refused body is read before the connection is closed: eight times the largest value.
 ///
-/// Many clients send all of a body before they look for an answer; closing the connection on them would reset it, and
-/// the answer with it.
+/// Many clients send the whole body before they read the response. Closing the connection earlier would reset it and lose the
+/// response.
 const MAX_DISCARDED_BYTES: usize = 4 << 20;
 
 /// How long to wait for the client to close its side after the last response.
@@ -45,8 +45,8 @@ const HEAD_BYTES: usize = 384;
 
 /// Serves a connection until it ends, or for a bounded time after the shutdown.
 ///
-/// No `async fn`, nor are others on the way of a request: those keep their arguments twice for as long as they wait,
-/// and ten thousand blocking queries wait for long.
+/// This and other functions on the request path are not `async fn`s, because those store their arguments twice while they wait,
+/// which adds up with ten thousand blocking queries.
 pub(crate) fn serve<A: Api>(
     server: Arc<Server<A>>,
     stream: BoxStream,
@@ -69,7 +69,7 @@ pub(crate) fn serve<A: Api>(
             }
         };
         if let Err(error) = ended {
-            // One that went away, or was too slow: the client's own business.
+            // The client disconnected or was too slow, which is not a server error.
             tracing::debug!(target: "http", %from, %error, "Connection failed");
         }
         drop(permit);
@@ -110,6 +110,7 @@ async fn requests<A: Api>(
                 return linger(http1).await;
             }
         };
+
         let http10 = head.http10;
         let asked = head.keep_alive;
         let gzip = head.gzip;
@@ -117,11 +118,13 @@ async fn requests<A: Api>(
         let Some(mut response) = answer(server, http1, head, *from).await else {
             return Ok(());
         };
+
         if gzip && gzip::is_worth_it(&response) {
             response = Box::pin(gzip::compress(response)).await;
         } else if !gzip && gzip::is_packed(&response) {
             gzip::unpack_body(&mut response);
         }
+
         let must_end =
             shutdown.is_cancelled() || http1.tls_changes() != server.process().tls_changes();
         let framing = Framing {
@@ -132,10 +135,11 @@ async fn requests<A: Api>(
         send(server, http1, response, framing).await?;
         http1.end_request();
         agent_env::leave_pool().await;
+
         if !framing.keep_alive {
             return linger(http1).await;
         }
-        // Nearly always there is nothing left of it, and nothing to wait for.
+        // The body has almost always been read already, so there is nothing to wait for.
         if !http1.has_read_body() && !skip_body(http1).await {
             return linger(http1).await;
         }
@@ -206,6 +210,7 @@ async fn send_list(
     if compressed {
         http1.write_in_time(chunk(framing, &gzip::START)).await?;
     }
+
     let mut next = Some(0);
     let mut checksum = flate2::Crc::new();
     while let Some(first) = next {
@@ -218,7 +223,8 @@ async fn send_list(
         };
         http1.write_in_time(framed).await?;
     }
-    // Here, because it may hold the last reference to many rows.
+
+    // Drop the list on the pool, because it may hold the last reference to many rows.
     agent_env::move_to_pool().await;
     drop(list);
     let mut end = if compressed {
@@ -258,8 +264,8 @@ fn skip_body(http1: &Http1Stream) -> BoxFuture<'_, bool> {
     })
 }
 
-/// Ends the connection so that the client can still read what it was told: closing while something unread waits would
-/// reset the connection.
+/// Closes the connection gracefully so that the client can still read the response. Closing with unread input would reset the
+/// connection.
 fn linger(http1: &Http1Stream) -> BoxFuture<'_, io::Result<()>> {
     Box::pin(async {
         http1.shutdown_write().await?;
@@ -268,7 +274,7 @@ fn linger(http1: &Http1Stream) -> BoxFuture<'_, io::Result<()>> {
             Unread::Body => BODY_TIMEOUT,
             Unread::Unknown => LINGER_TIMEOUT,
         };
-        // However it ends, it is over.
+        // Ignore the result, because the connection is closed either way.
         let _ = timeout(patience, http1.discard_input(MAX_DISCARDED_BYTES)).await;
         Ok(())
     })
@@ -314,7 +320,7 @@ thread_local! {
     static DATE: RefCell<(u64, String)> = const { RefCell::new((u64::MAX, String::new())) };
 }
 
-/// Calls `with` with the value of `Date`, which is formatted once a second.
+/// Calls `with` with the value of the `Date` header, which is formatted once per second.
 fn with_date(unix_ms: u64, with: impl FnOnce(&str)) {
     let second = unix_ms / 1000;
     DATE.with_borrow_mut(|(shown, text)| {

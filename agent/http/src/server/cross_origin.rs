@@ -1,42 +1,46 @@
-//! Recognises requests that a web page of another origin may have made a browser send. Pure.
+//! Detects possible cross-site request forgery (CSRF). Pure.
 //!
-//! Before most such requests, browsers ask whether the page may send them (a preflight), and this API says no unless
-//! `http_config.response_headers` say yes. They do not ask before a `POST` that a form could send, too. Without a check,
-//! every page that somebody opens could change a cluster that this person's machine reaches.
+//! Browsers send a CORS preflight before most cross-origin requests, and this API denies it unless `http_config.response_headers`
+//! allows it. They send no preflight for a `POST` that a form could also send. Without this check, any page that a user opens
+//! could modify a cluster that the user's machine can reach.
 
 use httparse::Header;
 
 /// Headers that a page can only set after a preflight.
 const NEEDS_PREFLIGHT: [&str; 2] = ["x-requested-with", "x-consul-token"];
 
-/// Types of bodies that a page may send without a preflight.
+/// Content types that a page may send without a preflight.
 const TYPES_OF_FORMS: [&str; 3] = [
     "application/x-www-form-urlencoded",
     "multipart/form-data",
     "text/plain",
 ];
 
-/// Whether a `POST` with these headers may come from a page of another origin that has no permission.
+/// Whether a `POST` with these headers could be a cross-origin request that passed no preflight.
 pub(crate) fn is_forgeable(headers: &[Header<'_>]) -> bool {
     let field = |name: &str| {
         let is_named = |header: &&Header<'_>| header.name.eq_ignore_ascii_case(name);
         let header = headers.iter().find(is_named)?;
         std::str::from_utf8(header.value).ok().map(str::trim)
     };
+
     let is_foreign = match (field("sec-fetch-site"), field("origin")) {
-        // The browser knows best, also behind a proxy that changes `Host`.
+        // Prefer `Sec-Fetch-Site`, which is also correct behind a proxy that changes `Host`.
         (Some(site), _) => !matches!(site, "same-origin" | "none"),
-        // It sends this alone if it is old, or if the connection is neither local nor encrypted.
+        // A browser sends only `Origin` if it is old, or if the connection is neither local nor encrypted.
         (None, Some(origin)) => !is_same_host(origin, field("host").unwrap_or_default()),
-        // No browser.
+        // The client is not a browser.
         (None, None) => false,
     };
-    // Browsers add credentials of the type `Basic` by themselves, such as those for a proxy before this agent.
+
+    // Count only `Bearer`, because browsers add `Basic` credentials automatically, for example for a proxy in front of this
+    // agent.
     let has_bearer = field("authorization").is_some_and(|value| {
         let scheme = value.split(' ').next().unwrap_or_default();
         scheme.eq_ignore_ascii_case("bearer")
     });
     let has_preflight = has_bearer || NEEDS_PREFLIGHT.iter().any(|name| field(name).is_some());
+
     let content_type = field("content-type").unwrap_or_default();
     let content_type = content_type.split(';').next().unwrap_or_default().trim();
     let is_form = content_type.is_empty()
@@ -67,7 +71,7 @@ fn is_same_host(origin: &str, host: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// Headers of a `POST` to `consul.example:8500`, in lines.
+    /// Checks a `POST` to `consul.example:8500` with these header lines.
     fn forgeable(lines: &str) -> bool {
         let lines = lines.lines().chain(["Host: consul.example:8500"]);
         let headers = lines.map(|line| {
@@ -81,10 +85,10 @@ mod tests {
     #[test]
     fn only_simple_requests_of_foreign_pages_are_forgeable() {
         for (headers, wanted) in [
-            // Programs.
+            // Non-browser clients.
             ("", false),
             ("Content-Type: application/x-www-form-urlencoded", false),
-            // Pages of the agent, and addresses that somebody typed.
+            // Same-origin pages, and URLs typed by the user.
             ("Sec-Fetch-Site: same-origin", false),
             (
                 "Sec-Fetch-Site: same-origin\nOrigin: https://proxy.example",
@@ -93,7 +97,7 @@ mod tests {
             ("Sec-Fetch-Site: none", false),
             ("Origin: http://consul.example:8500", false),
             ("Origin: http://Consul.Example:8500", false),
-            // Other pages.
+            // Cross-origin pages.
             ("Sec-Fetch-Site: cross-site", true),
             ("Sec-Fetch-Site: same-site", true),
             (
@@ -104,7 +108,7 @@ mod tests {
             ("Origin: http://consul.example", true),
             ("Origin: http://consul.example:8501", true),
             ("Origin: null", true),
-            // What forms can send.
+            // Content types that forms can send.
             ("Origin: null\nContent-Type: text/plain;charset=UTF-8", true),
             (
                 "Origin: null\nContent-Type: Multipart/Form-Data; boundary=x",
@@ -114,7 +118,7 @@ mod tests {
                 "Origin: null\nContent-Type: application/x-www-form-urlencoded",
                 true,
             ),
-            // What needs a preflight.
+            // Requests that need a preflight.
             ("Origin: null\nContent-Type: application/json", false),
             (
                 "Origin: null\nContent-Type: application/json; charset=utf-8",
@@ -123,7 +127,7 @@ mod tests {
             ("Origin: null\nX-Requested-With: consul-ui", false),
             ("Origin: null\nX-Consul-Token: ", false),
             ("Origin: null\nAuthorization: Bearer t", false),
-            // What a browser adds by itself.
+            // Credentials that a browser adds automatically.
             ("Origin: null\nAuthorization: Basic dTpw", true),
         ] {
             assert_eq!(forgeable(headers), wanted, "{headers}");

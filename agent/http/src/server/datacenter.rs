@@ -7,10 +7,10 @@ use crate::request::{Params, Request};
 use crate::{Api, Settings};
 use agent_node as node;
 
-/// Where a request is handled that is not for this datacenter.
+/// Where to handle a request that is not simply for the local datacenter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Destination {
-    /// In this datacenter.
+    /// In the named remote datacenter.
     Remote(String),
     /// In the primary datacenter, which may be this one.
     Primary,
@@ -18,8 +18,8 @@ pub(crate) enum Destination {
     Local(String),
 }
 
-/// Turns `?datacenter=` into `?dc=`, over which it takes precedence as in Consul. Routes about this agent or
-/// about all datacenters ignore it.
+/// Converts `?datacenter=` to `?dc=`. As in Consul, the alias takes precedence. Routes about this agent or about all datacenters
+/// ignore it.
 pub(super) fn apply_alias(route: Route, params: &mut Params) {
     if let Some(name) = params.non_empty("datacenter").map(str::to_ascii_lowercase)
         && !matches!(

@@ -16,7 +16,7 @@ use crate::endpoints::{
 use crate::request::Request;
 use agent_state::CheckStatus;
 
-/// Boxes a handler's future by itself, so that no future is as large as the largest one.
+/// Boxes each handler's future separately, so that no request allocates as much as the largest handler needs.
 macro_rules! boxed {
     ($response:expr) => {
         Box::pin(async move { $response })

@@ -1,4 +1,4 @@
-//! Compresses responses for clients that accept gzip, and unpacks files that are stored so for the others.
+//! Compresses responses for clients that accept gzip, and decompresses pre-compressed files for clients that do not.
 
 use std::io::{Read as _, Write as _};
 
@@ -15,7 +15,7 @@ const MIN_BYTES: usize = 1400;
 /// Size in bytes above which a body is compressed on the pool.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// The start of a gzip file without name and time (RFC 1952).
+/// A gzip header without file name and timestamp (RFC 1952).
 pub(crate) const START: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 
 /// Whether `Accept-Encoding` contains gzip with a weight above 0.
@@ -51,7 +51,7 @@ pub(crate) fn is_worth_it(response: &Response) -> bool {
         })
 }
 
-/// Compresses the body of a response. That of a list is compressed while it is sent.
+/// Compresses the body of a response. A list is compressed later, while it is sent.
 pub(crate) async fn compress(mut response: Response) -> Response {
     if let Body::Whole(bytes) = &mut response.body {
         if bytes.len() > SMALL_BYTES_MAX {
@@ -64,11 +64,11 @@ pub(crate) async fn compress(mut response: Response) -> Response {
     response
 }
 
-/// Compresses a part of a file by itself, so that any reader can send it between [`START`] and [`end`]. A reader then
-/// needs no compressor, which takes 300 KB.
+/// Compresses one piece independently, so that any reader can send it between [`START`] and [`end`]. Readers then need no
+/// compressor of their own, which would take 300 KB each.
 pub(crate) fn compress_piece(bytes: &[u8]) -> (Bytes, Crc) {
     let mut encoder = DeflateEncoder::new(Vec::with_capacity(bytes.len() / 8), Compression::fast());
-    // A flush ends at the boundary of a byte, without ending the file.
+    // A flush aligns the output to a byte boundary without ending the stream.
     let written = encoder.write_all(bytes).and_then(|()| encoder.flush());
     written.expect("a vector takes every byte");
     let mut checksum = Crc::new();
@@ -108,7 +108,7 @@ pub(crate) fn unpack_body(response: &mut Response) {
     }
 }
 
-/// Unpacks a file that is part of the program.
+/// Decompresses a file that is embedded in the binary.
 pub(crate) fn unpack(packed: &[u8]) -> Bytes {
     let mut bytes = Vec::new();
     let read = GzDecoder::new(packed).read_to_end(&mut bytes);
@@ -116,7 +116,7 @@ pub(crate) fn unpack(packed: &[u8]) -> Bytes {
     bytes.into()
 }
 
-/// The checksum and the length of the unpacked bytes, with which a gzip file ends.
+/// The checksum and length of the uncompressed data, read from the gzip trailer.
 pub(crate) fn checksum(packed: &[u8]) -> u64 {
     packed.last_chunk().copied().map_or(0, u64::from_le_bytes)
 }

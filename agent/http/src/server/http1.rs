@@ -1,10 +1,10 @@
 //! The HTTP/1 protocol of one connection, as far as this API needs it.
 //!
-//! Not hyper's server, which keeps a buffer of 8 KB and a map of headers for every connection: ten thousand blocking
-//! queries would take 160 MB, and a read would spend most of its time there. Here a connection holds no buffer while
-//! it waits, in either direction, and a request's head is looked at once, where it lies. What it does not do, it
-//! refuses: pipelined requests are answered one after the other, `Transfer-Encoding` is `chunked` or an error, and
-//! nothing is upgraded. The grammar is `httparse`'s, which hyper uses too.
+//! hyper's server is not used, because it keeps an 8 KB buffer and a header map for every connection: ten thousand blocking
+//! queries would take 160 MB, and a read would spend most of its time there. Here a waiting connection holds no buffer in either
+//! direction, and a request's head is parsed once, in place. Unsupported features are refused: pipelined requests are answered
+//! sequentially, `Transfer-Encoding` must be `chunked`, and there are no protocol upgrades. Parsing is done by `httparse`, which
+//! hyper uses too.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -39,7 +39,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// Maximum capacity of the buffer that an idle connection keeps, in bytes: about one small request.
 const IDLE_BUFFER_BYTES: usize = 512;
 
-/// Time for which a client may read nothing of a response.
+/// How long a response write may make no progress.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
@@ -51,13 +51,13 @@ thread_local! {
 /// Why a body could not be read.
 #[derive(Debug)]
 pub(crate) enum BodyError {
-    /// It exceeds the limit: it has at least this many bytes.
+    /// The body exceeds the limit and has at least this many bytes.
     TooLong(u64),
     /// The client disconnected, or the body is malformed.
     Broken(io::Error),
 }
 
-/// What the client may still be sending when a connection is closed.
+/// Input that the client may still be sending when a connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unread {
     /// Nothing, as far as known.
@@ -84,9 +84,9 @@ struct Inner {
     pending_continue: &'static [u8],
     /// Whether the current request may be a blocking query.
     may_block: bool,
-    /// Of the current request, if they are kept.
+    /// The current request's headers for the audit log, if they are kept.
     client_headers: Option<Box<ClientHeaders>>,
-    /// Of the current request, if it is counted.
+    /// The current request's traffic sample, if it is sampled.
     sample: Option<Box<Sample>>,
 }
 
@@ -105,8 +105,8 @@ impl RemainingBody {
 }
 
 impl Http1Stream {
-    /// `head_bytes_max` limits the size of a request's head, and of data that is read ahead. `tls_changes` is the number
-    /// of changes of TLS before the connection was accepted.
+    /// Wraps a stream. `head_bytes_max` limits the size of a request's head and of data that is read ahead. `tls_changes` is the
+    /// number of TLS configuration changes before the connection was accepted.
     pub(crate) fn new(stream: BoxStream, head_bytes_max: usize, tls_changes: u64) -> Self {
         Self(Arc::new(Mutex::new(Inner {
             stream,
@@ -159,7 +159,7 @@ impl Http1Stream {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Number of changes of TLS before the connection was accepted.
+    /// The number of TLS configuration changes before the connection was accepted.
     pub(crate) fn tls_changes(&self) -> u64 {
         self.lock().tls_changes
     }
@@ -190,8 +190,8 @@ impl Http1Stream {
         poll_fn(|context| self.lock().poll_end_of_input(context).map(drop)).await;
     }
 
-    /// Returns when the current request is to be cancelled: the connection has failed, or the client of a blocking query
-    /// has closed its side. Other clients may do that and still wait for the response, as netcat does.
+    /// Completes when the current request should be cancelled: the connection has failed, or the client of a blocking query has
+    /// half-closed it. Other clients, such as netcat, may half-close and still wait for the response.
     pub(crate) async fn abandoned(&self) {
         poll_fn(|context| {
             let mut inner = self.lock();
@@ -214,7 +214,7 @@ impl Http1Stream {
     /// Reads at most `limit` bytes.
     pub(crate) async fn skip_body(&self, limit: usize) -> bool {
         if !self.lock().pending_continue.is_empty() {
-            // It may or may not come: nobody can tell where the next request begins.
+            // The client may or may not send the body without `100 Continue`, so the start of the next request is unknown.
             return false;
         }
         let mut left = limit;
@@ -233,7 +233,7 @@ impl Http1Stream {
         }
     }
 
-    /// What the client may still be sending.
+    /// Reports which input the client may still be sending.
     pub(crate) fn unread(&self) -> Unread {
         let inner = self.lock();
         if !inner.pending_continue.is_empty() {
@@ -263,13 +263,13 @@ impl Http1Stream {
         }
     }
 
-    /// Writes all bytes. Fails if the client takes none for [`WRITE_TIMEOUT`], because a response holds memory.
+    /// Writes all bytes. Fails if the client reads nothing for [`WRITE_TIMEOUT`], because a pending response holds memory.
     pub(crate) fn write_in_time(
         &self,
         bytes: Vec<u8>,
     ) -> impl Future<Output = io::Result<()>> + Send {
         let mut written = 0;
-        // Only for a client that is slow.
+        // The timer is allocated only if the client is slow.
         let mut timer: Option<Pin<Box<Sleep>>> = None;
         poll_fn(move |context| {
             let mut rest = &bytes[written..];
@@ -372,23 +372,26 @@ impl Inner {
                 }
                 RemainingBody::Chunked(chunks) => chunks.decode(&self.buffer, body)?,
             };
+
             self.take(used);
             if self.body.is_over() {
-                // Whoever has sent it all waits for no permission.
+                // A client that has sent the whole body no longer needs `100 Continue`.
                 self.pending_continue = b"";
                 return Poll::Ready(Ok(true));
             }
             if used > 0 {
                 return Poll::Ready(Ok(false));
             }
+
             let mut pending = self.pending_continue;
             let said = self.poll_write(context, &mut pending);
             self.pending_continue = pending;
             ready!(said)?;
+
             if let RemainingBody::Known(left) = &mut self.body
                 && *left >= READ_BYTES as u64
             {
-                // Straight to where it belongs: a large value is copied twice less.
+                // Read directly into the body, which saves two copies of a large value.
                 if body.len() == body.capacity() {
                     body.reserve(READ_BYTES);
                 }
@@ -401,6 +404,7 @@ impl Inner {
                 *left -= read as u64;
                 return Poll::Ready(Ok(*left == 0));
             }
+
             if ready!(self.poll_fill(context))? == 0 {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
@@ -408,7 +412,7 @@ impl Inner {
     }
 
     fn poll_end_of_input(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // The response is not ready, and may not be for minutes.
+        // Free the empty buffer, because the response may not be ready for minutes.
         if self.buffer.is_empty() {
             self.buffer = Vec::new();
         }
@@ -439,7 +443,7 @@ impl Inner {
             self.count(written);
             *bytes = &bytes[written..];
         }
-        // Also without bytes: TLS may still hold those of the last call.
+        // Flush even if nothing was written, because TLS may still buffer bytes from the previous call.
         Pin::new(&mut self.stream).poll_flush(context)
     }
 

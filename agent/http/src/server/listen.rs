@@ -29,7 +29,7 @@ pub async fn bind(
     addresses: &[HttpAddress],
 ) -> Result<Vec<Box<dyn Listener>>, BindError> {
     let mut listeners = Vec::with_capacity(addresses.len());
-    // 0.0.0.0 comes last: it takes IPv6 too, unless another address in the list has the port there.
+    // Bind 0.0.0.0 last: it also listens on IPv6, unless another address in the list already holds the IPv6 port.
     let mut addresses: Vec<_> = addresses.iter().collect();
     addresses.sort_by_key(|address| match address {
         HttpAddress::Tcp(at) => at.ip() == Ipv4Addr::UNSPECIFIED,
@@ -61,8 +61,8 @@ impl UnixSocket {
     /// Listens on `path`. Replaces the socket of a process that no longer runs.
     ///
     /// # Errors
-    /// When the folder does not allow it, when something that is no socket has this name, or when somebody answers
-    /// there.
+    /// If the directory does not allow creating the socket, if the path exists and is not a socket, or if another process is
+    /// listening on it.
     pub fn bind(path: &Path) -> io::Result<Self> {
         use std::os::unix::fs::FileTypeExt as _;
         match std::fs::symlink_metadata(path) {
@@ -99,7 +99,7 @@ impl Listener for UnixSocket {
 
 impl Drop for UnixSocket {
     fn drop(&mut self) {
-        // Left behind it would only be replaced at the next start.
+        // Ignore errors: a leftover file is replaced at the next start.
         let _ = std::fs::remove_file(&self.path);
     }
 }
@@ -125,7 +125,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("agent.sock");
         let kind = |result: io::Result<UnixSocket>| result.map(drop).unwrap_err().kind();
-        // Dropped without its file being removed, as by a crash.
+        // Leave the socket file behind, as a crash would.
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
         assert!(path.exists());
         let first = UnixSocket::bind(&path).unwrap();

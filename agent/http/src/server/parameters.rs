@@ -1,4 +1,4 @@
-//! The query parameters that each route uses. The response names all others. Pure.
+//! The query parameters that each route uses. Any others are listed in a warning header. Pure.
 
 use super::route::{
     Acl, Agent, Catalog, Config, Connect, Coordinate, Event, Health, Local, Mesh, Operator, Query,
@@ -13,7 +13,7 @@ pub(super) const WARNING: &str = "X-Consul-Query-Warning";
 /// Clients add these to every request.
 const COMMON: [&str; 6] = ["dc", "token", "pretty", "datacenter", "ns", "partition"];
 const BLOCKING: [&str; 2] = ["index", "wait"];
-/// A route without a cache or a stale mode also satisfies these.
+/// Consistency parameters. They count as used even on routes without a cache or stale mode, whose results also satisfy them.
 const CONSISTENCY: [&str; 5] = ["stale", "consistent", "cached", "max_stale", "leader"];
 
 /// The warning about the parameters of a request that have no effect, if there are any.
@@ -136,7 +136,7 @@ mod tests {
                     .any(|method| is_used(one.route, method, name))
             })
         });
-        // It is validated, and has no effect.
+        // `relay-factor` is validated but has no effect.
         assert_eq!(names, ["relay-factor"]);
     }
 }

@@ -1,5 +1,5 @@
-//! Requests that are refused whatever their token allows: those that `http_config` restricts (`block_endpoints` and
-//! `allow_write_http_from`), and those of foreign web pages. Pure.
+//! Refuses requests regardless of their token: those that `http_config` restricts (`block_endpoints` and
+//! `allow_write_http_from`), and cross-origin writes. Pure.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use super::http1::RequestHead;
 use crate::Settings;
 use crate::error::Error;
 
-/// Refuses changes by web pages of other origins, unless a browser has asked for permission before.
+/// Refuses cross-origin writes that have not passed a CORS preflight.
 ///
 /// # Errors
 /// 403.

@@ -255,7 +255,7 @@ const GET: &[&str] = &["GET"];
 const PUT: &[&str] = &["PUT"];
 const POST: &[&str] = &["POST"];
 
-/// Every endpoint. The first match counts, so that longer patterns come before their prefixes.
+/// All endpoints. The first match wins, so longer patterns must come before their prefixes.
 ///
 /// The key/value store comes first because it receives the most requests.
 #[rustfmt::skip]
@@ -329,7 +329,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     endpoint("/v1/snapshot", &["GET", "PUT"], Route::Snapshot),
     endpoint("/v1/txn", PUT, Route::Txn),
     endpoint("/v1/agent/services", GET, Route::Local(Local::Services)),
-    // Before `/v1/agent/service/`, which would take them for ids.
+    // These must precede `/v1/agent/service/`, which would treat them as service IDs.
     endpoint("/v1/agent/service/register", PUT, Route::Local(Local::ServiceRegister)),
     endpoint("/v1/agent/service/deregister/", PUT, Route::Local(Local::ServiceDeregister)),
     endpoint("/v1/agent/service/maintenance/", PUT, Route::Local(Local::ServiceMaintenance)),
@@ -357,7 +357,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     endpoint("/v1/operator/usage", GET, Route::Operator(Operator::Usage)),
     endpoint("/v1/operator/keyring", &["GET", "POST", "PUT", "DELETE"], Route::Operator(Operator::Keyring)),
     endpoint("/v1/peerings", GET, Route::Unsupported(Unsupported::Peerings)),
-    // Before `/v1/peering/`, which would take them for names.
+    // These must precede `/v1/peering/`, which would treat them as peering names.
     endpoint("/v1/peering/token", POST, Route::Unsupported(Unsupported::PeeringWrite)),
     endpoint("/v1/peering/establish", POST, Route::Unsupported(Unsupported::PeeringWrite)),
     endpoint("/v1/peering/", &["GET", "DELETE"], Route::Unsupported(Unsupported::Peering)),
@@ -435,7 +435,7 @@ pub fn endpoint_of(path: &str) -> Option<&'static str> {
 pub(crate) enum PathMatch<'a> {
     /// The endpoint's index in [`ENDPOINTS`], and the path after its pattern.
     Endpoint(usize, &'a str),
-    /// Matches with a final `/`.
+    /// The path would match with a trailing `/`.
     MissingSlash,
     /// Not a path of the API.
     NotFound,
@@ -461,14 +461,14 @@ pub(crate) fn match_path(path: &str) -> PathMatch<'_> {
     PathMatch::NotFound
 }
 
-/// A path of the API without its doubled slashes; `None` if it has none. Those in a key stay.
+/// Collapses repeated slashes in an API path, except inside a KV key. `None` if there are none to collapse.
 pub(crate) fn with_single_slashes(path: &str) -> Option<String> {
     let (endpoint, key) = path.split_at(path.find("/kv/").map_or(path.len(), |at| at + 1));
     let is_doubled = endpoint.starts_with("/v1/") && endpoint.contains("//");
     is_doubled.then(|| format!("/{}{key}", without_extra_slashes(endpoint)))
 }
 
-/// Removes leading slashes, and all but one of several in a row.
+/// Removes leading slashes and collapses repeated ones.
 pub(crate) fn without_extra_slashes(path: &str) -> String {
     let parts = path.split_inclusive('/');
     parts.filter(|part| *part != "/").collect()

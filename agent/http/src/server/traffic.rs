@@ -1,4 +1,4 @@
-//! Counts requests for `agent top`, and applies the limits of single tokens and addresses.
+//! Counts requests for `agent top`, and applies per-token and per-address rate limits.
 
 use std::net::IpAddr;
 
@@ -15,7 +15,7 @@ use agent_state::entries::{intentions, rate_limit};
 use agent_state::{CheckStatus, Command};
 use agent_types::go_bool;
 
-/// A request that has found its route.
+/// A request that has been matched to a route.
 pub(super) struct Arrival<'a> {
     pub(super) route: Route,
     pub(super) pattern: &'static str,
@@ -25,7 +25,7 @@ pub(super) struct Arrival<'a> {
     pub(super) at: Instant,
 }
 
-/// What the limit of a client does to the requests of a route.
+/// How a client's rate limit applies to a route.
 #[derive(PartialEq)]
 enum Limit {
     Applies,
@@ -58,7 +58,7 @@ impl<A: Api> Server<A> {
         Ok(!is_admitted)
     }
 
-    /// Refuses a write to the catalog by a client over its limit, unless it is bad news.
+    /// Refuses a catalog write from a rate-limited client, unless the write makes health worse.
     pub(crate) fn admit_command(&self, request: &Request, command: &Command) -> Result<(), Error> {
         refuse_if(
             request,
@@ -66,7 +66,7 @@ impl<A: Api> Server<A> {
         )
     }
 
-    /// Refuses a config entry of a client over its limit, unless it may lift that limit or deny connections.
+    /// Refuses a config entry from a rate-limited client, unless its kind can lift the limit or deny connections.
     pub(crate) fn admit_entry(&self, request: &Request, kind: &str) -> Result<(), Error> {
         refuse_if(
             request,
@@ -74,7 +74,7 @@ impl<A: Api> Server<A> {
         )
     }
 
-    /// Refuses a TTL report by a client over its limit, unless it makes the check worse.
+    /// Refuses a TTL update from a rate-limited client, unless it worsens the check's status.
     pub(crate) fn admit_check_status(
         &self,
         request: &Request,
@@ -101,7 +101,8 @@ fn refuse_if(request: &Request, is_refused: bool) -> Result<(), Error> {
 }
 
 impl Arrival<'_> {
-    /// Follows the kinds of `node::limits::operations`, which apply to the same requests through a client agent.
+    /// Classifies the request. Mirrors the kinds in `node::limits::operations`, which apply to the same requests when they come
+    /// through a client agent.
     fn limit(&self, request: &Request) -> Limit {
         let enables = || request.params.get("enable").and_then(go_bool::parse) == Some(true);
         match self.route {
@@ -109,7 +110,7 @@ impl Arrival<'_> {
             | Route::Local(Local::CheckWarn | Local::CheckFail | Local::CheckUpdate) => {
                 Limit::UnlessBadNews
             }
-            // Bad news whose repetition writes nothing.
+            // Enabling maintenance takes instances out of service, and repeating the request writes nothing.
             Route::Local(Local::Maintenance | Local::ServiceMaintenance) if enables() => {
                 Limit::Exempt
             }

@@ -1,11 +1,11 @@
-//! Lets a blocking query go on waiting when a write has not changed its response.
+//! Keeps a blocking query waiting when a write has not changed its response.
 //!
-//! The state wakes a query when one of its rows changes, also one that a filter or the token hides, and has one index for
-//! all config entries. For such queries the agent remembers a digest of each response. The `?index=` of the next request
-//! then says which response the client has, without a second evaluation.
+//! The state store wakes a query when any of its rows changes, even one that a filter or the token hides, and it has a single
+//! index for all config entries. For such queries the agent stores a digest of each response. The `?index=` of the next request
+//! then identifies the response that the client has, without evaluating the query twice.
 //!
-//! A query still returns unchanged if its response is too large for a digest, if another agent sent the previous response,
-//! or if only `passing` or the anonymous token hides the row.
+//! A query can still return an unchanged response if the response is too large for a digest, if another agent sent the previous
+//! response, or if the row is hidden only by `passing` or by the anonymous token.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
@@ -24,21 +24,21 @@ use crate::error::Error;
 use crate::request::{Params, Request, parse_u64};
 use crate::response::{Body, Response, Value};
 
-/// Digests of one generation. The two latest generations are kept.
+/// Maximum number of digests in one generation. The two latest generations are kept.
 const GENERATION_MAX: usize = 8192;
 
 /// Largest body that gets a digest, which is computed on a request thread.
 const BODY_BYTES_MAX: usize = 128 << 10;
 
-/// Time before a query whose response was unchanged waits again. It limits the evaluations that nobody receives.
+/// Pause before a query with an unchanged response blocks again. It limits the rate of wasted evaluations.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Why a query may wake although its response is the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// It selects among the rows that it waits for.
+    /// The response contains only some of the rows that the query waits on.
     Selection,
-    /// Its token may hide rows, which only the response tells.
+    /// The token may hide rows. Whether it does is known only from the response.
     Token,
 }
 
@@ -83,8 +83,8 @@ impl Cause {
     }
 }
 
-/// The digests of recent responses, by question and index. `None` if clients got different responses with that index,
-/// as after a change of the token's permissions.
+/// The digests of recent responses, by request hash and index. An entry is `None` if clients got different responses with the
+/// same index, for example after the token's permissions changed.
 #[derive(Default)]
 pub(super) struct Digests {
     hasher: RandomState,
@@ -95,7 +95,7 @@ pub(super) struct Digests {
 type Generation = HashMap<(u64, u64), Option<u64>>;
 
 impl Digests {
-    /// Identifies what a request asks, and with which token.
+    /// Hashes a request's endpoint, path, token and parameters, except `index` and `wait`.
     fn question(&self, endpoint: usize, request: &Request, rest: &str) -> u64 {
         let mut hasher = self.hasher.build_hasher();
         (endpoint, rest, &request.token.0).hash(&mut hasher);
@@ -136,14 +136,14 @@ impl Digests {
     }
 
     fn lock(&self) -> MutexGuard<'_, [Generation; 2]> {
-        // No operation under the lock can panic half way.
+        // Poisoning is harmless, because no operation under the lock can leave a partial update.
         self.generations
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A request with what is needed to dispatch it.
+/// A request with its routing information.
 pub(super) struct Routed {
     /// Index in `ENDPOINTS`.
     pub(super) endpoint: usize,
@@ -154,7 +154,7 @@ pub(super) struct Routed {
 }
 
 impl<A: Api> Server<A> {
-    /// Dispatches a read, and repeats it while its response is the one that the client has.
+    /// Dispatches a read, and repeats it while the response equals the one that the client already has.
     pub(super) fn dispatch_until_changed(
         &self,
         routed: Routed,
@@ -221,7 +221,7 @@ impl<A: Api> Server<A> {
     }
 }
 
-/// The response that a client has, and the end of its wait.
+/// The response that a client already has, and the deadline of its blocking query.
 struct Known {
     index: u64,
     digest: u64,

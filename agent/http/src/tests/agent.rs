@@ -246,7 +246,7 @@ async fn scrapers_get_their_format_without_a_parameter() {
                 "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nAccept: {accept}\r\n\r\n"
             );
             let got = bench.raw(request.as_bytes()).await;
-            // The test's metrics are not available for Prometheus, which is said only to those who want that.
+            // Prometheus metrics are disabled in this test, so the reason header shows that the request asked for that format.
             let refused = got.header("x-consul-reason").contains("Prometheus");
             assert_eq!(refused, wanted, "{path} {accept}: {got:?}");
         }
@@ -272,7 +272,7 @@ async fn monitor_streams_until_the_shutdown() {
     bench.shutdown.cancel();
     let mut rest = String::new();
     stream.read_to_string(&mut rest).await.unwrap();
-    // The last chunk: it ended in order.
+    // The terminating chunk shows that the stream ended cleanly.
     assert_eq!(rest, "0\r\n\r\n");
     bench.served.await.unwrap();
 }

@@ -109,7 +109,7 @@ async fn deregistering_removes_the_service_the_check_or_the_node() {
         .is(200, "true");
     bench.get("/v1/catalog/nodes").await.is(200, "[]");
 
-    // A name of an older version that is not accepted any more.
+    // A node name that older versions accepted can still be deregistered.
     bench.register("n\n");
     bench
         .put(deregister, r#"{"Node":"n\n"}"#)
@@ -361,7 +361,7 @@ async fn blocking_mesh_queries_wake_only_for_mesh_changes() {
     let path = format!("/v1/health/connect/web?index={index}&wait=10m");
     let waiting = bench.get(&path);
     let change = async {
-        // The service itself is another matter.
+        // Registering the service itself does not change the index of its mesh instances.
         for (body, connected) in [
             (register("web", ""), index),
             (register("db", ""), index),
@@ -420,7 +420,7 @@ async fn what_typed_clients_cannot_read_does_not_get_into_the_catalog() {
     let got = register("Service", service).await;
     let reason = "Upstreams: expected a list of objects, found a string";
     got.is(400, &format!("Request decode failed: {reason}"));
-    // As clients send it that send every field.
+    // A definition from a client that sends every field.
     let definition = json!({"http": "http://a/", "Header": null, "Interval": 5_000_000_000_u64, "Timeout": "0s",
         "DeregisterCriticalServiceAfter": "", "TLSSkipVerify": false, "TCP": "", "IntervalDuration": "5s", "Body": "0s"});
     let got = register("Check", json!({"CheckID": "c", "Definition": definition})).await;
@@ -470,11 +470,11 @@ async fn named_ports_are_shown_wherever_the_service_is() {
     for shown in [in_health, on_node, in_txn] {
         assert_eq!((&shown["Ports"], &shown["Port"]), (&ports, &json!(8080)));
     }
-    // What is shown can be registered again.
+    // A service from a response can be registered again unchanged.
     let write = json!([{"Service": {"Verb": "set", "Node": "n", "Service": in_txn}}]);
     let again = bench.put("/v1/txn", write.to_string()).await.json();
     assert_eq!(again["Results"][0]["Service"]["Ports"], ports, "{again}");
-    // As in Consul, nobody can filter by them.
+    // As in Consul, `ServicePorts` cannot be used in filters.
     let filtered = bench
         .get("/v1/catalog/service/web?filter=ServicePorts==1")
         .await;

@@ -5,7 +5,7 @@ use super::*;
 const SPLITTER: &str =
     r#"{"kind": "service-splitter", "name": "web", "splits": [{"weight": 100}]}"#;
 
-/// A node on which every service speaks HTTP, as splitters need it.
+/// Starts a server on which every service uses the HTTP protocol, which splitters require.
 async fn speaking_http() -> TestServer {
     let bench = TestServer::new();
     let entry = r#"{"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}"#;
@@ -24,7 +24,7 @@ async fn an_entry_is_written_read_listed_and_removed() {
         json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 100}],
                "CreateIndex": index, "ModifyIndex": index})
     );
-    // The same again changes nothing.
+    // Writing the same entry again does not change the index.
     bench.put("/v1/config", SPLITTER).await.is(200, "true");
     assert_eq!(
         bench.get("/v1/config/service-splitter/web").await.index(),
@@ -89,7 +89,7 @@ async fn empty_fields_are_shown_where_consul_shows_them() {
         shown["Listeners"][0]["Services"][0],
         json!({"Name": "web", "Hosts": null})
     );
-    // What was read can be sent back, and changes nothing.
+    // Writing back the response changes nothing.
     bench
         .put("/v1/config", shown.to_string())
         .await
@@ -237,7 +237,7 @@ async fn the_status_of_a_route_follows_other_entries_and_is_never_stored() {
     let listed = bench.get("/v1/config/http-route").await.json();
     assert_eq!(listed, json!([woken.json()]));
     assert_eq!(listed[0]["ModifyIndex"], index);
-    // What other datacenters replicate.
+    // The list of all entries, which other datacenters replicate, has no status.
     let all = bench.get("/v1/config/?filter=Name%20==%20r").await.json();
     assert_eq!(all[0]["Status"], json!({"Conditions": null}));
 }

@@ -10,7 +10,7 @@ const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 const AUTHORIZE: &str = "/v1/agent/connect/authorize";
 const CLUSTER: Uuid = Uuid::from_u128(5);
 
-/// What a node gives: always the same index.
+/// Issues a leaf certificate for the fake node, always with the same index.
 pub(super) fn leaf(store: &Store, service: &str) -> Result<(SharedLeaf, bool), NodeError> {
     let config = ca::current(store)?;
     let root = store.ca_roots().iter().find(|root| root.active);
@@ -101,7 +101,7 @@ async fn roots_are_shown_as_consul_shows_them() {
         ] {
             assert_eq!(root[field], value, "{field}");
         }
-        // Ten years, of which a moment may have passed.
+        // The root is valid for ten years, minus the time since it was created.
         let days = root["DaysRemaining"].as_i64().unwrap();
         assert!((3649..=3650).contains(&days), "{days}");
         let time: jiff::Timestamp = root["NotAfter"].as_str().unwrap().parse().unwrap();
@@ -147,7 +147,7 @@ async fn a_rotated_root_wakes_blocking_queries() {
                "Config": {"LeafCertTTL": "72h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"},
                "State": null, "ForceWithoutCrossSigning": false, "CreateIndex": 2, "ModifyIndex": 2})
     );
-    // Of another time, but not of another root.
+    // Changing only the leaf TTL does not rotate the root.
     let put = bench
         .put(CONFIGURATION, config(json!({"leaf_cert_ttl": "24h"})))
         .await;
@@ -302,7 +302,7 @@ async fn intentions_decide_who_may_connect() {
     let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": [
         {"Name": "web", "Action": "deny"}, {"Name": "*", "Action": "allow"},
         {"Name": "l7", "Permissions": [{"Action": "allow", "HTTP": {"PathExact": "/"}}]}]});
-    // What is allowed by its requests needs a protocol that has some.
+    // L7 permissions require an HTTP-based protocol.
     let protocol = json!({"Kind": "service-defaults", "Name": "db", "Protocol": "http"});
     for entry in [protocol, entry] {
         bench

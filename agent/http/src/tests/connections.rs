@@ -97,7 +97,7 @@ async fn garbage_is_answered_with_4xx_and_hurts_nobody() {
         let got = bench.raw(&request).await;
         assert_eq!(got.status, status, "{got:?}");
     }
-    // A body that breaks off is not written.
+    // A truncated body is not written.
     let mut stream = bench.connect();
     stream
         .write_all(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhalf")
@@ -143,7 +143,7 @@ async fn connections_are_limited_per_client() {
     let held: Vec<_> = (0..2).map(|_| bench.connect()).collect();
     let mut refused = bench.connect();
     let mut response = Vec::new();
-    // Ends without a request.
+    // The server responds and closes the connection before a request is sent.
     refused.read_to_end(&mut response).await.unwrap();
     TestResponse::parse(&response).is(
         429,
@@ -162,7 +162,7 @@ async fn connections_are_limited_per_client() {
     assert_eq!(answered(bench.connect_from("127.0.0.2:1")).await, 200);
     assert_eq!(answered(bench.connect_from("[::]:0")).await, 200);
     drop(held);
-    // Their seats are free as soon as the server has seen them go.
+    // The connection slots are released once the server has noticed the disconnects.
     while answered(bench.connect()).await != 200 {}
 }
 

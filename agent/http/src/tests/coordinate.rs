@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A place so many seconds from the origin.
+/// A coordinate `x` seconds from the origin.
 fn at(x: f64) -> Value {
     json!({"Vec": [x, 0, 0, 0, 0, 0, 0, 0], "Error": 0.5, "Adjustment": 0, "Height": 0})
 }
@@ -33,7 +33,7 @@ async fn coordinates_are_updated_and_shown() {
     assert_eq!(unknown.index(), all.index());
     let none = bench.get("/v1/coordinate/nodes?segment=zz").await;
     none.is(200, "[]");
-    // A node that is not in the catalog has no place, and one that leaves it loses its own.
+    // A node that is not in the catalog gets no coordinate, and a deregistered node loses its coordinate.
     let body = json!({"Node": "zz", "Coord": at(0.1)}).to_string();
     bench.put("/v1/coordinate/update", body).await.is(200, "");
     let gone = json!({"Node": "b"}).to_string();
@@ -85,7 +85,7 @@ async fn near_sorts_results_by_distance() {
     assert_eq!(names(found["Nodes"].clone(), "/Node/Node"), "bca");
     let found = bench.get("/v1/query/q/execute?near=_agent").await.json();
     assert_eq!(names(found["Nodes"].clone(), "/Node/Node"), "acb");
-    // The node with the caller's address.
+    // `near=_ip` sorts from the node that has the caller's address.
     let body = json!({"Node": "b", "Address": "10.0.0.2"}).to_string();
     bench.put("/v1/catalog/register", body).await;
     let mut stream = bench.connect_from("10.0.0.2:5000");

@@ -3,7 +3,7 @@
 use super::*;
 
 impl TestServer {
-    /// A bench that knows further datacenters: `dc2` answers, nobody of `dc3` lives.
+    /// A test server that knows two more datacenters: `dc2` responds and `dc3` is unreachable.
     fn with_others(settings: Settings) -> (Self, Arc<FakeNode>) {
         let bench = Self::with(settings);
         let dc2 = Arc::new(FakeNode {

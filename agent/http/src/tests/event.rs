@@ -40,7 +40,7 @@ async fn a_blocking_query_waits_for_a_new_event() {
     };
     let (list, fired) = tokio::join!(waiting, firing);
     assert_eq!(list.json()[0]["ID"], fired["ID"]);
-    // Any other index is news at once, larger or not.
+    // Any different index returns immediately, whether it is larger or smaller.
     let list = bench.get("/v1/event/list?index=18446744073709551615").await;
     assert_eq!(list.json().as_array().unwrap().len(), 2);
     let held = format!("/v1/event/list?index={}&wait=1ms", list.index());

@@ -1,4 +1,4 @@
-//! The fake node's side of the API.
+//! The fake node's implementation of `Api`.
 
 use super::*;
 use agent_acl::{Access, Resource};

@@ -1,4 +1,4 @@
-//! How much memory a request takes that waits.
+//! Limits on the memory that a waiting request uses.
 
 use super::super::request::Request;
 use super::*;
@@ -16,25 +16,25 @@ async fn query(path: &str) -> Request {
     Request::new(head, http1).unwrap()
 }
 
-/// Bytes of what is kept at an endpoint while a blocking query waits there.
+/// The size in bytes of an endpoint's future while a blocking query waits in it.
 async fn waiting(route: Route, path: &str, rest: &str) -> usize {
     let server = server();
     let answer = server.dispatch(route, query(path).await, rest.to_owned());
     size_of_val(&*answer)
 }
 
-/// What stands around that where tokens are asked for.
+/// Measures the authorization future that wraps the endpoint's future when a token is used.
 #[tokio::test]
 async fn a_blocking_query_with_a_token_needs_little_more_memory() {
     let server = server();
     let request = query("/v1/kv/a").await;
     let answer = server.dispatch_authorized(Route::Kv, None, "GET", request, "a".to_owned());
     let size = size_of_val(&*answer);
-    // With a node, whose handle is larger than the fake one's, it must not grow past this either.
+    // The limit must also hold for a real node, whose handle is larger than the fake's.
     assert!(size <= 512, "{size} bytes");
 }
 
-/// The C library keeps pieces of up to 1032 bytes at hand for the next request; larger ones it has to look for.
+/// The C library's allocator caches blocks of up to 1032 bytes for reuse. Larger allocations are slower.
 #[tokio::test]
 async fn a_waiting_write_needs_little_memory() {
     let server = server();
@@ -45,7 +45,7 @@ async fn a_waiting_write_needs_little_memory() {
     let head = http1.head().await.unwrap().unwrap().unwrap();
     let request = Request::new(head, http1).unwrap();
     let size = size_of_val(&kv::put(&server, request, "a".to_owned()));
-    // With a node; the fake one's own answer is smaller.
+    // The limit is meant for a real node; the fake's future is smaller.
     assert!(size <= 1032, "{size} bytes");
 }
 
@@ -77,7 +77,7 @@ async fn a_blocking_query_on_a_service_needs_little_more_memory_than_on_a_key() 
         (Route::Catalog(Catalog::Nodes), "/v1/catalog/nodes"),
     ] {
         let size = waiting(route, path, "web").await;
-        // A filter, a shared body, and how it is shown.
+        // Extra room for a filter, a shared body and the render function.
         let more = 4 * size_of::<usize>();
         assert!(
             size <= of_key + more,
@@ -94,6 +94,6 @@ async fn an_idle_connection_needs_little_memory() {
     let serving =
         server::connection::serve(server, Box::new(stream), address("127.0.0.1:1"), permit);
     let size = size_of_val(&serving);
-    // The head of the last request, two waits for the end of the process, a clock for silence.
+    // The future holds the last request's head, two shutdown futures and the idle timer.
     assert!(size <= 800, "{size} bytes");
 }

@@ -1,4 +1,4 @@
-//! What `http_config` says.
+//! Tests of the `http_config` settings.
 
 use std::io::Read as _;
 
@@ -73,7 +73,7 @@ async fn a_head_that_is_too_long_is_refused() {
         )
     };
     assert_eq!(bench.raw(long(4000).as_bytes()).await.status, 200);
-    // All of it at once would be read before the bound is looked at.
+    // Use a head larger than one read, because a head that arrives whole is parsed before the limit is checked.
     let mut stream = bench.connect();
     let request = long(200_000);
     let _ = stream.write_all(request.as_bytes()).await;
@@ -104,7 +104,7 @@ async fn large_responses_are_compressed_on_request() {
         .read_to_string(&mut text)
         .unwrap();
     assert_eq!(text, value);
-    // Small ones, and for others, are not.
+    // Small responses, and responses to clients that do not accept gzip, are not compressed.
     for request in [
         request.replace("?raw", "?keys"),
         request.replace("gzip", "br"),

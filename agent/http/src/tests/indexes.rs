@@ -1,4 +1,4 @@
-//! Under random writes, no body changes under the same index.
+//! Checks with random writes that a response body never changes without a higher index.
 
 use std::collections::BTreeSet;
 

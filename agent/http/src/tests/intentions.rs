@@ -50,7 +50,7 @@ async fn an_intention_is_managed_by_id() {
     assert_eq!(list[0]["SourceName"], "api");
     assert_eq!(list[0]["CreatedAt"], one["CreatedAt"]);
     assert_eq!(list.as_array().unwrap().len(), 1);
-    // It is a source of a config entry.
+    // The intention is stored as a source in a config entry.
     let entry = bench.get("/v1/config/service-intentions/db").await.json();
     assert_eq!(entry["Sources"][0]["LegacyID"], made["ID"]);
     bench.delete(&path).await.is(200, "true");

@@ -35,7 +35,7 @@ async fn an_absent_key_is_an_empty_404_with_an_index() {
         got.is(404, "");
         assert_eq!(got.index(), 1, "{path}");
     }
-    // The root always has a list of keys.
+    // `?keys` at the root returns an empty list, not 404.
     bench.get("/v1/kv/?keys").await.is(200, "[]");
 }
 
@@ -218,11 +218,11 @@ async fn a_value_may_be_512_kib_and_not_a_byte_more() {
             "Request body({len} bytes) too large, max size: 524288 bytes. See https://developer.hashicorp.com/docs/agent/config/config-files#kv_max_value_size."
         )
     };
-    // Announced: refused before it is sent.
+    // With `Content-Length`, the body is refused before it is sent.
     let head = "PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nContent-Length: 600000\r\n\r\n";
     let got = bench.first_answer(head.as_bytes()).await;
     got.is(413, &text(600_000));
-    // Not announced: refused as soon as it is too much.
+    // A chunked body is refused as soon as it exceeds the limit.
     let mut chunked =
         b"PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
     for _ in 0..5 {
@@ -361,7 +361,7 @@ async fn a_blocking_query_returns_at_the_next_change() {
     let index = bench.get("/v1/kv/a").await.index();
     let path = format!("/v1/kv/a?index={index}");
     let mut waiting = Box::pin(bench.get(&path));
-    // Another key's write does not end it: the only thing that can be ready first is the writer.
+    // A write to another key does not end the query, so the writer must finish first.
     tokio::select! {
         biased;
         got = &mut waiting => panic!("answered too early: {got:?}"),
@@ -389,7 +389,7 @@ async fn a_blocking_query_times_out_with_the_same_result() {
         (after.status, &after.body, after.index()),
         (200, &before.body, before.index())
     );
-    // The index of another time: answered at once.
+    // An outdated index returns immediately.
     bench
         .get("/v1/kv/a?index=1&wait=10m")
         .await

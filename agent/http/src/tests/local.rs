@@ -181,7 +181,7 @@ async fn a_blocking_query_waits_for_another_content_hash() {
     let path = format!("/v1/agent/service/web1?hash={hash}&wait=10m");
     let waiting = bench.get(&path);
     let change = async {
-        // Changes of others do not end the wait.
+        // Changes to other services do not end the wait.
         let put = |body: &'static str| bench.put("/v1/agent/service/register", body);
         put(r#"{"Name":"db"}"#).await.is(200, "");
         put(r#"{"ID":"web1","Name":"web","Port":81}"#)

@@ -1,5 +1,5 @@
-//! Thousands of malformed requests to every route: each gets an answer that says what is wrong, and a refused one
-//! changes nothing.
+//! Sends thousands of malformed requests to every route. Each must get a response that explains the error, and a refused request
+//! must change nothing.
 
 use serde_json::Map;
 
@@ -8,13 +8,13 @@ use crate::server::route::{Agent, ENDPOINTS, Route};
 use agent_env::{Random as _, SeededRandom};
 use agent_state::Answer;
 
-/// Requests to each method of each route.
+/// Number of requests for each method of each route.
 const EACH: u64 = 100;
 
-/// All but `OPTIONS`, which every route answers.
+/// All methods except `OPTIONS`, which every route answers.
 const METHODS: [&str; 6] = ["GET", "PUT", "POST", "DELETE", "PATCH", "HEAD"];
 
-/// What stands behind a pattern that ends in a slash.
+/// Path suffixes for patterns that end in a slash.
 const PATHS: [&str; 12] = [
     "",
     "a",
@@ -75,7 +75,7 @@ const PARAMS: [&str; 42] = [
     "%zz=%zz",
 ];
 
-/// Bodies that some route takes.
+/// Bodies that are each valid for some route.
 const BODIES: [&str; 11] = [
     "hello",
     r#"{"Node":"n","Address":"10.0.0.1","Service":{"ID":"s","Service":"s","Port":80,"Tags":["t"],"Meta":{"a":"b"}},"Check":{"CheckID":"c","Name":"c","Status":"passing"}}"#,
@@ -111,7 +111,7 @@ impl Maker {
         }
     }
 
-    /// A body with something wrong in it, or of another route.
+    /// Generates a body that is corrupted or meant for another route.
     fn body(&self) -> Vec<u8> {
         let seed = self.one(&BODIES);
         let mut bytes = seed.as_bytes().to_vec();
@@ -139,7 +139,7 @@ impl Maker {
         bytes
     }
 
-    /// Puts something of another kind in one place.
+    /// Replaces one randomly chosen part of the JSON with a value of another type.
     fn spoil(&self, value: &mut Value) {
         let inside = match value {
             Value::Object(fields) if !fields.is_empty() => {
@@ -170,7 +170,7 @@ impl Maker {
     }
 }
 
-/// All that requests can change, but for indexes that pass.
+/// A snapshot of all state that requests can change, without the queries' indexes.
 fn state(bench: &TestServer) -> Vec<Answer> {
     let store = bench.fake.shared.load();
     let meta = BTreeMap::new();
@@ -192,7 +192,7 @@ fn state(bench: &TestServer) -> Vec<Answer> {
     queries.iter().map(|query| store.query(query)).collect()
 }
 
-/// Sends one request; its status and its text. The connection must not end without an answer.
+/// Sends one request and returns the status, headers and body. The connection must not close without a response.
 async fn ask(
     bench: &TestServer,
     method: &str,
@@ -212,7 +212,7 @@ async fn ask(
     (got.status, got.headers, got.body)
 }
 
-/// What Consul, too, answers with 500 although the request is at fault: whatever its servers refuse, and not the agent.
+/// Client errors that Consul also answers with 500, because its servers rather than the agent reject them.
 const CONSULS: [&str; 29] = [
     "3 errors occurred:",
     "4 errors occurred:\n\t* WAN error: ",
@@ -242,7 +242,7 @@ const CONSULS: [&str; 29] = [
     "the CA configuration was modified concurrently",
     "unknown CA provider ",
     "user event exceeds configured limit of ",
-    // The bed's configuration, which cannot be read again.
+    // The fake process always fails to reload its configuration.
     "agent.json:1:2: unexpected end",
 ];
 
@@ -250,7 +250,7 @@ const CONSULS: [&str; 29] = [
 async fn malformed_requests_are_refused_and_change_nothing() {
     let mut refused = 0;
     for (number, endpoint) in ENDPOINTS.iter().enumerate() {
-        // It never ends.
+        // Skip streaming endpoints, whose responses never end.
         if matches!(
             endpoint.route,
             Route::Agent(Agent::Monitor | Agent::MetricsStream)

@@ -1,4 +1,4 @@
-//! `/v1/discovery-chain`, gateways, addresses that stand for services, and the rules that need other entries.
+//! Tests of `/v1/discovery-chain`, gateways, virtual IPs, and validation across config entries.
 
 use super::*;
 use agent_state::VirtualIpCommand;
@@ -39,7 +39,7 @@ async fn a_value_above_the_limit_is_refused() {
         .delete("/v1/config/proxy-defaults/global")
         .await
         .is(500, text);
-    // Whose condition does not hold is told so.
+    // A delete whose CAS index does not match returns false before it is validated.
     bench
         .delete("/v1/config/proxy-defaults/global?cas=1")
         .await
@@ -119,7 +119,7 @@ async fn gateways_expose_named_and_wildcard_services() {
         json!({"Gateway": {"Name": "in"}, "Service": {"Name": "api"}, "GatewayKind": "ingress-gateway", "Port": 8080,
                "Protocol": "http", "Hosts": ["api.example.com"], "CreateIndex": rows[0]["CreateIndex"], "ModifyIndex": rows[0]["ModifyIndex"]})
     );
-    // `db` is no part of the mesh.
+    // The wildcard does not match `db`, which is not in the mesh.
     assert_eq!(
         (
             &rows[1]["Service"]["Name"],
@@ -153,7 +153,7 @@ async fn gateways_expose_named_and_wildcard_services() {
         .get("/v1/catalog/gateway-services/")
         .await
         .is(400, "Missing gateway name");
-    // Instances of gateways are found by what they stand for.
+    // Gateway instances are found through the services that they expose.
     bench
         .has(json!({"Kind": "ingress-gateway", "ID": "in-1", "Service": "in", "Port": 8080}))
         .await;
@@ -214,7 +214,7 @@ async fn blocking_queries_on_a_service_see_new_gateways() {
         bench.has(moved)
     );
     assert_eq!(woken.json()[0]["Service"]["Port"], 9443);
-    // One that stands for everything stands for what comes.
+    // A wildcard also covers services that are registered later.
     bench
         .write(json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "pay"}, {"Name": "*"}]}))
         .await;
@@ -246,7 +246,7 @@ async fn mesh_services_have_virtual_ips() {
             .json();
         found[0]["ServiceTaggedAddresses"]["consul-virtual"].clone()
     };
-    // Not before a leader says so: older logs knew of none.
+    // Virtual IPs are assigned only after the leader enables them, because older logs have none.
     assert_eq!(tagged("web").await, Value::Null);
     bench.fake.apply(Command::Virtual(VirtualIpCommand::Begin));
     assert_eq!(
@@ -296,7 +296,7 @@ async fn manual_virtual_ips_are_assigned_and_released() {
     let bench = TestServer::new();
     bench.fake.apply(Command::Virtual(VirtualIpCommand::Begin));
     bench.has(sidecar("web", 20000)).await;
-    // Its chain shows it, and those who wait for the chain hear of it.
+    // The discovery chain shows the virtual IP, and assigning one wakes blocking queries on the chain.
     let chain = bench.get("/v1/discovery-chain/db").await;
     let path = format!("/v1/discovery-chain/db?index={}&wait=10m", chain.index());
     let (woken, ()) = tokio::join!(bench.get(&path), bench.has(sidecar("db", 20001)));
@@ -304,7 +304,7 @@ async fn manual_virtual_ips_are_assigned_and_released() {
         woken.json()["Chain"]["AutoVirtualIPs"],
         json!(["240.0.0.2"])
     );
-    // Further ones are taken from whoever has them.
+    // A manual IP is taken away from the service that currently has it.
     let give = async |service: &str, ips: Value| {
         let body = json!({"Service": service, "ManualVIPs": ips}).to_string();
         bench.put("/v1/internal/service-virtual-ip", body).await
@@ -325,7 +325,7 @@ async fn manual_virtual_ips_are_assigned_and_released() {
         .await
         .is(400, "\"::1\" is not a valid IPv4 address");
     give("", json!([])).await.is(400, "Missing service name");
-    // What nobody needs any more is free again, and the next one's.
+    // An unused virtual IP is released and assigned to the next service.
     let body = json!({"Node": "n", "ServiceID": "web-proxy"}).to_string();
     bench
         .put("/v1/catalog/deregister", body)
@@ -392,7 +392,7 @@ async fn proxies_are_merged_with_central_config_on_request() {
         found["Services"][0]["Proxy"]["Config"],
         json!({"protocol": "http"})
     );
-    // Who waits for them hears of entries too.
+    // A config entry change also wakes blocking queries on merged proxies.
     let path = format!(
         "/v1/health/connect/web?merge-central-config&index={}&wait=10m",
         first.index()

@@ -1,25 +1,25 @@
-//! The files of the web interface, and requests of foreign pages.
+//! Tests of the web UI's files, and of cross-origin requests.
 
 use std::io::Read as _;
 use std::path::Path;
 
 use super::*;
 
-/// Settings with the built-in page.
+/// Settings with the built-in UI enabled.
 pub(super) fn settings_with_page() -> Settings {
     let mut settings = settings();
     settings.ui.enabled = true;
     settings
 }
 
-/// A server with the files of a folder.
+/// A server that serves the UI from a directory.
 fn with_folder(folder: &Path) -> TestServer {
     let mut settings = settings_with_page();
     settings.ui.dir = Some(folder.to_owned());
     TestServer::with(settings)
 }
 
-/// The configuration in a page.
+/// Extracts the UI configuration that is embedded in a page.
 fn config_in(page: &str) -> Value {
     let (_, rest) = page.split_once("data-consul-ui-config>").unwrap();
     let (config, _) = rest.split_once("</script>").unwrap();
@@ -124,7 +124,7 @@ async fn the_page_is_protected_unless_the_configuration_says_otherwise() {
     let got = bench.get("/ui/").await;
     assert_eq!(got.header("x-frame-options"), "SAMEORIGIN");
     assert_eq!(got.header("x-content-type-options"), "nosniff");
-    // Not for the API.
+    // API responses do not get these headers.
     let got = bench.get("/v1/status/leader").await;
     assert_eq!(got.header("content-security-policy"), "");
 }

@@ -1,4 +1,4 @@
-//! Each parameter and field has an effect or a warning.
+//! Tests that each query parameter and body field either has an effect or causes a warning.
 
 use super::*;
 

@@ -61,7 +61,7 @@ async fn the_owner_of_a_service_learns_that_it_is_not_registered() {
     reply.is(404, "ServiceID \"web1\" does not exist");
 }
 
-/// On a clock that only goes on while every request waits.
+/// Uses a paused clock, which advances only while all requests are waiting.
 #[tokio::test(start_paused = true)]
 async fn requests_that_wait_end_when_their_token_is_deleted() {
     let bench = TestServer::with_acls();
@@ -92,7 +92,7 @@ async fn requests_that_wait_end_when_their_token_is_deleted() {
     assert!(log.body.ends_with("0\r\n\r\n"), "{log:?}");
 }
 
-/// On a clock that only goes on while every request waits.
+/// Uses a paused clock, which advances only while all requests are waiting.
 #[tokio::test(start_paused = true)]
 async fn an_event_is_not_shown_to_a_token_that_lost_the_permission_while_it_waited() {
     let bench = TestServer::with_acls();

@@ -2,7 +2,7 @@ use super::*;
 use agent_state::Service;
 
 impl TestServer {
-    /// An instance of `web` with a check in a state.
+    /// Registers an instance of `web` with one check of the given status.
     fn web(&self, node: &str, tags: &[&str], status: CheckStatus) {
         let service = Service {
             id: "web".into(),

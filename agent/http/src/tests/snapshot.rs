@@ -35,7 +35,7 @@ async fn a_snapshot_is_saved_and_restored() {
     assert_eq!(refused.status, 400);
     let damaged = "the Consul snapshot is truncated or corrupt: ";
     assert!(refused.body.starts_with(damaged), "{refused:?}");
-    // What was refused never came near the log.
+    // The refused snapshots did not reach the Raft log.
     assert_eq!(bench.fake.shared.load().last_index(), index);
 }
 
@@ -128,7 +128,7 @@ async fn a_restore_of_an_own_snapshot_does_not_raise_the_indexes_again() {
     )
     .concat();
     bench.put("/v1/snapshot", &snapshot).await.is(200, "");
-    // One part, and the commit.
+    // The restore takes two log entries: one part and the commit.
     assert_eq!(bench.fake.shared.load().state_index(), index + 2);
 }
 
@@ -151,7 +151,7 @@ async fn a_snapshot_that_is_too_large_is_refused_with_a_remedy() {
     );
 }
 
-/// The body of a response, whatever says where it ends.
+/// Extracts the body of a response, decoding it if it is chunked.
 fn body(response: &[u8]) -> Vec<u8> {
     let at = response.windows(4).position(|w| w == b"\r\n\r\n").unwrap();
     let head = &response[..at];

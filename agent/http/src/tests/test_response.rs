@@ -1,10 +1,10 @@
-//! An answer as tests look at it.
+//! Parses HTTP responses for tests.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-/// An answer.
+/// A parsed HTTP response.
 #[derive(Debug)]
 pub(super) struct TestResponse {
     pub(super) status: u16,

@@ -1,4 +1,4 @@
-//! What Consul's pages draw of the mesh.
+//! Tests of the mesh topology endpoints that Consul's UI uses.
 
 use super::*;
 
@@ -89,7 +89,7 @@ async fn a_topology_has_upstreams_and_downstreams() {
             "Nodes": ["two"],
             "ExternalSources": null,
             "InstanceCount": 1,
-            // Those of its proxy count too.
+            // The counts include the checks of the service's proxy.
             "ChecksPassing": 0,
             "ChecksWarning": 1,
             "ChecksCritical": 1,
@@ -166,12 +166,12 @@ async fn gateway_services_have_addresses() {
         web["GatewayConfig"],
         json!({"Addresses": ["web.ingress.dc1.consul:80", "web.ingress.dc1.consul:81"]})
     );
-    // Once, although it is at two ports.
+    // The instance counts once, although it is exposed on two ports.
     assert_eq!(
         (&web["InstanceCount"], &web["ChecksPassing"]),
         (&json!(1), &json!(1))
     );
-    // It is drawn although it has no instance itself.
+    // The gateway has a topology even though it has no instances.
     let door = format!("{TOPOLOGY}door?kind=ingress-gateway");
     let door = bench.get(&door).await.json();
     assert_eq!(

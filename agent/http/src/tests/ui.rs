@@ -1,4 +1,4 @@
-//! What Consul's web pages ask for.
+//! Tests of the endpoints that Consul's web UI uses.
 
 use super::*;
 use agent_state::{HistoryEntry, HistoryEvent};
@@ -61,7 +61,7 @@ async fn nodes_are_shown_with_services_and_checks() {
     let checks = one["Checks"].as_array().unwrap();
     let checks: Vec<_> = checks.iter().map(|check| &check["CheckID"]).collect();
     assert_eq!(checks, ["alive", "web", "web-proxy"]);
-    // The same for one of them, in any case.
+    // The single-node endpoint returns the same data, and ignores the name's case.
     let alone = bench.get("/v1/internal/ui/node/ONE").await;
     assert_eq!(alone.json(), *one);
     bench.get("/v1/internal/ui/node/two").await.is(404, "");
@@ -112,7 +112,7 @@ async fn services_are_summarized() {
             "Nodes": ["one", "three"],
             "ExternalSources": ["nomad"],
             "InstanceCount": 2,
-            // Each node's own counts once, and those of its proxies count too.
+            // Each node check counts once, and the proxies' checks count too.
             "ChecksPassing": 4,
             "ChecksWarning": 1,
             "ChecksCritical": 1,
@@ -133,7 +133,7 @@ async fn services_are_summarized() {
         (&Value::Null, &Value::Null)
     );
     assert_eq!(services.as_array().unwrap().len(), 2);
-    // One proxy that is not transparent is enough.
+    // A single non-transparent proxy makes the service non-transparent.
     let plain = json!({
         "Kind": "connect-proxy",
         "Service": "web-proxy",
@@ -143,7 +143,7 @@ async fn services_are_summarized() {
     bench.add("three", plain, "passing").await;
     let services = bench.get("/v1/internal/ui/services").await.json();
     assert_eq!(services[0]["TransparentProxy"], false);
-    // A filter is asked about instances.
+    // A filter applies to instances.
     let path = "/v1/internal/ui/services?filter=Node.Node==one";
     let services = bench.get(path).await.json();
     assert_eq!(services[0]["InstanceCount"], 1);
@@ -157,12 +157,12 @@ async fn with_health_a_filter_selects_services_and_instances_are_counted() {
     let counts = |passing: usize, warning: usize, critical: usize, maintenance: usize| json!({"Passing": passing, "Warning": warning, "Critical": critical, "Maintenance": maintenance});
     let path = "/v1/internal/ui/services?health";
     let all = bench.get(path).await.json();
-    // The warning is that of the sidecar proxy.
+    // The warning comes from the sidecar proxy.
     assert_eq!(all[0]["Instances"], counts(0, 1, 1, 0));
     let filtered = format!("{path}&filter=Node.Node==one+and+Service.Service==web");
     assert_eq!(bench.get(&filtered).await.json(), json!([all[0]]));
 
-    // A sidecar proxy counts for its own instance alone.
+    // A sidecar proxy affects only its own instance.
     for id in ["db-1", "db-2"] {
         let body =
             json!({"Node": "four", "Address": "10.0.0.4", "Service": {"Service": "db", "ID": id}});
@@ -356,7 +356,7 @@ async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leade
     ];
     assert_eq!(shown["Servers"].take(), json!(servers));
     let problems = shown["Problems"].take();
-    // One of two voters is no quorum.
+    // One healthy voter out of two is not a quorum.
     assert_eq!(problems[0]["Severity"], "critical");
     assert_eq!(problems[1]["Severity"], "warning");
     let what = problems[1]["What"].as_str().unwrap();

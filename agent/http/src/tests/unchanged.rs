@@ -1,4 +1,5 @@
-//! Blocking queries whose response a write does not change. The clock goes on only while every request waits.
+//! Tests of blocking queries whose response a write does not change. The paused clock advances only while all requests are
+//! waiting.
 
 use tokio::time::{Instant, sleep};
 
@@ -6,7 +7,8 @@ use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Watches `path` while `hidden` is written after a second, and `shown` after two. Returns the second of the response.
+/// Blocks on `path` while the first write happens after one second and the second after two. Returns the seconds until the
+/// response.
 async fn woken_after(bench: &TestServer, path: &str, writes: [(&str, &str); 2]) -> u64 {
     let first = bench.get(path).await;
     let begun = Instant::now();

@@ -1,4 +1,4 @@
-//! What is not in use is answered as Consul answers it.
+//! Tests that disabled and unsupported features respond as they do in Consul.
 
 use super::pages::settings_with_page;
 use super::*;
@@ -24,7 +24,7 @@ async fn acl_routes_report_that_acls_are_disabled() {
             asked += 1;
         }
     }
-    // As many as Consul's table has with their methods.
+    // The number of route and method pairs in Consul's table.
     assert_eq!(asked, 40);
 }
 
@@ -141,7 +141,7 @@ async fn usage_counts_nodes_and_services_by_kind() {
     bench.get("/v1/exported-services").await.is(200, "[]");
 }
 
-/// On a clock that only goes on while everybody waits for it.
+/// Uses a paused clock, which advances only while all tasks are waiting.
 #[tokio::test(start_paused = true)]
 async fn metrics_are_streamed_until_the_shutdown() {
     let bench = TestServer::new();

@@ -31,7 +31,7 @@ pub(super) struct MethodView<'a> {
     token_locality: &'a str,
     #[serde(skip_serializing_if = "String::is_empty")]
     token_name_format: String,
-    /// Not in lists.
+    /// Omitted in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     config: Option<Value>,
     create_index: u64,
@@ -152,7 +152,8 @@ pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
     Ok(headers.add_to(server.json(&request.params, &views.collect::<Vec<_>>())))
 }
 
-/// Also replaces a method of that name, as Consul does: consul-k8s creates its methods at every upgrade.
+/// Creates an auth method, or replaces one with the same name as Consul does. consul-k8s re-creates its auth methods on every
+/// upgrade.
 pub(super) async fn create<A: Api>(
     server: &Server<A>,
     mut request: Request,
@@ -167,7 +168,7 @@ pub(super) async fn create<A: Api>(
     replace(server, &request, method).await
 }
 
-/// The name of an auth method in the spelling that commands need; `None` if there is no such method.
+/// Returns the stored spelling of an auth method's name, which commands require, or `None` if there is no such method.
 async fn stored_name<A: Api>(server: &Server<A>, name: &str) -> Result<Option<String>, Error> {
     let answer = read_acl_now(server, AclQuery::Method(name.to_owned())).await?;
     let (found, _) = objects::rows::<AclMethod, A>(server, answer)?;

@@ -87,12 +87,12 @@ struct CallbackBody {
     clientnonce: String,
 }
 
-/// `POST /v1/acl/oidc/callback`: creates a token for somebody whom a provider sent back.
+/// `POST /v1/acl/oidc/callback`: creates a token for a user whom the OIDC provider has redirected back.
 pub(super) async fn oidc_callback<A: Api>(
     server: &Server<A>,
     mut request: Request,
 ) -> Result<Response, Error> {
-    // Pages send along what the provider has added to the URL.
+    // Callback pages also forward the parameters that the provider added to the URL, so ignore those.
     let body = request.json_body(server.settings()).await?;
     let added = ["iss", "scope", "session_state"];
     let (sent, unknown): (CallbackBody, _) = json::decode_with_unknown(&body, &added)?;
@@ -111,7 +111,7 @@ pub(super) async fn oidc_callback<A: Api>(
     Ok(server.with_warning("/v1/acl/oidc/callback", unknown, response))
 }
 
-/// `GET /v1/internal/ui/oidc-auth-methods`: how people can log in, for those who have not yet.
+/// `GET /v1/internal/ui/oidc-auth-methods`: lists the OIDC auth methods for users who are not logged in yet.
 pub(super) async fn oidc_methods<A: Api>(
     server: &Server<A>,
     request: &Request,

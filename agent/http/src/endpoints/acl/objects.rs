@@ -41,12 +41,13 @@ pub(super) trait AclObject: Clone {
     fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)>;
     fn set(row: Box<Self>, cas: u64) -> AclCommand;
 
-    /// The IDs of the policies and roles that it links to.
+    /// The IDs of the policies and roles that the object links to.
     fn links(&self) -> Vec<Uuid> {
         Vec::new()
     }
 
-    /// Removes the links to deleted objects that `stored` has too. `names` are those of its other links.
+    /// Removes links to deleted objects if `stored` already had those links. `names` holds the names of the links of `stored`
+    /// that still exist.
     fn drop_dead_links(&mut self, _stored: &Self, _names: &Names) {}
 
     /// Whether the object has expired, and is treated as missing.
@@ -62,7 +63,7 @@ pub(super) trait AclObject: Clone {
     }
 }
 
-/// A type whose objects have an id and a name, by which others refer to them.
+/// An ACL object type that other objects can reference by ID or by name.
 pub(super) trait NamedAclObject: AclObject<Key = Uuid> {
     fn query_named(name: String) -> AclQuery;
 }
@@ -146,8 +147,8 @@ pub(super) async fn write<K: AclObject, A: Api>(
     Ok(Some(server.json(&request.params, &row.view(&names))))
 }
 
-/// Reads an object that was just written, for its indexes and the names of its links. The write stays a success without
-/// them: it may have taken the caller's own permission, and the response may have the only copy of a secret.
+/// Reads back an object that was just written, for its indexes and link names. If the read fails, the written object is returned,
+/// because the write may have removed the caller's own permission and the response may hold the only copy of a secret.
 pub(super) async fn read_back<K: AclObject, A: Api>(server: &Server<A>, row: K) -> (Arc<K>, Names) {
     let key = row.key();
     find::<K, A>(server, key).await.unwrap_or_else(|_| {

@@ -14,7 +14,7 @@ use crate::{Api, Server};
 use agent_acl::Rules;
 use agent_state::{AclAnswer, AclCommand, AclPolicy, AclQuery};
 
-/// Longest warning about a policy. Proxies limit the size of headers.
+/// Maximum length of a policy warning, because proxies limit the size of headers.
 const WARNING_CHARS_MAX: usize = 1000;
 
 #[derive(Serialize)]
@@ -24,7 +24,7 @@ pub(super) struct PolicyView<'a> {
     id: Uuid,
     name: &'a str,
     description: &'a str,
-    /// Not in lists.
+    /// Omitted in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     rules: Option<&'a str>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -134,7 +134,7 @@ pub(super) async fn create<A: Api>(
     Ok(with_warning(written.ok_or_else(changed_again)?, &policy))
 }
 
-/// Names the rules that have no effect, in the log and in the header `X-Consul-ACL-Warning`.
+/// Reports rules that have no effect, in the log and in the `X-Consul-ACL-Warning` header.
 fn with_warning(mut response: Response, policy: &AclPolicy) -> Response {
     let rules = Rules::parse(&policy.rules).unwrap_or_default();
     let warnings: Vec<_> = rules.warnings().iter().map(ToString::to_string).collect();
@@ -182,7 +182,7 @@ pub(super) async fn one<A: Api>(
     }
 }
 
-/// A built-in policy is accepted only as it was read.
+/// Rejects any change to a built-in policy. Writing it back unchanged is allowed.
 fn refuse_change(builtin: &AclPolicy, sent: &AclPolicy) -> Result<(), Error> {
     let fields = [
         ("Rules", sent.rules == builtin.rules),

@@ -104,7 +104,7 @@ pub(super) async fn token_source<A: Api>(server: &Server<A>) -> Option<Server<A>
     if server.is_of_primary() {
         return None;
     }
-    // Without a leader, stale reads still get what this datacenter has.
+    // Ignore errors, so that stale reads are still served from this datacenter when there is no leader.
     let status = server.api().acl_replication_status().await.ok()?;
     let primary = &server.primary_datacenter();
     (status.is_without_tokens()).then(|| server.for_datacenter(primary))

@@ -83,7 +83,7 @@ pub(super) async fn preview<A: Api>(
     Ok(server.json(&request.params, &PolicyView::of(&policy)))
 }
 
-/// The policies that the identities and templated policies of a token or a role stand for.
+/// Renders the synthetic policies for the identities and templated policies of a token or role.
 pub(super) fn synthetic_policies(grants: &AclGrants) -> Vec<AclPolicy> {
     let policies = templates_of(grants).filter_map(|(name, variable, datacenters)| {
         Some(AclPolicy {

@@ -168,7 +168,7 @@ impl Body {
     /// The token's expiration time, in Unix milliseconds.
     fn end(&self, now_ms: u64) -> Result<Option<u64>, Error> {
         let bad = |text: String| Err(Error::bad_request(text));
-        // Go's zero time stands for none.
+        // Go's zero time means no expiration.
         let end = self.expirationtime.as_ref();
         let end = end.filter(|text| !text.starts_with("0001-01-01T00:00:00"));
         match (self.expirationttl, end) {
@@ -222,6 +222,7 @@ pub(super) async fn bootstrap<A: Api>(
     struct Sent {
         bootstrapsecret: String,
     }
+
     let body = request.json_body(server.settings()).await?;
     let Sent { bootstrapsecret } = if body.trim_ascii().is_empty() {
         Sent::default()
@@ -230,9 +231,10 @@ pub(super) async fn bootstrap<A: Api>(
     };
     let secret = match bootstrapsecret.as_str() {
         "" => server.random().uuid().to_string(),
-        // Secrets are compared as text, and some tools print UUIDs in capitals.
+        // Keep the given spelling, because secrets are compared as text and some tools print UUIDs in upper case.
         text => parse_id(text, "BootstrapSecret").map(|_| text.to_owned())?,
     };
+
     let token = AclToken {
         accessor: server.random().uuid(),
         secret,
@@ -244,14 +246,16 @@ pub(super) async fn bootstrap<A: Api>(
         created_ms: server.unix_ms(),
         ..AclToken::default()
     };
+
     let step = AclCommand::Bootstrap {
         token: Box::new(token.clone()),
         reset: 0,
     };
-    // The reset index protects the bootstrap, not a token: the one that a client sends may belong to a former cluster.
+    // Use the anonymous token: bootstrap is protected by the reset index, and the client's token may belong to a former cluster.
     if !change(&server.with_token(ANONYMOUS_SECRET), step).await? {
         return Err(changed_again());
     }
+
     let server = server.with_token(&token.secret);
     let (row, names) = objects::read_back(&server, token).await;
     let view = TokenView {
@@ -278,12 +282,14 @@ pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
             "can only filter by one of policy, role, serviceName, or methodName at a time",
         ));
     }
+
     let filter = TokenFilter {
         policy: id("policy", "policy ID")?,
         role: id("role", "role ID")?,
         method: params.non_empty("authmethod").map(str::to_owned),
         service: params.non_empty("servicename").map(str::to_owned),
     };
+
     let primary = replication::token_source(server).await;
     let server = primary.as_ref().unwrap_or(server);
     let (answer, headers) = read_acl(server, params, AclQuery::Tokens(filter)).await?;
@@ -303,6 +309,7 @@ pub(super) async fn create<A: Api>(
         replication::primary(server).await?
     };
     let server = primary.as_ref().unwrap_or(server);
+
     let now_ms = server.unix_ms();
     let end = sent.end(now_ms)?;
     let accessor = match sent.accessorid.as_str() {
@@ -312,6 +319,7 @@ pub(super) async fn create<A: Api>(
     if !sent.secretid.is_empty() {
         parse_id(&sent.secretid, "SecretID")?;
     }
+
     let mut token = sent.into_token(server, end).await?;
     (token.accessor, token.created_ms) = (accessor, now_ms);
     if token.secret.is_empty() {
@@ -335,7 +343,7 @@ async fn show<A: Api>(
     let is_anonymous = query == AclQuery::Token(ANONYMOUS_ACCESSOR)
         || query == AclQuery::SecretToken(ANONYMOUS_SECRET.to_owned());
     let here = show_stored(server, request, query.clone()).await;
-    // Every datacenter stores an anonymous token, also one that does not use it.
+    // Every datacenter stores an anonymous token, even if it uses the primary's, so finding one here is not enough.
     if (here.is_err() || is_anonymous)
         && let Some(primary) = replication::token_source(server).await
     {
@@ -370,6 +378,7 @@ async fn expanded<A: Api>(
             objects::rows::<AclRole, A>(server, read_acl_now(server, AclQuery::Role(*id)).await?)?;
         all_roles.extend(found.into_iter().map(|role| (role, names.clone())));
     }
+
     let of_roles = all_roles.iter().flat_map(|(role, _)| &role.grants.policies);
     let mut wanted: Vec<Uuid> = row
         .grants
@@ -385,6 +394,7 @@ async fn expanded<A: Api>(
         let found = read_acl_now(server, AclQuery::Policy(id)).await?;
         all_policies.extend(objects::rows::<AclPolicy, A>(server, found)?.0);
     }
+
     let grants = all_roles
         .iter()
         .map(|(role, _)| &role.grants)
@@ -394,6 +404,7 @@ async fn expanded<A: Api>(
             all_policies.push(policy);
         }
     }
+
     let view = Expanded {
         token: TokenView::of(row, names),
         expanded_policies: all_policies.iter().map(|row| PolicyView::of(row)).collect(),
@@ -426,6 +437,7 @@ pub(super) async fn one<A: Api>(
             method => Ok(wrong_method(method, &["PUT"])),
         };
     }
+
     let accessor = parse_id(&rest, "AccessorID")?;
     let owner = match request.method.as_str() {
         "PUT" | "DELETE" => replication::owner(server, accessor).await?,
@@ -445,7 +457,7 @@ pub(super) async fn one<A: Api>(
             let name = sent.name.clone();
             let token = sent.into_token(server, end).await?;
             objects::replace(server, &request, accessor, |known: &AclToken| {
-                // Clients that know no names must not delete them.
+                // Keep the stored name if the request has none, so that older clients do not erase it.
                 let name = name.as_ref().unwrap_or(&known.name).clone();
                 let token = token.clone();
                 updated(known, AclToken { name, ..token })
@@ -487,12 +499,12 @@ fn updated(known: &AclToken, sent: AclToken) -> Result<AclToken, Error> {
     })
 }
 
-/// Whether a request has another expiration time than responses show, which have whole seconds.
+/// Whether a request changes the expiration time. Times are compared in whole seconds, as responses show them.
 fn has_other_end(known: &AclToken, sent: &AclToken) -> bool {
     sent.expires_ms.is_some() && sent.expires_ms.map(time) != known.expires_ms.map(time)
 }
 
-/// Whether a request for a clone asks for restrictions or permissions that the original does not have.
+/// Whether a clone request asks for restrictions or permissions that the original token does not have.
 fn differs_from_clone(clone: &AclToken, sent: &AclToken) -> bool {
     let has_grants = sent.grants != AclGrants::default() || !sent.roles.is_empty();
     has_other_end(clone, sent)
@@ -511,12 +523,14 @@ async fn clone<A: Api>(
     } else {
         json::decode_strict(&body, IGNORED_FIELDS)?
     };
+
     let (known, names) = objects::find::<AclToken, A>(server, accessor).await?;
     if !known.auth_method.is_empty() {
         return Err(Error::bad_request(
             "Cannot clone a token created from an auth method",
         ));
     }
+
     let description = match sent.description.as_str() {
         "" => known.description.clone(),
         text => text.to_owned(),
@@ -529,6 +543,7 @@ async fn clone<A: Api>(
         created_ms: server.unix_ms(),
         ..AclToken::clone(&known)
     };
+
     let end = sent.end(token.created_ms)?;
     let mut sent = sent.into_token(server, end).await?;
     sent.drop_dead_links(&known, &names);

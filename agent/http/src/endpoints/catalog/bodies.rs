@@ -25,11 +25,11 @@ pub(crate) const IGNORED_FIELDS: &[&str] = &[
     "servicename",
     "servicetags",
     "token",
-    // py-consul repeats its token there.
+    // py-consul repeats its token in this field.
     "writerequest",
 ];
 
-/// The same for a deregistration, in which a field of a service must not pass unnoticed.
+/// Fields that have no effect in a deregistration. The list is shorter, so that service fields are not silently ignored.
 pub(super) const IGNORED_IN_DEREGISTRATION: &[&str] = &["address", "token", "writerequest"];
 
 #[derive(Deserialize, Default)]
@@ -41,7 +41,7 @@ pub(crate) struct Deregistration {
     pub(super) checkid: String,
 }
 
-/// Fields that a deregistration does not have, and with which people try to select what it removes.
+/// Fields that a deregistration does not support, but that users send in an attempt to select what to remove.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 pub(super) struct Selectors {
@@ -83,7 +83,7 @@ pub(crate) struct ServiceBody {
     proxy: Option<Value>,
     connect: Option<Value>,
     locality: Option<Locality>,
-    /// For transactions. A registration accepts any value.
+    /// Used only in transactions. A registration ignores it and accepts any value.
     pub(crate) modifyindex: Option<Value>,
 }
 
@@ -102,7 +102,7 @@ struct WeightsBody {
 }
 
 impl WeightsBody {
-    /// As Consul does, replaces weights that DNS cannot show by the default.
+    /// Converts to `Weights`. As in Consul, weights that DNS cannot represent are replaced by the default.
     fn into_weights(self) -> Weights {
         let Self { passing, warning } = self;
         if passing > 0 && passing.max(warning) <= u32::from(u16::MAX) {
@@ -129,17 +129,17 @@ pub(crate) struct CheckBody {
     timeout: String,
     exposedport: u16,
     definition: Option<Value>,
-    /// For transactions. A registration accepts any value.
+    /// Used only in transactions. A registration ignores it and accepts any value.
     pub(crate) modifyindex: Option<Value>,
 }
 
-/// The response to fields that clients could not read.
+/// The error for field values that clients would be unable to decode.
 fn undecodable(reason: String) -> Error {
     Error::bad_request(format!("Request decode failed: {reason}"))
 }
 
 impl Registration {
-    /// The unknown fields in the definitions of its checks.
+    /// The unknown fields in the registration's check definitions.
     pub(super) fn unknown_fields(&self) -> impl Iterator<Item = String> {
         self.check
             .iter()
@@ -156,6 +156,7 @@ impl Registration {
                 "Must provide address if SkipNodeUpdate is not set",
             ));
         }
+
         name::check("node name", &self.node)
             .map_err(|error| Error::bad_request(error.to_string()))?;
         let id = match self.id.as_str() {
@@ -165,6 +166,7 @@ impl Registration {
                     .map_err(|_| Error::bad_request(format!("Invalid node ID {text:?}")))?,
             ),
         };
+
         let services = self.service.map(ServiceBody::into_row).transpose()?;
         let checks = self.check.into_iter().chain(self.checks);
         let checks = checks.map(|check| check.into_row(&self.node));
@@ -188,7 +190,7 @@ impl Registration {
 }
 
 impl ServiceBody {
-    /// A row of which only the id counts.
+    /// Converts to a `Service` that has only its ID set.
     pub(crate) fn into_id(self) -> Result<Service, Error> {
         let id = if self.id.is_empty() {
             self.service
@@ -211,6 +213,7 @@ impl ServiceBody {
         name::check("service name", &self.service)
             .map_err(|error| Error::bad_request(error.to_string()))?;
         let ports = read_ports(self.port, &self.ports).map_err(Error::bad_request)?;
+
         let tagged_addresses = self.taggedaddresses.into_iter().map(|(name, address)| {
             let AddressBody { address, port } = address;
             (name, ServiceAddress { address, port })
@@ -242,7 +245,7 @@ impl ServiceBody {
 }
 
 impl CheckBody {
-    /// The unknown fields in its definition.
+    /// The unknown fields in the check's definition.
     pub(crate) fn unknown_fields(&self) -> impl Iterator<Item = String> {
         self.definition
             .iter()
@@ -256,6 +259,7 @@ impl CheckBody {
                 self.node
             )));
         }
+
         let status = match self.status.as_str() {
             "" => CheckStatus::default(),
             text => CheckStatus::parse(text)
@@ -269,6 +273,7 @@ impl CheckBody {
         if check_id.is_empty() {
             return Err(Error::internal("Must provide check name or ID"));
         }
+
         let definition = match self.definition {
             Some(Value::Object(fields)) => {
                 check_definition::normalize(fields).map_err(undecodable)?
@@ -301,7 +306,7 @@ impl CheckBody {
     }
 }
 
-/// The type of a check that no agent runs, from the field of its definition that only this type has.
+/// Infers the type of an externally run check from the type-specific field in its definition.
 fn check_type(definition: &Map<String, Value>) -> &'static str {
     let types = [
         ("GRPC", "grpc"),

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use agent_config::service_definition::form::Form;
 use agent_state::entries::central_config::is_empty;
 
-/// Consul's fields.
+/// The fields of Consul's check definition, with their value types.
 const FIELDS: [(&str, Form); 26] = [
     ("AliasNode", Form::Text),
     ("AliasService", Form::Text),
@@ -35,7 +35,7 @@ const FIELDS: [(&str, Form); 26] = [
     ("UDP", Form::Text),
 ];
 
-/// The fields with a value that [`normalize`] drops.
+/// The non-empty fields that [`normalize`] drops.
 pub(super) fn unknown_fields(definition: &Value) -> impl Iterator<Item = String> {
     let is_known = |key: &str| {
         FIELDS
@@ -48,10 +48,11 @@ pub(super) fn unknown_fields(definition: &Value) -> impl Iterator<Item = String>
         .map(|(key, _)| key.clone())
 }
 
-/// The fields that are set, under Consul's names. As in Consul, others are dropped.
+/// Returns the fields that are set, under Consul's names. As in Consul, unknown fields are dropped.
 ///
 /// # Errors
-/// The first field whose value has another form: clients could not read any check beside this one.
+/// Names the first field whose value has the wrong type. Storing it would make every response that contains this check
+/// undecodable for clients.
 pub(super) fn normalize(definition: Map<String, Value>) -> Result<Map<String, Value>, String> {
     let mut fields = Map::new();
     for (key, value) in definition {

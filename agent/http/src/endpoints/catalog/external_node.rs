@@ -1,7 +1,7 @@
-//! Gives a node without an agent a new ID.
+//! Changes the ID of an external node (a node without an agent).
 //!
-//! The state machine reserves the name of such a node for its ID, and old log entries must keep that meaning. So a
-//! transaction removes the ID before it registers.
+//! The state machine reserves the name of such a node for its ID, and that rule cannot change because old log entries depend on
+//! it. So a transaction first clears the ID and then registers the node.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,8 @@ pub(super) async fn register<A: Api>(server: &Server<A>, command: Command) -> Re
     }
 }
 
-/// Applies a transaction. If it fails to write external nodes that have another ID, it is repeated with their IDs removed.
+/// Applies a transaction. If it fails on external nodes that have a different ID, it is retried with operations that clear those
+/// IDs first.
 pub(crate) async fn transact<A: Api>(
     server: &Server<A>,
     ops: Vec<TxnOp>,
@@ -50,11 +51,13 @@ pub(crate) async fn transact<A: Api>(
     {
         return Ok(server.propose(Command::Txn(ops)).await?);
     }
+
     let errors = match server.propose(Command::Txn(ops.clone())).await? {
         Outcome::TxnFailed(errors) => errors,
         outcome => return Ok(outcome),
     };
-    // For each operation its position in the request, and the nodes whose ID is removed.
+
+    // `positions` maps each retried operation to its index in the request. `freed` lists the nodes whose ID is cleared.
     let mut repeated = Vec::new();
     let mut positions = Vec::new();
     let mut freed = BTreeSet::new();
@@ -73,6 +76,7 @@ pub(crate) async fn transact<A: Api>(
     if freed.is_empty() {
         return Ok(Outcome::TxnFailed(errors));
     }
+
     let mut outcome = server.propose(Command::Txn(repeated)).await?;
     match &mut outcome {
         Outcome::Txn(results) => {
@@ -90,7 +94,8 @@ pub(crate) async fn transact<A: Api>(
     Ok(outcome)
 }
 
-/// The operation that frees the name of an external node for a write with another ID; `None` in all other cases.
+/// Returns the operation that clears an external node's ID so that it can be written with a different ID, or `None` if that does
+/// not apply.
 async fn id_removal<A: Api>(
     server: &Server<A>,
     verb: CatalogVerb,
@@ -107,6 +112,7 @@ async fn id_removal<A: Api>(
     else {
         return Ok(None);
     };
+
     let replaced = found.first().filter(|old| {
         old.node.id != node.id
             && [CatalogVerb::Set, CatalogVerb::Cas(old.node.modify_index)].contains(&verb)
@@ -121,13 +127,14 @@ async fn id_removal<A: Api>(
     }))
 }
 
-/// `None` if the node has an agent.
+/// Registers an external node under a new ID. Returns `None` if the node has an agent.
 async fn replace_id<A: Api>(server: &Server<A>, rows: Register) -> Result<Option<Outcome>, Error> {
     let name = rows.node.node.clone();
     let verb = CatalogVerb::Set;
     let Some(removal) = id_removal(server, verb, &rows.node).await? else {
         return Ok(None);
     };
+
     let mut ops = vec![
         removal,
         TxnOp::Node {

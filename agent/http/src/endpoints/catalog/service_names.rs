@@ -32,7 +32,7 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
     read_and_render(server, params, parsed, Some(Shape::ServiceNames), show)
 }
 
-/// The instances that count.
+/// The filter that selects the instances whose names and tags are listed.
 struct Selection(ResultFilter);
 
 impl Kept for Selection {

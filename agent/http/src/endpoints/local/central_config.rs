@@ -16,10 +16,10 @@ use agent_state::entries::{self, central_config};
 use agent_state::name::fold;
 use agent_state::{Answer, ConfigEntry, Query, Service};
 
-/// Longest wait for the servers. Without them, the registration is shown as it is.
+/// Timeout for reading from the servers. After it, the registration is shown unmerged.
 const READ_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Longest blocking query, and the pause before the servers are asked again.
+/// Maximum wait time of a blocking query, and the pause before a retry.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
@@ -28,9 +28,9 @@ const SERVICE_DEFAULTS: &str = "service-defaults";
 /// The config entries that apply to proxies.
 #[derive(Default)]
 pub(super) struct CentralConfig {
-    /// By kind and folded name.
+    /// The entries, keyed by kind and case-folded name.
     entries: BTreeMap<(String, String), Arc<ConfigEntry>>,
-    /// The queries that were asked, with their indexes.
+    /// The queries that were run, with their indexes.
     asked: Vec<(Query, u64)>,
     has_failed: bool,
 }
@@ -53,7 +53,7 @@ impl CentralConfig {
 
     /// Reads the entries of all proxies and gateways.
     ///
-    /// Programs poll the list of services with short timeouts, so a known outage does not delay it: it then shows only
+    /// Clients poll the service list with short timeouts, so during a known outage this returns without waiting and uses only
     /// cached entries.
     pub(super) async fn of_all<A: Api>(server: &Server<A>) -> Self {
         let kind = SERVICE_DEFAULTS.to_owned();
@@ -68,7 +68,7 @@ impl CentralConfig {
         Self::read(server, vec![Query::Entries { kind }], until_outage).await
     }
 
-    /// Runs the queries and that for `proxy-defaults`. `give_up` is polled only if the agent must ask a server.
+    /// Runs the given queries and the query for `proxy-defaults`. `give_up` is polled only if the agent must ask a server.
     async fn read<A: Api>(
         server: &Server<A>,
         mut queries: Vec<Query>,
@@ -78,6 +78,7 @@ impl CentralConfig {
         if !server.settings().central_config {
             return central;
         }
+
         queries.push(entry("proxy-defaults", "global"));
         let finds: Vec<_> = queries.iter().map(|query| find(server, query, 0)).collect();
         let found = tokio::select! {
@@ -86,6 +87,7 @@ impl CentralConfig {
             () = give_up => None,
             () = sleep(READ_TIME_MAX) => None,
         };
+
         central.has_failed = found.is_none();
         for (query, found) in queries.into_iter().zip(found.unwrap_or_default()) {
             let Some(found) = found else { continue };
@@ -164,7 +166,7 @@ fn proxy_of(service: &Service) -> Option<Value> {
     })
 }
 
-/// The service that a proxy is for, or the name of a gateway.
+/// The destination service of a proxy, or the name of a gateway.
 fn destination<'a>(service: &'a Service, proxy: &'a Value) -> &'a str {
     let named = proxy["DestinationServiceName"].as_str();
     named

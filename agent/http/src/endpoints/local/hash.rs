@@ -1,7 +1,7 @@
 //! The content hash of an agent's service.
 //!
-//! It is Consul's, which hashes `api.AgentService` of its Go client. Only `Proxy` and `Connect` are hashed differently, as
-//! JSON.
+//! The hash matches Consul's, which is computed over `api.AgentService` of its Go client. Only `Proxy` and `Connect` differ: they
+//! are hashed as JSON.
 
 use agent_state::Service;
 use agent_types::go_hash::{ABSENT, flag, list, map, number, structure, text};

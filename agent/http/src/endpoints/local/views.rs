@@ -44,9 +44,9 @@ pub(super) struct AgentService<'a> {
 impl<'a> AgentService<'a> {
     pub(super) fn of(row: &'a Service, settings: &'a Settings) -> Self {
         let mesh = row.mesh.as_deref();
-        // Kept as text that was made from JSON.
+        // The proxy is stored as serialized JSON.
         let given = |text: &str| serde_json::from_str(text).ok();
-        // `consul connect envoy` needs it of a gateway, too.
+        // `consul connect envoy` needs a `Proxy` object for gateways too.
         let of_gateway = || {
             row.kind
                 .ends_with("-gateway")

@@ -1,22 +1,22 @@
-//! Where the indexes continue after a restore. Pure.
+//! Decides at which index a cluster continues after a restore. Pure.
 //!
-//! A blocking query waits for an index above the last one that it has seen. The cluster that took a snapshot went on
-//! writing, so its clients know indexes above the snapshot's, and nobody can ask them which. A restore therefore skips as
-//! many indexes as that cluster can have used since. The gap grows with the snapshot's age, so a second restore of it also
-//! continues above the first.
+//! A blocking query waits for an index above the last one that it has seen. The cluster that took a snapshot kept writing
+//! afterwards, so its clients have seen indexes above the snapshot's, and those indexes are unknown. A restore therefore skips as
+//! many indexes as that cluster could have used since. The gap grows with the snapshot's age, so a second restore of the same
+//! snapshot also continues above the first.
 
 use uuid::Uuid;
 
 use agent_client::archive::About;
 use agent_state::Store;
 
-/// Indexes that are always skipped, for bursts of writes and for clocks that differ by minutes.
+/// Minimum number of indexes to skip. It covers bursts of writes and minutes of clock skew.
 const GAP_MIN: u64 = 10_000_000;
 
-/// Indexes that are skipped for each millisecond of a snapshot's age: 10,000 writes a second, without a pause.
+/// Indexes to skip for each millisecond of a snapshot's age, assuming a sustained 10,000 writes per second.
 const GAP_PER_MS: u64 = 10;
 
-/// The index that a cluster had at a time.
+/// A cluster's index at a point in time.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Position {
     /// `None` for a snapshot of Consul.
@@ -26,7 +26,7 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// Where a snapshot was taken. One that names no time counts as new.
+    /// The position at which a snapshot was taken. A snapshot without a timestamp is treated as new.
     pub(super) fn of(about: &About, store: &Store) -> Self {
         // Consul's IDs have the same form as ours: `TERM-INDEX-MILLISECONDS`.
         let taken = about.id.splitn(3, '-').nth(2);
@@ -38,8 +38,8 @@ impl Position {
     }
 }
 
-/// The index above which a restore must continue; `None` if the log of the restoring cluster is above all that clients
-/// can know. That keeps the way back to a release without an index offset open.
+/// The index above which a restore must continue, or `None` if the restoring cluster is already above every index that clients
+/// can have seen. Skipping the offset keeps a downgrade to a release without index offsets possible.
 pub(super) fn index_floor(snapshot: &Position, own: &Position) -> Option<u64> {
     // A cluster that is behind its own snapshot was rolled back.
     if snapshot.cluster == own.cluster && snapshot.index <= own.index {
@@ -50,8 +50,8 @@ pub(super) fn index_floor(snapshot: &Position, own: &Position) -> Option<u64> {
     Some(snapshot.index.saturating_add(gap)).filter(|floor| *floor > own.index)
 }
 
-/// The index above which a cluster stays ahead of another one that goes on writing, for weeks at tens of writes a second;
-/// `None` if it is still well ahead.
+/// Returns an index floor that keeps this cluster ahead of another running cluster for weeks, at tens of writes per second.
+/// `None` if this cluster is already well ahead.
 pub(super) fn floor_above_running(other: u64, own: u64) -> Option<u64> {
     (own < other.saturating_add(GAP_MIN)).then(|| other.saturating_add(10 * GAP_MIN))
 }
@@ -75,7 +75,7 @@ mod tests {
         for (own, floor) in [
             (at(1, 300, 6000), None),
             (at(1, 299, 5000), Some(300 + GAP_MIN)),
-            // Above the snapshot, but perhaps not above what was written after it.
+            // The own index is above the snapshot's, but perhaps not above the writes that followed the snapshot.
             (at(2, 400, 5000), Some(300 + GAP_MIN)),
             (at(2, 5, 6000), Some(10_300 + GAP_MIN)),
             (at(2, 5, 0), Some(300 + GAP_MIN)),

@@ -1,4 +1,4 @@
-//! `GET /v1/internal/ui/cluster`: the diagnosis that the overview of the web interface and `agent status` show.
+//! `GET /v1/internal/ui/cluster`: the cluster diagnosis shown by the web UI's overview and by `agent status`.
 
 use std::time::Duration;
 
@@ -21,10 +21,10 @@ use agent_rpc::{ServerActivity, StateUsage};
 use agent_state::{HistoryEntry, HistoryEvent, RunStage};
 use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
 
-/// Longest time by which `?activity` delays the response.
+/// Timeout for collecting `?activity`.
 const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Servers, problems with their remedies, certificates and history of the cluster. Answers without a leader, too.
+/// Reports the cluster's servers, problems with their remedies, certificates and history. Works without a leader.
 pub(crate) async fn cluster<A: Api>(
     server: &Server<A>,
     request: &Request,
@@ -48,10 +48,10 @@ struct Overview<'a> {
     #[serde(rename = "ClusterID")]
     cluster_id: String,
     datacenter: &'a str,
-    /// Name and version of the agent that answers. The name is empty if it describes another datacenter.
+    /// Name and version of the responding agent. The name is empty if the response describes another datacenter.
     node: &'a str,
     release: &'static str,
-    /// Process ID of that agent, unless the name is empty.
+    /// Process ID of the responding agent. Omitted if the response describes another datacenter.
     #[serde(rename = "PID", skip_serializing_if = "Option::is_none")]
     pid: Option<u32>,
     /// Node name; empty without a leader.
@@ -68,16 +68,16 @@ struct Overview<'a> {
     certificates: Vec<Certificate>,
     /// The changes of membership and leadership, the oldest first.
     history: Vec<HistoryView<'a>>,
-    /// The same, together with the releases, restarts and failures of the voters.
+    /// The events of `history`, plus the voters' releases, restarts and failures.
     timeline: Vec<TimelineEvent<'a>>,
-    /// The names of the servers that have stopped gracefully a short time ago.
+    /// The names of the servers that recently stopped gracefully.
     restarting: Vec<&'a str>,
     /// Only with `?activity`.
     #[serde(skip_serializing_if = "Option::is_none")]
     activity: Option<Vec<ServerActivity>>,
 }
 
-/// A server of the Raft configuration. Without a leader, only gossip says whether it is healthy, and times are empty.
+/// A server in the Raft configuration. Without a leader, its health comes from gossip alone and the time fields are empty.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct ServerView<'a> {
@@ -94,7 +94,7 @@ struct ServerView<'a> {
     last_term: Option<u64>,
     last_index: Option<u64>,
     stable_since: String,
-    /// Whether it runs with `-bootstrap`.
+    /// Whether the server runs with `-bootstrap`.
     bootstrap: bool,
 }
 
@@ -121,7 +121,7 @@ struct TimelineEvent<'a> {
     unix_milliseconds: u64,
     event: &'static str,
     node: &'a str,
-    /// A server gets a new one when it loses its data. It is a string, because JavaScript would round the number.
+    /// The Raft ID, which changes when a server loses its data. It is a string because JavaScript would round the number.
     #[serde(rename = "RaftID")]
     raft_id: String,
     /// Null unless the event is `running`, `stopped` or `failed`.

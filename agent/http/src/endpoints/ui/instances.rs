@@ -7,7 +7,8 @@ use serde::Serialize;
 use agent_local::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use agent_state::{CheckStatus, ServiceHealth};
 
-/// Instances by their worst check, including those of their node and sidecar proxy. One without checks is passing.
+/// Instance counts by worst check status, including the checks of the node and sidecar proxy. An instance without checks is
+/// passing.
 #[derive(Clone, Copy, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct InstanceCounts {
@@ -22,7 +23,7 @@ pub(super) struct InstanceCounts {
 #[derive(Clone, Default)]
 pub(super) struct InstanceCounter<'a> {
     instances: Vec<(&'a ServiceHealth, Health)>,
-    /// By node and instance id. A proxy that names no id counts for all instances on its node.
+    /// Proxy health by node and instance ID. A proxy without an instance ID applies to all instances on its node.
     proxies: BTreeMap<&'a str, BTreeMap<String, Health>>,
 }
 

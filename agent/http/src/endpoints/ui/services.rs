@@ -1,7 +1,7 @@
 //! `GET /v1/internal/ui/services`: a summary of each service.
 //!
-//! An open page asks again after every change of the catalog. So a server keeps the summaries, and builds only those of
-//! services that have changed.
+//! An open UI page re-queries after every catalog change, so a server caches the summaries and rebuilds only those of services
+//! that have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,12 +40,12 @@ pub(crate) struct SummaryCache(Arc<Mutex<Option<Cached>>>);
 
 struct Cached {
     used: Instant,
-    /// By name in lower case: the version of the service, and a summary for each way in which its name is written.
+    /// Keyed by lower-case name. Each value has the service's version and one summary for each spelling of its name.
     services: BTreeMap<Arc<str>, ([u64; 2], Vec<SharedSummary>)>,
 }
 
 impl SummaryCache {
-    /// The summaries of all services in this state, in no order.
+    /// The summaries of all services in this state, in no particular order.
     fn of(&self, store: WholeCatalog<'_>) -> Vec<SharedSummary> {
         let mut cached = self.lock();
         if cached.is_none() {
@@ -72,7 +72,7 @@ impl SummaryCache {
         let mut end = Instant::now() + UNUSED_TIME_MAX;
         loop {
             sleep_until(end).await;
-            // The pool holds the lock for long, and this thread must not wait for it.
+            // A pool thread may hold the lock for a long time, and this thread must not block on it.
             let Ok(mut cached) = self.0.try_lock() else {
                 end += UNUSED_TIME_MAX;
                 continue;
@@ -86,7 +86,7 @@ impl SummaryCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Cached>> {
-        // After a panic, the cache is empty.
+        // Poisoning is harmless, because a panic leaves the cache empty.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -98,7 +98,7 @@ fn summaries_of(store: WholeCatalog<'_>, name: &str) -> Vec<SharedSummary> {
     own.map(|summary| Arc::new(summary.into_owned())).collect()
 }
 
-/// As in Consul, a summary covers only the instances that match the filter.
+/// Lists the service summaries. As in Consul, a summary covers only the instances that match the filter.
 ///
 /// With `?health`, which Consul does not have, the filter selects the services that have a matching instance, each summary
 /// covers the whole service, and `Instances` counts its instances by health.
@@ -112,6 +112,7 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
         if found.is_large(&query) {
             agent_env::move_to_pool().await;
         }
+
         let mut headers = read.headers(server, &found, found.index(&query));
         let mut memory = None;
         let mut services = match found.whole_catalog() {
@@ -128,6 +129,7 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
                 }
             }
         };
+
         apply_central_modes(server, &params, &mut services).await?;
         let response = with_gateways(server, &params, services).await?;
         if let (Body::List(list), Some(memory)) = (&response.body, memory) {
@@ -146,7 +148,7 @@ fn summaries_of_nodes(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSu
     all.map(|summary| Arc::new(summary.into_owned())).collect()
 }
 
-/// The summaries over all instances, of the services that have an instance which matches the filter.
+/// Summarizes all instances of each service that has at least one instance matching the filter.
 fn whole_summaries(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSummary> {
     let instances: Vec<_> = nodes.iter().flat_map(instances).collect();
     let mut all = summaries(instances.iter());
@@ -186,13 +188,14 @@ async fn apply_central_modes<A: Api>(
     Ok(())
 }
 
-/// The response, with what the config entries of gateways add to the summaries.
+/// Builds the response, adding the information from gateway config entries to the summaries.
 async fn with_gateways<A: Api>(
     server: &Server<A>,
     params: &Params,
     mut services: Vec<SharedSummary>,
 ) -> Result<Response, Error> {
     services.sort_by(|one, other| one.name.cmp(&other.name));
+
     let mut behind_gateway = BTreeSet::new();
     for summary in &mut services {
         if ![API, INGRESS, TERMINATING].contains(&&*summary.kind) {
@@ -209,6 +212,7 @@ async fn with_gateways<A: Api>(
             .associated_service_count = linked.len();
         behind_gateway.extend(linked.into_iter().map(|one| one.service));
     }
+
     let with_health = params.has("health");
     Ok(server.list(
         params,
@@ -240,7 +244,7 @@ struct ServiceEntry<'a> {
 
 /// A node's service instances, each with its own and the node's checks.
 fn instances(info: &NodeInfo) -> impl Iterator<Item = ServiceHealth> {
-    // A node may have thousands of services.
+    // Index the checks by service, because a node may have thousands of services.
     let mut by_service: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for check in &info.checks {
         let checks = by_service.entry(&check.service_id).or_default();

@@ -76,7 +76,7 @@ impl<'a> Summary<'a> {
         }
     }
 
-    /// A summary that outlives its instances. No further ones can be added.
+    /// Converts to an owned summary. No instances can be added afterwards.
     pub(super) fn into_owned(self) -> Summary<'static> {
         let owned = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
         let all_owned = |texts: BTreeSet<Cow<'_, str>>| texts.into_iter().map(owned).collect();

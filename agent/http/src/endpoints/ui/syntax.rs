@@ -21,8 +21,8 @@ struct SyntaxError {
     message: String,
 }
 
-/// Responds with the first syntax error of the body, or `null`. Parsing is costly, so it needs the permission to write the
-/// key, and has the size limit of a value.
+/// Responds with the first syntax error in the body, or `null`. Parsing is costly, so the request needs write permission on the
+/// key and is limited to the maximum value size.
 pub(crate) async fn syntax<A: Api>(
     server: &Server<A>,
     mut request: Request,
@@ -60,14 +60,15 @@ struct Mapping {
     expects_value: bool,
 }
 
-/// Reads events only, so aliases are never expanded. The parser does not notice duplicate keys.
+/// Checks YAML syntax. It reads only parser events, so aliases are never expanded. Duplicate keys are checked here, because the
+/// parser ignores them.
 fn check_yaml(text: &str) -> Result<(), SyntaxError> {
     let at = |marker: &Marker, message: String| SyntaxError {
         line: marker.line(),
         column: marker.col() + 1,
         message,
     };
-    // `None` is a sequence.
+    // The stack of open collections; `None` stands for a sequence.
     let mut open: Vec<Option<Mapping>> = Vec::new();
     for parsed in Parser::new_from_str(text) {
         let (event, span) = parsed.map_err(|error| at(error.marker(), error.info().to_owned()))?;

@@ -111,7 +111,7 @@ impl<'a> TopologyView<'a> {
     }
 }
 
-/// The services with instances by name, then those that only route to others.
+/// Lists the linked services: first those with instances, by name, then those that only route to others.
 fn links<'a>(side: &'a TopologySide, datacenter: &'a str) -> Vec<LinkView<'a>> {
     let summed = summaries(side.instances.iter()).into_values();
     let mut summed: BTreeMap<String, Summary<'a>> = summed
@@ -126,7 +126,7 @@ fn links<'a>(side: &'a TopologySide, datacenter: &'a str) -> Vec<LinkView<'a>> {
             intention: IntentionView::of(&link.decision),
         };
         match summed.remove(&link.name.to_lowercase()) {
-            // Other proxies and gateways are no places of their own.
+            // Proxies and non-ingress gateways are not shown in the topology.
             Some(summary) if !["", INGRESS].contains(&&*summary.kind) => {}
             Some(summary) => shown.push(view(summary)),
             None if link.source == Source::Routing => {
@@ -134,7 +134,7 @@ fn links<'a>(side: &'a TopologySide, datacenter: &'a str) -> Vec<LinkView<'a>> {
                 summary.datacenter = datacenter.into();
                 routes.push(view(summary));
             }
-            // All its instances are hidden from whoever asks.
+            // ACLs hide all instances of this service from the caller.
             None => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Finds out whose token a request has.
+//! Resolves a request's token to the identity shown in the audit log.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,13 +14,13 @@ use agent_log::audit::timestamp;
 use agent_node::{Error, ReadOptions};
 use agent_state::{ANONYMOUS_SECRET, AclQuery, Answer, Query};
 
-/// How long the description of a token is kept.
+/// How long the description of a token is cached.
 const TTL: Duration = Duration::from_secs(60);
 
-/// Most tokens that are kept. When there are more, all are forgotten.
+/// Maximum number of cached tokens. The whole cache is cleared when it is full.
 const TOKENS_MAX: usize = 4096;
 
-/// What is known about the token of a request.
+/// The result of looking up a request's token.
 pub(super) enum Identity {
     /// ACLs are disabled.
     Unchecked,
@@ -28,22 +28,23 @@ pub(super) enum Identity {
     Missing,
     /// The lookup has failed, or was cancelled.
     Unknown,
-    /// The field `auth`.
+    /// The token was found. Holds the value of the `auth` field.
     Found(Value),
 }
 
 impl Identity {
-    /// Whether `token` may be a secret. Otherwise a client could erase any text from the records by sending it as a token.
+    /// Whether `token` may be a secret and must be redacted. Without this check, a client could erase any text from the records
+    /// by sending it as its token.
     pub(super) fn is_secret(&self, token: &str) -> bool {
         match self {
             Self::Unchecked => false,
-            // It may be too new for this server. The request is refused anyway.
+            // A UUID may be a token that this server has not applied yet. The request is refused either way.
             Self::Missing => Uuid::try_parse(token).is_ok(),
             Self::Unknown | Self::Found(_) => token != ANONYMOUS_SECRET,
         }
     }
 
-    /// The field `auth`.
+    /// Converts to the value of the `auth` field.
     pub(super) fn into_auth(self) -> Value {
         match self {
             Self::Unchecked | Self::Missing => json!({}),
@@ -53,7 +54,7 @@ impl Identity {
     }
 }
 
-/// The field `auth` of recent tokens, by accessor id.
+/// Cache of the `auth` field for recently used tokens, by accessor ID.
 #[derive(Default)]
 pub(super) struct Identities(Mutex<HashMap<Uuid, (Instant, Value)>>);
 
@@ -76,6 +77,7 @@ impl Identities {
         if accessor.is_nil() {
             return auth;
         }
+
         if let Some((_, known)) = self
             .lock()
             .get(&accessor)
@@ -83,7 +85,8 @@ impl Identities {
         {
             return known.clone();
         }
-        // Also the mark that somebody is reading the token, so that a burst of requests reads it once.
+
+        // Cache a placeholder first, so that a burst of requests reads the token only once.
         self.keep(accessor, auth.clone());
         let query = Query::Acl(AclQuery::SecretToken(api.secret()));
         let reply = api
@@ -95,7 +98,7 @@ impl Identities {
                 .and_then(|(mut tokens, _)| tokens.pop())
         {
             auth["description"] = super::redact::text(&token.description, &token.secret).into();
-            // The anonymous token has none.
+            // The anonymous token has no creation time.
             if token.created_ms > 0 {
                 auth["create_time"] = timestamp(token.created_ms).into();
             }

@@ -1,6 +1,6 @@
-//! What the audit log may show of a request's path and query. Pure.
+//! Redacts a request's path and query for the audit log. Pure.
 //!
-//! Only what is known to be harmless is shown, so a new parameter is hidden until it is listed here.
+//! Redaction uses an allowlist, so a new parameter is hidden until it is listed here.
 
 use serde_json::{Map, Value};
 
@@ -8,23 +8,23 @@ use crate::request::Params;
 use crate::server::route::{ENDPOINTS, PathMatch, match_path, with_single_slashes};
 use agent_types::percent;
 
-/// Stands for what is not shown.
+/// The placeholder for redacted text.
 const HIDDEN: &str = "<hidden>";
 
-/// The route whose address may be the arguments of a cloud provider, by mistake.
+/// The join route. Users may mistakenly pass cloud auto-join arguments as its address.
 const JOIN: &str = "/v1/agent/join/";
 
 /// Routes of Consul's legacy ACLs, to which old clients append a token's secret.
 const LEGACY_ACL: [&str; 3] = ["/v1/acl/clone/", "/v1/acl/destroy/", "/v1/acl/info/"];
 
-/// Longest path and longest other text, in characters.
+/// Maximum length of a path and of any other text, in characters.
 const PATH_CHARS_MAX: usize = 1024;
 const TEXT_CHARS_MAX: usize = 256;
 
-/// Shortest token that is replaced wherever it occurs. Replacing a common word would reveal it.
+/// Minimum length of a token that is redacted wherever it occurs. Redacting a common word would reveal that it is the token.
 const TOKEN_BYTES_MIN: usize = 8;
 
-/// Parameters whose values say what was done.
+/// Parameters whose values are shown, because they describe the operation.
 const SHOWN_PARAMS: [&str; 41] = [
     "address",
     "authmethod",
@@ -76,14 +76,14 @@ const NAMED_PARAMS: [&str; 8] = [
 
 /// The path of a request to the API, as the router sees it.
 pub(super) struct Endpoint {
-    /// Without anything that may be a secret.
+    /// The path with anything that may be a secret redacted.
     pub(super) safe: String,
     /// The whole path, if success proves that it has no secret.
     pub(super) after_success: Option<String>,
 }
 
-/// `None` for files of the web interface. `token` is the secret of the request, or empty. It is never replaced in
-/// the pattern of the route.
+/// Redacts a request path. Returns `None` for files of the web UI. `token` is the request's secret, or empty; it is never
+/// replaced within the route's pattern.
 pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
     let raw_path = format!("/{}", raw_path.trim_start_matches('/'));
     let decoded = percent::decode(&raw_path);
@@ -96,12 +96,12 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
     let safe = match match_path(&path) {
         PathMatch::Endpoint(_, "") | PathMatch::MissingSlash => path.clone(),
         PathMatch::Endpoint(at, rest) => match (ENDPOINTS[at].pattern, without(rest, token)) {
-            // Names of ACL objects, in place of which people paste secrets by mistake.
+            // These paths take ACL identifiers, where users sometimes paste secrets by mistake.
             (pattern @ ("/v1/acl/token/" | "/v1/agent/token/"), rest) => {
                 after_success = Some(shorten(format!("{pattern}{rest}"), PATH_CHARS_MAX));
                 format!("{pattern}{HIDDEN}")
             }
-            // Whoever knows the id of a prepared query may run it with the query's token.
+            // Anyone who knows the ID of a prepared query can run it with the query's token.
             (
                 pattern @ ("/v1/query/"
                 | "/v1/session/destroy/"
@@ -117,7 +117,7 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
             }
             (pattern, rest) => format!("{pattern}{rest}"),
         },
-        // Consul's legacy routes, such as /v1/acl/info/SECRET, are among these.
+        // Unknown paths include Consul's legacy routes, such as /v1/acl/info/SECRET.
         PathMatch::NotFound => {
             let family = path.strip_prefix("/v1/")?.split('/').next()?;
             let start = format!("/v1/{family}/");
@@ -138,7 +138,7 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
     })
 }
 
-/// The path for the agent's log: as it was sent, but without tokens, IDs of queries and the arguments of a cloud provider.
+/// The path for the agent's log: as sent, but without tokens, prepared query IDs and cloud auto-join arguments.
 pub(in crate::server) fn path_for_log(raw_path: &str) -> String {
     if let Some(route) = LEGACY_ACL
         .into_iter()
@@ -179,7 +179,7 @@ pub(super) fn params(params: &Params, token: &str) -> Map<String, Value> {
     shown
 }
 
-/// A header or another text from the client.
+/// Redacts and truncates a header or other text from the client.
 pub(super) fn text(text: &str, token: &str) -> String {
     shorten(without(text, token), TEXT_CHARS_MAX)
 }
@@ -193,7 +193,7 @@ fn without(text: &str, token: &str) -> String {
     }
 }
 
-/// Hides the value of a `token=` that a mistyped URL has made part of something else: `/key&token=`, `?dc=a?token=`.
+/// Hides the value of a `token=` that a mistyped URL has embedded in another component, as in `/key&token=` or `?dc=a?token=`.
 pub(in crate::server) fn without_misplaced_tokens(text: &str) -> String {
     const NAME: &str = "token=";
     let parts = text

@@ -17,11 +17,11 @@ enum State {
     /// Before a chunk's size.
     #[default]
     Size,
-    /// Inside a chunk, with so many bytes to come.
+    /// Inside a chunk, with this many bytes remaining.
     Data(u64),
-    /// Before the line end behind a chunk.
+    /// Before the CRLF that follows a chunk.
     End,
-    /// Behind the last chunk, after so many bytes of trailer.
+    /// After the last chunk, with this many trailer bytes read.
     Trailer(usize),
     Over,
 }
@@ -105,7 +105,7 @@ mod tests {
 
     const WIRE: &[u8] = b"3\r\nabc\r\nA;x=y\r\n0123456789\r\n0\r\nX: y\r\n\r\n";
 
-    /// Decodes pieces; what is left over of all of them.
+    /// Decodes the pieces in order. Returns the body, whether it is complete, and the unconsumed input.
     fn decode(pieces: &[&[u8]]) -> io::Result<(Vec<u8>, bool, Vec<u8>)> {
         let mut chunks = ChunkedDecoder::default();
         let mut body = Vec::new();
@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(rest, b"GET");
     }
 
-    /// However a body is cut, what comes of it is the same.
+    /// The result does not depend on where the input is split.
     #[test]
     fn anything_is_decoded_or_refused_the_same_in_pieces() {
         agent_testing::fuzz::run("http-chunked", &[WIRE.to_vec()], |bytes| {

@@ -10,11 +10,11 @@ pub(crate) struct ClientHeaders {
 }
 
 impl ClientHeaders {
-    /// Reads a complete head.
+    /// Extracts the headers from a complete request head.
     #[cold]
     pub(super) fn parse(head: &[u8]) -> Self {
         let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
-        // It has been parsed before.
+        // Ignore the result, because this head has already been parsed successfully.
         let _ = httparse::Request::new(&mut fields).parse(head);
         let value = |name: &str| {
             let field = fields

@@ -8,7 +8,7 @@ use crate::server::cross_origin;
 use agent_node::CacheControl;
 use agent_types::Secret;
 
-/// The parameter in [`RequestHead::target`] that stands for the header `If-None-Match`.
+/// The query parameter in [`RequestHead::target`] that carries the `If-None-Match` header.
 pub(crate) const ENTITY_TAG: &str = "if-none-match";
 
 /// Maximum number of header fields. The same as in hyper.
@@ -37,14 +37,14 @@ pub(crate) struct RequestHead {
     pub(crate) cache_control: CacheControl,
     /// The first header of Consul Enterprise that is set and not empty.
     pub(crate) enterprise: Option<EnterpriseHeader>,
-    /// Whether this may be a `POST` of a web page that has no permission for it.
+    /// Whether this may be a cross-origin `POST` that passed no CORS preflight.
     pub(crate) is_forgeable: bool,
     /// `X-Consul-Token`, else the token of `Authorization: Bearer`.
     pub(crate) token: Option<Secret>,
 }
 
 impl RequestHead {
-    /// Whether it has a parameter with which a read waits for a change.
+    /// Whether the request has a blocking-query parameter (`index` or `hash`).
     pub(super) fn may_block(&self) -> bool {
         if !self.target.as_bytes().contains(&b'=') {
             return false;
@@ -87,21 +87,24 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
         }
         Err(_) => return Err(StatusCode::BAD_REQUEST),
     };
+
     let bad = StatusCode::BAD_REQUEST;
     let (Some(method), Some(target), Some(version)) =
         (request.method, request.path, request.version)
     else {
         return Err(bad);
     };
+
     let http10 = version == 0;
     let method = Method::from_bytes(method.as_bytes()).map_err(|_| bad)?;
     let mut head = bare(method, origin(target)?, http10);
     head.is_forgeable = head.method == Method::POST && cross_origin::is_forgeable(request.headers);
+
     let mut lengths = None;
     let mut entity_tag = None;
     for field in request.headers.iter() {
         let is = |name: &str| field.name.eq_ignore_ascii_case(name);
-        // By length first: most fields are none of these.
+        // Match on the name's length first, because most headers are none of these.
         match field.name.len() {
             6 if is("accept") => head.prometheus |= accepts_prometheus(field.value),
             6 if is("expect") => {
@@ -145,14 +148,16 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
             _ => {}
         }
     }
+
     match (lengths, head.length) {
-        // Two ways to find the end: somebody before us may have taken the other one.
+        // Reject ambiguous framing: a proxy in front may have used the other header (request smuggling).
         (Some(_), BodyLength::Chunked) => return Err(bad),
         (Some(length), BodyLength::Known(_)) => head.length = BodyLength::Known(length),
         (None, _) => {}
     }
-    // Only files of the web interface have one. As a parameter, because a field for it would take memory in every request
-    // that waits.
+
+    // Only files of the web UI have entity tags. Pass the tag as a query parameter, because a separate field would take memory in
+    // every waiting request.
     if let Some(tag) = entity_tag
         && !head.target.starts_with("/v1/")
     {
@@ -165,7 +170,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
     Ok(Some((head, used)))
 }
 
-/// The entity tag in `If-None-Match`, without quotes; `None` if it is not one of this program.
+/// The entity tag in `If-None-Match`, without quotes; `None` if it is not in the format that this agent generates.
 fn tag(field: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(field).ok()?.trim();
     let tag = text.strip_prefix("W/").unwrap_or(text).trim_matches('"');
@@ -206,14 +211,14 @@ fn bearer(field: &[u8]) -> Option<Secret> {
         .then(|| secret(token))?
 }
 
-/// Whether `Accept` contains a text format of Prometheus. Its scrapers send this header, and no parameter by default.
+/// Whether `Accept` contains a Prometheus text format. By default, Prometheus scrapers send this header and no `?format=`.
 fn accepts_prometheus(field: &[u8]) -> bool {
     let mut kinds = std::str::from_utf8(field).unwrap_or_default().split(',');
     kinds.any(|kind| {
         let mut parts = kind.split(';').map(str::trim);
         let name = parts.next().unwrap_or_default();
         name.eq_ignore_ascii_case("application/openmetrics-text")
-            // Without a version, it is any text.
+            // `text/plain` without a version is not specific to Prometheus.
             || name.eq_ignore_ascii_case("text/plain")
                 && parts.any(|part| part.starts_with("version="))
     })

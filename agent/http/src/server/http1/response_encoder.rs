@@ -17,8 +17,8 @@ pub(crate) struct Framing {
     pub(crate) without_body: bool,
 }
 
-/// Appends the head, and the body if it is there as a whole. `date` is the value of `Date`; of `more` headers those are
-/// added that the response does not have.
+/// Appends the response head, and the body unless it is streamed. `date` is the value of `Date`. Each header in `more` is added
+/// unless the response already has it.
 pub(crate) fn encode(
     response: &Response,
     framing: Framing,
@@ -32,17 +32,19 @@ pub(crate) fn encode(
     out.push(b' ');
     out.extend_from_slice(status.canonical_reason().unwrap_or_default().as_bytes());
     out.extend_from_slice(b"\r\n");
+
     for (name, value) in &response.headers {
         out.extend_from_slice(name.as_bytes());
         out.extend_from_slice(b": ");
         match value {
             Value::Static(text) => out.extend_from_slice(text.as_bytes()),
             Value::Number(number) => put_number(out, *number),
-            // A line end would begin another header.
+            // Replace control characters, because a line break would inject another header.
             Value::Text(text) => out.extend(text.bytes().map(|b| if b < b' ' { b' ' } else { b })),
         }
         out.extend_from_slice(b"\r\n");
     }
+
     for (name, value) in more {
         let is = |(known, _): &(&str, Value)| known.eq_ignore_ascii_case(name);
         if !response.headers.iter().any(is) {
@@ -51,6 +53,7 @@ pub(crate) fn encode(
             }
         }
     }
+
     out.extend_from_slice(b"Date: ");
     out.extend_from_slice(date.as_bytes());
     let connection = match (framing.http10, framing.keep_alive) {
@@ -59,8 +62,9 @@ pub(crate) fn encode(
         _ => "",
     };
     out.extend_from_slice(connection.as_bytes());
+
     match &response.body {
-        // A length would be that of the file which the client has.
+        // Omit `Content-Length`, which in a 304 would have to be the length of the cached file.
         Body::Whole(_) if status == StatusCode::NOT_MODIFIED => out.extend_from_slice(b"\r\n\r\n"),
         Body::Whole(bytes) => {
             out.extend_from_slice(b"\r\nContent-Length: ");

@@ -87,7 +87,7 @@ async fn permission_is_given_when_the_body_is_wanted() {
     };
     let (body, ()) = tokio::join!(http1.body(3), ask);
     assert_eq!(body.unwrap(), "abc");
-    // A body that came unasked needs none.
+    // No `100 Continue` is sent if the body has already arrived.
     client
         .write_all(&[head.as_slice(), b"def"].concat())
         .await
