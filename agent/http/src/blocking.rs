@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn consistency_is_chosen_by_presence() {
+    fn consistency_mode_depends_on_the_presence_of_parameters() {
         let consistency = |query: &str| parse(query).unwrap().consistency;
         assert_eq!(consistency(""), Consistency::Default);
         assert_eq!(consistency("leader"), Consistency::Default);
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn other_editions_are_refused() {
+    fn namespaces_and_partitions_are_refused() {
         let check = |query: &str| check_scope(&settings(), &Params::parse(query));
         assert_eq!(check("dc=dc1"), Ok(()));
         assert_eq!(

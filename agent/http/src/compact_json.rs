@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_does_not_support_is_written_too() {
+    fn unsupported_types_fall_back_to_serde_json() {
         assert_same(vec![(1, "a")]);
         assert_same(BTreeMap::from([(1, "a")]));
         assert_same(vec![Ok::<u8, u8>(1)]);

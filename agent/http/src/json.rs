@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_match_in_any_case_and_data_keeps_its_own() {
+    fn field_names_are_case_insensitive_but_data_keys_keep_their_case() {
         let body = br#"{"NODE":"n","NodeMeta":{"Rack":"A"},"Unknown":{"x":1},"Node":null}"#;
         let expected = Sample {
             node: "n".into(),
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_say_what_is_wrong() {
+    fn decode_errors_describe_the_problem() {
         assert_eq!(failure(""), "Request decode failed: EOF");
         assert_eq!(failure("  \n"), "Request decode failed: EOF");
         assert_eq!(

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_paths_out_of_a_folder_and_outer_spaces_are_a_problem() {
+    fn only_path_traversal_and_outer_spaces_are_flagged() {
         for key in [
             "../a",
             "a/../b",

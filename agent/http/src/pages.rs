@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_outside_the_api_lead_to_the_page_or_nowhere() {
+    fn non_api_paths_resolve_to_a_file_a_redirect_or_nothing() {
         use Target::{File, Redirect};
         for (path, wanted) in [
             ("/", Some(Redirect)),

@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_strict_and_their_errors_are_gos() {
+    fn numbers_are_parsed_strictly_with_gos_error_texts() {
         let text = |query: &str| Params::parse(query).number("n").unwrap_err().text;
         assert_eq!(
             text("n=x"),
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn conflicting_parameters_are_repeated_by_name() {
+    fn conflict_error_lists_parameters_sorted_by_name() {
         let params = Params::parse("cas=1&acquire=x%20y");
         let error = params
             .exclusive(&["cas", "acquire", "release"])
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parameter_that_is_put_first_hides_others() {
+    fn put_first_overrides_parameters_of_the_same_name() {
         let mut params = Params::parse("a=1&x=%26%3B&a=2");
         params.put_first("a", "::1");
         assert_eq!(params.all("a").collect::<Vec<_>>(), ["::1", "1", "2"]);

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_body_is_built_once_for_its_version_and_goes_with_the_last_request() {
+    async fn body_is_built_once_per_version_and_dropped_with_the_last_request() {
         let questions = Questions::default();
         let memory = Memory::default();
         let one = questions.join(b"a");
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn large_reads_wait_for_memory_and_the_largest_is_not_refused() {
+    async fn large_reads_wait_for_memory_and_oversized_ones_are_admitted() {
         let memory = Memory::default();
         let all = memory.reserve(usize::MAX).await;
         assert!(memory.reserve(1).now_or_never().is_none());

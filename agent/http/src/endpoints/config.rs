@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_of_another_certificate_is_warned_about() {
+    fn mismatched_private_key_causes_a_warning() {
         let [own, other] =
             ["a", "b"].map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
         let warns = |key: &rcgen::KeyPair| {

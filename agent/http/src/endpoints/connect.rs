@@ -403,7 +403,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_days_remain_and_none_after_the_end() {
+    fn days_remaining_rounds_down_and_is_negative_after_expiry() {
         let day = 24 * 3600 * 1000;
         for (end, now, wanted) in [
             (10 * day, 0, 10),

@@ -137,7 +137,7 @@ pub(crate) async fn verify<A: Api>(
             )),
             Err(error) => Some(FileState::Unchecked(error.to_string())),
         };
-        let absent = || FileState::Unchecked("it was removed meanwhile".to_owned());
+        let absent = || FileState::Unchecked("the server was removed during the check".to_owned());
         compared(state, files.unwrap_or_else(absent))
     };
     let servers: Vec<_> = report.servers.into_iter().map(with_files).collect();

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_this_node_its_health_15_seconds_and_release() {
+    fn defaults_are_local_node_serf_health_15s_delay_and_release() {
         let session = session("{}").unwrap();
         assert_eq!(session.node, "a");
         assert_eq!(session.node_checks, ["serfHealth"]);
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_settings_are_refused_in_consuls_words() {
+    fn invalid_settings_are_refused_with_consuls_messages() {
         assert_eq!(
             refused(r#"{"Behavior":"zz"}"#),
             "Invalid Behavior setting 'zz'"
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_form_that_was_handed_out_is_an_id() {
+    fn only_hyphenated_uuids_are_session_ids() {
         assert!(parse_id("00000000-0000-0000-0000-000000000001").is_some());
         for other in [
             "",

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_outside_the_folder_are_not_found() {
+    fn files_outside_the_directory_are_not_found() {
         let root = tempfile::tempdir().unwrap();
         let folder = root.path().join("ui");
         fs::create_dir_all(folder.join("..data/assets")).unwrap();

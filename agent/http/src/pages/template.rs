@@ -36,7 +36,9 @@ pub(super) fn render(template: &str, data: &Value) -> Result<String, Error> {
     };
     match renderer.render_block(data, true)? {
         BlockEnd::Text => Ok(renderer.output),
-        BlockEnd::Else | BlockEnd::End => Err(renderer.error("there is no block to end")),
+        BlockEnd::Else | BlockEnd::End => {
+            Err(renderer.error("unexpected else or end outside a block"))
+        }
     }
 }
 
@@ -70,7 +72,7 @@ impl Renderer<'_> {
     /// Reads up to the end of a block. Writes nothing unless `is_shown`. `dot` is the value of `.`.
     fn render_block(&mut self, dot: &Value, is_shown: bool) -> Result<BlockEnd, Error> {
         if self.depth > DEPTH_MAX {
-            return Err(self.error(format!("more than {DEPTH_MAX} blocks inside each other")));
+            return Err(self.error(format!("more than {DEPTH_MAX} nested blocks")));
         }
         loop {
             let Some((text, rest)) = self.rest.split_once("{{") else {
@@ -143,7 +145,7 @@ impl Renderer<'_> {
         match end {
             BlockEnd::End => Ok(()),
             BlockEnd::Else => {
-                Err(self.error(format!("{{{{{keyword} {path}}}}} has an else too many")))
+                Err(self.error(format!("{{{{{keyword} {path}}}}} has an unexpected else")))
             }
             BlockEnd::Text => Err(self.error(format!("{{{{{keyword} {path}}}}} has no end"))),
         }
@@ -164,7 +166,7 @@ impl Renderer<'_> {
             Value::String(text) => Ok(text.clone()),
             Value::Bool(_) | Value::Number(_) => Ok(value.to_string()),
             Value::Null | Value::Array(_) | Value::Object(_) => {
-                Err(self.error(format!("{path} is no text: use jsonEncode")))
+                Err(self.error(format!("{path} is not a string: use jsonEncode")))
             }
         }
     }
@@ -220,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_expressions_of_consuls_page_are_filled_in() {
+    fn renders_the_expressions_that_consuls_ui_uses() {
         for (template, wanted) in [
             ("", ""),
             ("no expression }}", "no expression }}"),
@@ -252,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn no_value_can_end_the_script_around_the_json() {
+    fn json_encode_cannot_close_the_script_element() {
         let data = json!({"a": "</script><!--&\u{2028}"});
         let page = render("{{jsonEncode .}}", &data).unwrap();
         assert!(!page.contains(['<', '>', '&']), "{page}");
@@ -260,11 +262,11 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_an_error_with_its_line() {
+    fn invalid_templates_are_errors_with_a_line_number() {
         let nested = "{{if .On}}".repeat(100);
         for (template, wanted) in [
             ("a\n{{.Missing}}", "2: there is no value .Missing"),
-            ("{{.Block}}", "1: .Block is no text: use jsonEncode"),
+            ("{{.Block}}", "1: .Block is not a string: use jsonEncode"),
             (
                 "{{template \"x\"}}",
                 "1: unknown expression {{template \"x\"}}: use",
@@ -276,11 +278,11 @@ mod tests {
             ("{{if .On}}a", "1: {{if .On}} has no end"),
             (
                 "{{if .On}}{{else}}{{else}}{{end}}",
-                "1: {{if .On}} has an else too many",
+                "1: {{if .On}} has an unexpected else",
             ),
-            ("\n\n{{end}}", "3: there is no block to end"),
+            ("\n\n{{end}}", "3: unexpected else or end outside a block"),
             ("{{.Path", "1: an expression begins with {{ and has no }}"),
-            (nested.as_str(), "1: more than 32 blocks inside each other"),
+            (nested.as_str(), "1: more than 32 nested blocks"),
         ] {
             let error = render(template, &data()).unwrap_err().to_string();
             assert!(error.starts_with(wanted), "{template}: {error}");

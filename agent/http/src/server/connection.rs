@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_those_of_http() {
+    fn dates_use_the_http_format() {
         assert_eq!(date(784_111_777), "Sun, 06 Nov 1994 08:49:37 GMT");
         let mut seen = Vec::new();
         for unix_ms in [0, 999, 1000] {
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silence_is_measured_from_its_beginning() {
+    async fn idle_time_is_measured_from_the_last_restart() {
         let limit = Duration::from_millis(20);
         let mut idle = pin!(IdleTimer::new(limit));
         tokio::time::sleep(limit / 2).await;

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn only_simple_requests_of_foreign_pages_are_forgeable() {
+    fn only_simple_cross_origin_requests_are_forgeable() {
         for (headers, wanted) in [
             // Non-browser clients.
             ("", false),

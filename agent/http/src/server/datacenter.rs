@@ -153,7 +153,7 @@ mod tests {
     use crate::tests::settings;
 
     #[test]
-    fn the_alias_has_any_case_and_does_not_move_an_authorization() {
+    fn datacenter_alias_is_lowercased_and_ignored_for_authorize_and_keyring() {
         for (route, wanted) in [
             (Route::Txn, Some("dc2")),
             (Route::Connect(Connect::Authorize), None),

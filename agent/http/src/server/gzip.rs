@@ -70,7 +70,7 @@ pub(crate) fn compress_piece(bytes: &[u8]) -> (Bytes, Crc) {
     let mut encoder = DeflateEncoder::new(Vec::with_capacity(bytes.len() / 8), Compression::fast());
     // A flush aligns the output to a byte boundary without ending the stream.
     let written = encoder.write_all(bytes).and_then(|()| encoder.flush());
-    written.expect("a vector takes every byte");
+    written.expect("writing to a Vec cannot fail");
     let mut checksum = Crc::new();
     checksum.update(bytes);
     (Bytes::copy_from_slice(encoder.get_ref()), checksum)
@@ -89,7 +89,7 @@ pub(crate) fn end(checksum: &Crc) -> Vec<u8> {
 fn pack(bytes: &[u8]) -> Bytes {
     let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 4), Compression::fast());
     let written = encoder.write_all(bytes).and_then(|()| encoder.finish());
-    written.expect("a vector takes every byte").into()
+    written.expect("writing to a Vec cannot fail").into()
 }
 
 /// Whether the body of a response is compressed.
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packed_bytes_are_unpacked_and_their_checksum_follows_from_them() {
+    fn gzip_round_trips_and_checksum_depends_on_the_content() {
         let packed = pack(b"some text");
         assert_eq!(unpack(&packed), "some text");
         assert_eq!(checksum(&packed) >> 32, 9);

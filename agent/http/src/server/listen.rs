@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_address_in_use_is_named() {
+    async fn bind_error_names_the_address_in_use() {
         use agent_env::RealNet;
         let any = [HttpAddress::Tcp(SocketAddr::from(([127, 0, 0, 1], 0)))];
         let listeners = bind(&RealNet, &any).await.unwrap();
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_socket_replaces_a_dead_one_and_nothing_else() {
+    async fn unix_socket_replaces_only_a_stale_socket_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("agent.sock");
         let kind = |result: io::Result<UnixSocket>| result.map(drop).unwrap_err().kind();

@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn no_pattern_hides_another() {
+    fn no_pattern_shadows_another() {
         for (at, endpoint) in ENDPOINTS.iter().enumerate() {
             assert_eq!(
                 match_path(endpoint.pattern),

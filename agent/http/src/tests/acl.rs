@@ -14,7 +14,7 @@ async fn tokens_are_listed_by_one_filter_at_a_time() {
 }
 
 #[tokio::test]
-async fn deleting_what_does_not_exist_is_answered_with_404() {
+async fn deleting_a_missing_object_returns_404() {
     let bench = TestServer::with_acls();
     let id = Uuid::from_u128(0xaa).to_string();
     let id = id.as_str();
@@ -57,7 +57,7 @@ async fn creating_an_auth_method_again_replaces_it_and_keeps_its_rules() {
 }
 
 #[tokio::test]
-async fn policies_are_listed_by_name() {
+async fn policies_are_sorted_by_name() {
     let bench = TestServer::with_acls();
     for name in ["zoo", "Mouse", "ant"] {
         let body = json!({"Name": name, "Rules": ""}).to_string();

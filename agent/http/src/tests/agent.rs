@@ -66,7 +66,7 @@ async fn requests_are_passed_to_the_node() {
 }
 
 #[tokio::test]
-async fn refusals_have_consuls_texts() {
+async fn errors_use_consuls_messages() {
     let bench = TestServer::new();
     for (method, path, status, text) in [
         (
@@ -230,7 +230,7 @@ async fn metrics_count_requests_by_endpoint() {
 }
 
 #[tokio::test]
-async fn scrapers_get_their_format_without_a_parameter() {
+async fn prometheus_accept_header_selects_the_prometheus_format() {
     let bench = TestServer::new();
     for (accept, wanted) in [
         (
@@ -289,7 +289,7 @@ async fn an_agent_that_is_not_ready_gives_a_reason() {
 }
 
 #[tokio::test]
-async fn liveness_fails_when_the_agent_is_stuck_and_not_without_a_leader() {
+async fn liveness_fails_when_stuck_but_not_when_leaderless() {
     let bench = TestServer::new();
     bench.fake.leaderless.store(true, Ordering::SeqCst);
     assert_eq!(bench.get("/v1/agent/version").await.status, 200);

@@ -119,7 +119,7 @@ async fn deregistering_removes_the_service_the_check_or_the_node() {
 }
 
 #[tokio::test]
-async fn bad_requests_are_refused_in_consuls_words() {
+async fn bad_requests_are_refused_with_consuls_messages() {
     let bench = TestServer::new();
     let register = "/v1/catalog/register";
     let deregister = "/v1/catalog/deregister";
@@ -233,7 +233,7 @@ async fn skip_node_update_needs_no_address() {
 }
 
 #[tokio::test]
-async fn weights_that_dns_cannot_show_are_replaced_by_the_default() {
+async fn out_of_range_weights_are_replaced_by_the_default() {
     let bench = TestServer::new();
     for (given, stored) in [([5, 0], [5, 0]), ([0, 3], [1, 1]), ([1, 65_536], [1, 1])] {
         let weights =
@@ -397,7 +397,7 @@ async fn a_check_without_a_type_gets_it_from_its_definition() {
 }
 
 #[tokio::test]
-async fn what_typed_clients_cannot_read_does_not_get_into_the_catalog() {
+async fn registration_rejects_values_that_typed_clients_cannot_decode() {
     let bench = TestServer::new();
     let register = async |what: &str, fields: Value| {
         let body = json!({"Node": "n", "Address": "10.0.0.1", what: fields});
@@ -433,7 +433,7 @@ async fn what_typed_clients_cannot_read_does_not_get_into_the_catalog() {
 }
 
 #[tokio::test]
-async fn the_locality_of_a_service_is_shown_wherever_the_service_is() {
+async fn service_locality_is_shown_in_catalog_and_health() {
     let bench = TestServer::new();
     let locality = json!({"Region": "r1", "Zone": "z1"});
     let body = json!({"Node": "n", "Address": "10.0.0.1",
@@ -448,7 +448,7 @@ async fn the_locality_of_a_service_is_shown_wherever_the_service_is() {
 }
 
 #[tokio::test]
-async fn named_ports_are_shown_wherever_the_service_is() {
+async fn named_ports_are_shown_in_every_service_response() {
     let bench = TestServer::new();
     let ports = json!([{"Name": "http", "Port": 8080, "Default": true}, {"Name": "metrics", "Port": 9090, "Default": false}]);
     let service = json!({"Service": "web", "ID": "web", "Ports": ports});
@@ -489,7 +489,7 @@ async fn named_ports_are_shown_wherever_the_service_is() {
 }
 
 #[tokio::test]
-async fn a_check_of_a_session_keeps_its_name() {
+async fn session_check_keeps_its_session_name() {
     let bench = TestServer::new();
     let definition = json!({"SessionName": "monitor"});
     let body = json!({"Node": "n", "Address": "10.0.0.1",
@@ -511,7 +511,7 @@ async fn a_deregistration_by_service_name_does_not_remove_the_node() {
 }
 
 #[tokio::test]
-async fn null_is_an_empty_tag_or_value_and_arguments_keep_their_case() {
+async fn null_tags_and_meta_become_empty_and_arguments_keep_their_case() {
     let bench = TestServer::new();
     let proxy = json!({"EnvoyExtensions": [{"Name": "builtin/lua", "Arguments": {"Script": "x"}}]});
     let service = json!({"Service": "s", "Tags": [null], "Meta": {"a": null}, "Proxy": proxy});
@@ -527,7 +527,7 @@ async fn null_is_an_empty_tag_or_value_and_arguments_keep_their_case() {
 }
 
 #[tokio::test]
-async fn a_node_is_deregistered_only_if_the_other_fields_name_it_too() {
+async fn node_deregistration_is_refused_if_other_fields_do_not_match() {
     let bench = TestServer::new();
     for (field, value, status, nodes_left) in [
         ("Name", "web", 400, 1),

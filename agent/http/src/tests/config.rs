@@ -99,7 +99,7 @@ async fn empty_fields_are_shown_where_consul_shows_them() {
 }
 
 #[tokio::test]
-async fn changes_may_depend_on_an_index() {
+async fn writes_and_deletes_support_cas() {
     let bench = speaking_http().await;
     bench
         .put("/v1/config?cas=7", SPLITTER)
@@ -141,7 +141,7 @@ async fn a_change_wakes_blocking_queries() {
 }
 
 #[tokio::test]
-async fn bad_requests_are_refused_in_consuls_words() {
+async fn bad_requests_are_refused_with_consuls_messages() {
     let bench = TestServer::new();
     bench
         .put("/v1/config", "{")
@@ -211,7 +211,7 @@ async fn config_entries_are_part_of_a_snapshot() {
 }
 
 #[tokio::test]
-async fn the_status_of_a_route_follows_other_entries_and_is_never_stored() {
+async fn route_status_is_derived_from_other_entries_and_never_stored() {
     let bench = speaking_http().await;
     let route = json!({"Kind": "http-route", "Name": "r", "Parents": [{"Name": "edge"}], "Rules": [{"Services": [{"Name": "web"}]}]});
     let written = bench.put("/v1/config", route.to_string()).await;
@@ -243,7 +243,7 @@ async fn the_status_of_a_route_follows_other_entries_and_is_never_stored() {
 }
 
 #[tokio::test]
-async fn fields_that_proxies_do_not_apply_are_named_in_a_header_of_bounded_size() {
+async fn unapplied_fields_are_listed_in_a_bounded_warning_header() {
     let bench = TestServer::new();
     let extensions = vec![json!({"Name": "builtin/lua"}); 100];
     let entry = json!({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": extensions});
@@ -261,7 +261,7 @@ async fn fields_that_proxies_do_not_apply_are_named_in_a_header_of_bounded_size(
 }
 
 #[tokio::test]
-async fn a_limited_client_writes_intentions_but_no_defaults() {
+async fn rate_limited_client_can_write_intentions_but_not_service_defaults() {
     let bench = TestServer::new();
     for (body, status) in [
         (r#"{"Kind":"service-defaults","Name":"a"}"#, 429),

@@ -272,7 +272,7 @@ async fn a_certificate_is_shown_as_consul_shows_it() {
 }
 
 #[tokio::test]
-async fn a_source_outside_of_this_cluster_does_not_allow_the_local_service() {
+async fn intention_for_an_external_source_does_not_allow_the_local_service() {
     let bench = TestServer::new();
     for field in ["Peer", "SamenessGroup", "Namespace", "Partition"] {
         let sources = json!([{"Name": "web", field: "other", "Action": "allow"}, {"Name": "*", "Action": "deny"}]);
@@ -289,7 +289,7 @@ async fn a_source_outside_of_this_cluster_does_not_allow_the_local_service() {
 }
 
 #[tokio::test]
-async fn intentions_decide_who_may_connect() {
+async fn authorize_follows_intentions() {
     let bench = TestServer::new();
     let ask = async |source: &str| {
         let uri = spiffe::of_service("any.consul", "dc9", source);
@@ -358,7 +358,7 @@ async fn intentions_decide_who_may_connect() {
 }
 
 #[tokio::test]
-async fn without_connect_there_are_no_certificates() {
+async fn ca_endpoints_fail_when_connect_is_disabled() {
     let off = Settings {
         connect: false,
         ..settings()

@@ -3,7 +3,7 @@ use std::sync::atomic::AtomicU64;
 use super::*;
 
 #[tokio::test]
-async fn a_wrong_method_gets_the_allowed_ones() {
+async fn wrong_method_returns_the_allow_header() {
     let bench = TestServer::new();
     let got = bench.send("POST", "/v1/kv/a", "").await;
     got.is(405, "method POST not allowed");
@@ -34,7 +34,7 @@ async fn unknown_paths_are_not_found() {
 }
 
 #[tokio::test]
-async fn slashes_between_address_and_path_may_be_too_many_or_too_few() {
+async fn extra_leading_slashes_are_ignored_and_a_missing_slash_redirects() {
     let bench = TestServer::new();
     for path in ["/v1/kv/a/b", "//v1/kv/a/b", "///v1/kv/a/b"] {
         bench.put(path, "x").await.is(200, "true");
@@ -66,7 +66,7 @@ async fn enterprise_headers_are_refused() {
 }
 
 #[tokio::test]
-async fn garbage_is_answered_with_4xx_and_hurts_nobody() {
+async fn malformed_requests_get_4xx_and_change_nothing() {
     let bench = TestServer::new();
     for (request, status) in [
         (b"\x16\x03\x01\x02\x00garbage\r\n\r\n".to_vec(), 400),
@@ -201,7 +201,7 @@ async fn a_disconnected_client_ends_its_blocking_query() {
 
 /// netcat closes its sending side after the request.
 #[tokio::test]
-async fn the_end_of_the_input_cancels_only_blocking_queries() {
+async fn half_close_cancels_only_blocking_queries() {
     let (mut client, stream) = tokio::io::duplex(1024);
     let http1 = server::http1::Http1Stream::new(Box::new(stream), 4096, 0);
     let requests = [
@@ -251,7 +251,7 @@ impl Process for ReloadableProcess {
 }
 
 #[tokio::test]
-async fn connection_takes_no_further_request_after_a_change_of_tls() {
+async fn connection_is_closed_after_the_next_response_once_tls_changes() {
     let process = Arc::new(ReloadableProcess::default());
     let bench = TestServer::with_process(settings(), process.clone());
     let mut client = bench.connect();

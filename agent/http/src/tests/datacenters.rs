@@ -35,7 +35,7 @@ async fn a_key_is_written_and_read_in_the_requested_datacenter() {
 }
 
 #[tokio::test]
-async fn datacenter_is_another_name_of_dc() {
+async fn datacenter_parameter_is_an_alias_of_dc() {
     let (bench, _) = TestServer::with_others(settings());
     bench.put("/v1/kv/k", "here").await.is(200, "true");
     bench.put("/v1/kv/k?dc=dc2", "there").await.is(200, "true");
@@ -70,7 +70,7 @@ async fn global_usage_has_every_datacenter_or_names_the_missing_one() {
 }
 
 #[tokio::test]
-async fn every_family_is_forwarded_to_the_requested_datacenter() {
+async fn every_route_family_is_forwarded_to_the_requested_datacenter() {
     let (bench, dc2) = TestServer::with_others(settings());
     let body = web("10.0.0.1", "");
     bench
@@ -127,7 +127,7 @@ async fn every_family_is_forwarded_to_the_requested_datacenter() {
         .get("/v1/status/leader?dc=dc2")
         .await
         .is(200, "\"127.0.0.1:8300\"");
-    assert!(bench.calls().is_empty(), "nothing of it was asked here");
+    assert!(bench.calls().is_empty(), "no request was handled locally");
 }
 
 #[tokio::test]
@@ -230,7 +230,7 @@ async fn agent_routes_ignore_the_datacenter_if_it_exists() {
 }
 
 #[tokio::test]
-async fn datacenters_are_listed_the_nearest_first_with_the_places_of_their_servers() {
+async fn datacenters_are_listed_nearest_first_with_server_coordinates() {
     let (bench, _) = TestServer::with_others(settings());
     let names = bench.get("/v1/catalog/datacenters").await.json();
     assert_eq!(names, json!(["dc1", "dc3", "dc2"]));
@@ -257,7 +257,7 @@ async fn config_entries_and_intentions_are_written_in_the_primary_datacenter() {
     assert_eq!(
         bench.get(path).await.status,
         404,
-        "it is not copied here yet"
+        "the entry is not replicated yet"
     );
     assert_eq!(bench.get(&format!("{path}?dc=dc2")).await.status, 200);
     let put = "/v1/connect/intentions/exact?source=a&destination=web";
@@ -276,8 +276,7 @@ async fn config_entries_and_intentions_are_written_in_the_primary_datacenter() {
 }
 
 #[tokio::test]
-async fn without_a_configured_primary_a_server_writes_entries_itself_and_a_client_asks_its_leader()
-{
+async fn without_configured_primary_server_writes_locally_and_client_asks_the_leader() {
     for (server, written_in) in [(true, "dc1"), (false, "dc2")] {
         let (bench, _) = TestServer::with_others(Settings {
             server,

@@ -5,7 +5,7 @@ use std::io::Read as _;
 use super::*;
 
 #[tokio::test]
-async fn blocked_endpoints_are_blocked_for_everybody() {
+async fn blocked_endpoints_return_403() {
     let bench = TestServer::with(Settings {
         block_endpoints: vec!["/v1/kv".into(), "/v1/agent/force".into()],
         ..settings()

@@ -207,7 +207,7 @@ async fn bad_requests_are_refused() {
 }
 
 #[tokio::test]
-async fn a_source_of_a_peer_is_not_the_local_service_of_its_name() {
+async fn peer_source_is_distinct_from_the_local_service_of_the_same_name() {
     let bench = TestServer::new();
     let sources = json!([{"Name": "web", "Peer": "east", "Action": "allow"}, {"Name": "web", "Action": "allow"}]);
     let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});

@@ -126,7 +126,7 @@ async fn conditional_writes_return_true_or_false() {
 }
 
 #[tokio::test]
-async fn bad_parameters_are_refused_in_consuls_words() {
+async fn bad_parameters_are_refused_with_consuls_messages() {
     let bench = TestServer::new();
     for (method, path, status, text) in [
         ("GET", "/v1/kv/", 400, "Missing key name"),
@@ -207,7 +207,7 @@ async fn bad_parameters_are_refused_in_consuls_words() {
 }
 
 #[tokio::test]
-async fn a_value_may_be_512_kib_and_not_a_byte_more() {
+async fn value_size_limit_is_512_kib() {
     let bench = TestServer::new();
     let largest = vec![b'x'; 524_288];
     bench.put("/v1/kv/a", &largest).await.is(200, "true");
@@ -237,7 +237,7 @@ async fn a_value_may_be_512_kib_and_not_a_byte_more() {
 }
 
 #[tokio::test]
-async fn keys_that_consul_refuses_by_now_are_written_with_a_warning() {
+async fn keys_that_newer_consul_rejects_are_written_with_a_warning() {
     let bench = TestServer::new();
     let put = bench.put("/v1/kv/a/../b%20", "x").await;
     put.is(200, "true");
@@ -277,7 +277,7 @@ async fn with_validation_existing_keys_can_still_be_read_and_deleted() {
 }
 
 #[tokio::test]
-async fn bodies_of_other_requests_have_a_limit_of_their_own() {
+async fn non_kv_bodies_have_a_separate_size_limit() {
     let bench = TestServer::with(Settings {
         http_max_request_body_size: 20,
         ..settings()
@@ -293,7 +293,7 @@ async fn bodies_of_other_requests_have_a_limit_of_their_own() {
 }
 
 #[tokio::test]
-async fn the_type_of_a_body_does_not_matter() {
+async fn request_content_type_is_ignored() {
     let bench = TestServer::new();
     for (number, kind) in [
         "application/json; charset=utf-8",
@@ -400,7 +400,7 @@ async fn a_blocking_query_times_out_with_the_same_result() {
 }
 
 #[tokio::test]
-async fn without_a_leader_requests_fail_with_that_reason() {
+async fn requests_fail_with_no_cluster_leader_when_leaderless() {
     let bench = TestServer::new();
     bench.fake.leaderless.store(true, Ordering::SeqCst);
     for (method, path) in [
@@ -461,7 +461,7 @@ async fn a_blocking_query_with_extra_slashes_sees_the_key_appear() {
 }
 
 #[tokio::test]
-async fn a_purge_of_deleted_keys_is_not_taken_for_one_of_all_keys() {
+async fn history_purge_with_deleted_parameter_is_refused() {
     let bench = TestServer::new();
     assert_eq!(bench.delete("/v1/history/kv/?deleted").await.status, 400);
 }

@@ -265,7 +265,7 @@ async fn invalid_registrations_are_refused_with_a_reason() {
 }
 
 #[tokio::test]
-async fn proxies_are_kept_and_found_by_their_destination() {
+async fn registered_proxy_config_keeps_the_case_of_its_keys() {
     let bench = TestServer::new();
     let proxy = r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web-proxy","Kind":"connect-proxy","Port":1,
         "Proxy":{"DestinationServiceName":"web","Config":{"A_b":{"C_d":1}}}}}"#;
@@ -314,7 +314,7 @@ async fn a_sidecar_is_registered_shown_and_removed_with_its_service() {
 }
 
 #[tokio::test]
-async fn a_gateway_has_a_proxy() {
+async fn gateway_response_has_a_proxy_object() {
     let bench = TestServer::new();
     for (kind, has_proxy) in [("mesh-gateway", true), ("api-gateway", true), ("", false)] {
         let body = json!({"Kind": kind, "Name": "s", "Port": 8443}).to_string();

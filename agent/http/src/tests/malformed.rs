@@ -282,14 +282,18 @@ async fn malformed_requests_are_refused_and_change_nothing() {
                 if status >= 400 {
                     refused += 1;
                     assert!(!text.is_empty() || status == 404, "no reason: {what}");
-                    assert_eq!(state(&bench), before, "refused, and yet changed: {what}");
+                    assert_eq!(
+                        state(&bench),
+                        before,
+                        "a refused request changed the state: {what}"
+                    );
                 } else if *method == "GET" {
-                    assert_eq!(state(&bench), before, "read, and yet changed: {what}");
+                    assert_eq!(state(&bench), before, "a read changed the state: {what}");
                 }
             }
         }
     }
-    assert!(refused > 1000, "{refused} are not enough to say anything");
+    assert!(refused > 1000, "only {refused} requests were refused");
 }
 
 #[tokio::test]

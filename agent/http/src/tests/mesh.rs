@@ -24,7 +24,7 @@ fn sidecar(of: &str, port: u16) -> Value {
 }
 
 #[tokio::test]
-async fn a_value_above_the_limit_is_refused() {
+async fn splitter_requires_an_http_protocol() {
     let bench = TestServer::new();
     let splitter = r#"{"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 100}]}"#;
     let text = "discovery chain \"web\" uses a protocol \"tcp\" that does not permit advanced routing or splitting behavior";
@@ -258,7 +258,7 @@ async fn mesh_services_have_virtual_ips() {
     assert_eq!(
         bench.get("/v1/catalog/connect/web").await.index(),
         index,
-        "the same again changes nothing"
+        "an identical registration keeps the index"
     );
     bench.has(sidecar("web", 20009)).await;
     assert_eq!(
@@ -451,7 +451,7 @@ async fn the_agent_shows_a_gateway_with_proxy_defaults() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_agent_lists_its_proxies_while_the_servers_are_silent() {
+async fn agent_lists_proxies_promptly_while_servers_are_unresponsive() {
     let bench = TestServer::new();
     let web = r#"{"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}"#;
     bench.put("/v1/agent/service/register", web).await;

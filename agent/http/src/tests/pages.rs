@@ -27,7 +27,7 @@ fn config_in(page: &str) -> Value {
 }
 
 #[tokio::test]
-async fn every_address_of_the_page_shows_it() {
+async fn every_client_side_route_serves_the_ui_page() {
     let bench = TestServer::with(settings_with_page());
     for path in ["/", "/ui", "/ui/index.html"] {
         let got = bench.get(path).await;
@@ -90,7 +90,7 @@ async fn unchanged_files_are_not_sent_again() {
 }
 
 #[tokio::test]
-async fn files_are_sent_packed_to_clients_that_accept_it() {
+async fn files_are_sent_gzipped_to_clients_that_accept_it() {
     let bench = TestServer::with(settings_with_page());
     let plain = bench.get("/ui/assets/main.js").await;
     let mut stream = bench.connect();
@@ -111,7 +111,7 @@ async fn files_are_sent_packed_to_clients_that_accept_it() {
 }
 
 #[tokio::test]
-async fn the_page_is_protected_unless_the_configuration_says_otherwise() {
+async fn ui_has_security_headers_unless_overridden() {
     let bench = TestServer::with(settings_with_page());
     let got = bench.get("/ui/").await;
     let policy = got.header("content-security-policy");
@@ -130,7 +130,7 @@ async fn the_page_is_protected_unless_the_configuration_says_otherwise() {
 }
 
 #[tokio::test]
-async fn a_folder_replaces_the_built_in_files() {
+async fn ui_directory_replaces_the_built_in_files() {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
     write(
@@ -157,7 +157,7 @@ async fn a_folder_replaces_the_built_in_files() {
 }
 
 #[tokio::test]
-async fn a_folder_without_a_page_is_named_in_the_error() {
+async fn missing_index_html_error_names_ui_config_dir() {
     let folder = tempfile::tempdir().unwrap();
     for path in [folder.path().to_owned(), folder.path().join("missing")] {
         let got = with_folder(&path).get("/ui/").await;
@@ -167,7 +167,7 @@ async fn a_folder_without_a_page_is_named_in_the_error() {
 }
 
 #[tokio::test]
-async fn foreign_pages_cannot_change_anything() {
+async fn cross_origin_writes_need_a_preflight_header() {
     let bench = TestServer::new();
     let body = r#"{"Name":"q","Service":{"Service":"web"}}"#;
     let post = async |headers: &str| {

@@ -24,7 +24,7 @@ async fn leader_overrides_discovery_max_stale() {
 }
 
 #[tokio::test]
-async fn parameters_without_an_effect_are_named() {
+async fn ignored_parameters_are_listed_in_a_warning() {
     let bench = TestServer::new();
     for (method, path, wanted) in [
         ("PUT", "kv/k?CAS=1&flags=1&stale", r#""CAS", "stale""#),
@@ -45,7 +45,7 @@ async fn parameters_without_an_effect_are_named() {
 }
 
 #[tokio::test]
-async fn unknown_fields_of_sessions_and_chains_are_named() {
+async fn unknown_session_and_chain_fields_are_listed_in_a_warning() {
     let bench = TestServer::new();
     bench.register("a");
     for (method, path) in [
@@ -63,7 +63,7 @@ async fn unknown_fields_of_sessions_and_chains_are_named() {
 }
 
 #[tokio::test]
-async fn a_malformed_parameter_neither_widens_a_delete_nor_fails_a_wait() {
+async fn malformed_recurse_and_wait_parameters_are_ignored() {
     let bench = TestServer::new();
     bench.put("/v1/kv/a/k", "v").await.is(200, "true");
     for query in ["recurse=1;dc=dc2", "recurse=%"] {

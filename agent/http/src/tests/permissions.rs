@@ -53,7 +53,7 @@ async fn a_registration_needs_write_access_to_the_services_that_it_names() {
 }
 
 #[tokio::test]
-async fn the_owner_of_a_service_learns_that_it_is_not_registered() {
+async fn check_for_an_unregistered_service_returns_404_to_the_service_owner() {
     let bench = TestServer::with_acls();
     bench.grant("service \"web\" { policy = \"write\" }");
     let check = r#"{"Name":"c","ServiceID":"web1","TTL":"1h"}"#;
@@ -125,7 +125,7 @@ async fn explaining_a_prepared_query_needs_the_permission_to_read_it() {
 }
 
 #[tokio::test]
-async fn intentions_decide_also_where_the_token_does_not_see_them() {
+async fn intentions_apply_even_if_the_token_cannot_read_them() {
     let bench = TestServer::with(Settings {
         acl: true,
         default_policy: "deny",
@@ -156,7 +156,7 @@ async fn intentions_decide_also_where_the_token_does_not_see_them() {
 }
 
 #[tokio::test]
-async fn intentions_of_a_service_are_shown_whatever_their_other_end_is() {
+async fn intention_match_needs_read_access_only_to_the_named_service() {
     let bench = TestServer::with_acls();
     for (source, destination) in [("web", "db"), ("api", "db"), ("*", "*"), ("api", "web")] {
         let path =
@@ -178,7 +178,7 @@ async fn intentions_of_a_service_are_shown_whatever_their_other_end_is() {
 }
 
 #[tokio::test]
-async fn responses_say_when_acls_have_shortened_them() {
+async fn acl_filtered_responses_have_the_filtered_header() {
     let bench = TestServer::with_acls();
     bench.put("/v1/agent/service/register", WEB).await;
     let instance = r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web"}}"#;

@@ -49,7 +49,7 @@ impl TestServer {
 }
 
 #[tokio::test]
-async fn what_a_prepared_query_does_not_set_is_null() {
+async fn unset_prepared_query_fields_are_null() {
     let bench = TestServer::new();
     let query = json!({"Name": "q", "Service": {"Service": "web", "Tags": ["v1"]}});
     let id = bench.prepare(query).await;
@@ -191,7 +191,7 @@ async fn invalid_queries_are_refused() {
 }
 
 #[tokio::test]
-async fn a_query_ends_with_its_session() {
+async fn query_is_deleted_with_its_session() {
     let bench = TestServer::new();
     bench.register("a");
     let session = bench.put("/v1/session/create", "").await.json()["ID"].clone();

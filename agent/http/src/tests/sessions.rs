@@ -72,7 +72,7 @@ async fn a_lock_is_held_by_one_session_until_released() {
 }
 
 #[tokio::test]
-async fn bad_requests_are_refused_in_consuls_words() {
+async fn bad_requests_are_refused_with_consuls_messages() {
     let bench = TestServer::new();
     bench
         .put("/v1/session/create", "")
@@ -120,7 +120,7 @@ async fn bad_requests_are_refused_in_consuls_words() {
 }
 
 #[tokio::test]
-async fn a_huge_lock_delay_leaves_the_list_readable_for_go() {
+async fn huge_lock_delay_is_capped_to_fit_an_i64() {
     let bench = TestServer::new();
     bench
         .put(

@@ -40,7 +40,7 @@ async fn a_snapshot_is_saved_and_restored() {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_consul_is_restored_and_the_answer_names_the_rest() {
+async fn consul_snapshot_is_restored_and_skipped_items_are_reported() {
     let bench = TestServer::new();
     bench.put("/v1/kv/own", "1").await.is(200, "true");
     let archive = include_bytes!("../../../../tests/consul-snapshots/with-acls.snap");
@@ -96,7 +96,7 @@ async fn a_snapshot_that_an_older_server_could_not_read_is_refused() {
 }
 
 #[tokio::test]
-async fn a_restore_raises_the_indexes_only_if_all_servers_can() {
+async fn restore_raises_indexes_only_if_all_servers_support_index_offsets() {
     let other = TestServer::new();
     other
         .fake
@@ -113,7 +113,7 @@ async fn a_restore_raises_the_indexes_only_if_all_servers_can() {
 }
 
 #[tokio::test]
-async fn a_restore_of_an_own_snapshot_does_not_raise_the_indexes_again() {
+async fn restoring_the_clusters_own_snapshot_does_not_raise_indexes_again() {
     let bench = TestServer::new();
     bench
         .put("/v1/snapshot?index-above=5", "")

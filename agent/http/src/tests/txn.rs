@@ -8,7 +8,7 @@ fn ops(ops: Value) -> String {
 }
 
 #[tokio::test]
-async fn a_transaction_writes_all_and_returns_no_values() {
+async fn transaction_applies_all_operations_and_omits_written_values() {
     let bench = TestServer::new();
     let body = ops(json!([
         {"KV": {"Verb": "set", "Key": "a", "Value": HELLO, "Flags": 42}},
@@ -40,7 +40,7 @@ async fn a_failed_operation_is_named_and_the_transaction_rolled_back() {
 }
 
 #[tokio::test]
-async fn errors_of_the_request_and_of_the_state_are_reported_together() {
+async fn validation_and_state_errors_are_reported_together() {
     let bench = TestServer::new();
     let body = ops(json!([
         {"KV": {"Verb": "get", "Key": "none"}},
@@ -159,7 +159,7 @@ async fn the_catalog_is_written_and_read() {
 }
 
 #[tokio::test]
-async fn names_that_no_request_could_find_are_refused() {
+async fn unprintable_names_are_refused_in_writes() {
     let bench = TestServer::new();
     let node = |verb: &str| json!({"Node": {"Verb": verb, "Node": {"Node": "n\n", "Address": "10.0.0.1"}}});
     let service =
@@ -203,7 +203,7 @@ async fn transactions_above_the_limits_are_refused() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_no_list_of_operations_is_refused() {
+async fn body_that_is_not_a_list_of_operations_is_refused() {
     let bench = TestServer::new();
     bench
         .put("/v1/txn", "")
@@ -223,7 +223,7 @@ async fn a_body_that_is_no_list_of_operations_is_refused() {
 }
 
 #[tokio::test]
-async fn a_node_is_found_by_its_id_which_only_an_agent_reserves() {
+async fn node_is_found_by_id_and_only_agent_nodes_keep_their_id() {
     let bench = TestServer::new();
     for (number, check, status) in [(1, "c", 200), (2, SERF_HEALTH, 200), (3, "c", 500)] {
         let id = Uuid::from_u128(number);
@@ -291,7 +291,7 @@ async fn null_is_an_empty_transaction() {
 }
 
 #[tokio::test]
-async fn ignored_fields_of_services_and_checks_are_named() {
+async fn ignored_service_and_check_fields_are_listed_in_a_warning() {
     let bench = TestServer::new();
     let check =
         json!({"Node": "n", "Name": "c", "Stauts": "passing", "Definition": {"Intervall": "5s"}});

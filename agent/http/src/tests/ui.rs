@@ -151,7 +151,7 @@ async fn services_are_summarized() {
 }
 
 #[tokio::test]
-async fn with_health_a_filter_selects_services_and_instances_are_counted() {
+async fn health_parameter_filters_whole_services_and_counts_instances() {
     let bench = TestServer::new();
     bench.fill().await;
     let counts = |passing: usize, warning: usize, critical: usize, maintenance: usize| json!({"Passing": passing, "Warning": warning, "Critical": critical, "Maintenance": maintenance});
@@ -242,7 +242,7 @@ async fn gateways_count_their_services() {
 }
 
 #[tokio::test]
-async fn an_overview_counts_the_worst_of_each() {
+async fn overview_counts_by_worst_check_status() {
     let bench = TestServer::new();
     let path = "/v1/internal/ui/catalog-overview";
     let nothing = json!({"Nodes": null, "Services": null, "Checks": null});
@@ -289,7 +289,7 @@ async fn blocking_queries_see_changes_of_nodes_services_and_checks() {
 }
 
 #[tokio::test]
-async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leader() {
+async fn cluster_overview_shows_problems_and_history_even_without_a_leader() {
     let bench = TestServer::new();
     let id = Uuid::from_u128(7);
     bench.fake.apply(Command::SetClusterId(id));
@@ -409,7 +409,7 @@ async fn peered_services_are_empty() {
 }
 
 #[tokio::test]
-async fn proxies_without_a_mode_have_that_of_the_config_entries() {
+async fn proxies_without_a_mode_inherit_it_from_config_entries() {
     let bench = TestServer::new();
     for (name, mode) in [("api", "direct"), ("db", ""), ("web", "")] {
         let proxy = json!({

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_is_consuls() {
+    fn hash_matches_consul() {
         let service = Service {
             id: "foo".into(),
             service: "foo".into(),

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_can_be_a_token_is_a_secret() {
+    fn only_possible_tokens_are_treated_as_secrets() {
         let id = "0123abcd-5ec7-4e75-8ec7-e75ec7e75ec7";
         let found = Identity::Found(json!({}));
         assert!(found.is_secret("root-token") && !found.is_secret("anonymous"));

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_parameters_have_their_values() {
+    fn only_allowlisted_parameters_show_their_values() {
         let query = "recurse&cas=5&cas=6&%74oken=a&acquire=b&note=c&Token=d&e&dc=own-secret";
         let wanted = json!({"recurse": "", "cas": "5", "token": HIDDEN, "acquire": HIDDEN, "note": HIDDEN, HIDDEN: HIDDEN, "dc": HIDDEN});
         assert_eq!(
@@ -292,13 +292,13 @@ mod tests {
     }
 
     #[test]
-    fn no_parameter_displaces_another() {
+    fn all_allowlisted_parameters_are_shown_together() {
         let query = SHOWN_PARAMS.join("&");
         assert_eq!(params(&Params::parse(&query), "").len(), SHOWN_PARAMS.len());
     }
 
     #[test]
-    fn log_has_no_arguments_of_a_provider() {
+    fn log_hides_cloud_auto_join_arguments() {
         for path in [
             "/v1/agent/join/key=S",
             "//v1/agent//join/key%3dS",
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn raise_of_indexes_differs_from_a_restore() {
+    fn index_above_parameter_is_shown() {
         assert_eq!(
             params(&Params::parse("index-above=5"), "")["index-above"],
             "5"

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_come_together_and_the_next_request_is_left() {
+    fn chunks_are_joined_and_the_next_request_is_not_consumed() {
         let (body, over, rest) = decode(&[WIRE, b"GET"]).unwrap();
         assert_eq!((body.as_slice(), over), (b"abc0123456789".as_slice(), true));
         assert_eq!(rest, b"GET");
@@ -127,7 +127,7 @@ mod tests {
 
     /// The result does not depend on where the input is split.
     #[test]
-    fn anything_is_decoded_or_refused_the_same_in_pieces() {
+    fn fuzzed_input_decodes_the_same_whole_and_split() {
         agent_testing::fuzz::run("http-chunked", &[WIRE.to_vec()], |bytes| {
             let (first, second) = bytes.split_at(bytes.len() / 2);
             match (decode(&[bytes]), decode(&[first, second])) {
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_ones_are_refused() {
+    fn malformed_chunks_are_refused() {
         for bad in [
             b"x\r\n".as_slice(),
             b"3\r\nabcd\r\n",

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_is_read_where_it_ends() {
+    fn head_is_parsed_only_when_complete() {
         let text = "PUT /v1/kv/a?b=%2F HTTP/1.1\r\nHost: x\r\nContent-Length: 12\r\n\r\n";
         let head = whole(text);
         assert_eq!(
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_kept_as_their_version_says() {
+    fn keep_alive_depends_on_http_version_and_connection_header() {
         let kept = |version: &str, field: &str| {
             whole(&format!("GET / HTTP/{version}\r\n{field}\r\n")).keep_alive
         };
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_has_one_end() {
+    fn body_framing_must_be_unambiguous() {
         let length = |fields: &str| whole(&format!("PUT / HTTP/1.1\r\n{fields}\r\n")).length;
         assert_eq!(length(""), BodyLength::Known(0));
         assert_eq!(
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxys_target_loses_its_host() {
+    fn absolute_form_target_is_reduced_to_path_and_query() {
         let target = |target: &str| whole(&format!("GET {target} HTTP/1.1\r\n\r\n")).target;
         assert_eq!(target("http://a:1/v1/kv/x?y"), "/v1/kv/x?y");
         assert_eq!(target("*"), "*");
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_entity_tag_of_a_page_is_a_parameter() {
+    fn if_none_match_becomes_a_parameter_for_ui_paths() {
         let target = |target: &str, tag: &str| {
             whole(&format!(
                 "GET {target} HTTP/1.1\r\nIf-None-Match: {tag}\r\n\r\n"

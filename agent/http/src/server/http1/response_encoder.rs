@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unchanged_file_has_no_length() {
+    fn not_modified_response_has_no_content_length() {
         let response = Response::new(StatusCode::NOT_MODIFIED, Body::Whole("".into()));
         assert_eq!(
             encoded(&response, false, true),

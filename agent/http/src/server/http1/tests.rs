@@ -20,7 +20,7 @@ fn too_long(result: Result<Bytes, BodyError>) -> u64 {
 }
 
 #[tokio::test]
-async fn requests_that_come_together_are_taken_one_after_the_other() {
+async fn pipelined_requests_are_read_in_order() {
     let (mut client, http1) = pair();
     let first = b"PUT /a HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc";
     let second = b"PUT /b HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
@@ -59,7 +59,7 @@ async fn a_body_over_the_limit_is_refused_before_it_is_read() {
 }
 
 #[tokio::test]
-async fn chunks_over_the_limit_are_refused_and_not_skipped_for_ever() {
+async fn oversized_chunked_body_is_refused_and_skipping_it_is_bounded() {
     let (mut client, http1) = pair();
     client
         .write_all(b"PUT /a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nabcd\r\n")
@@ -72,13 +72,16 @@ async fn chunks_over_the_limit_are_refused_and_not_skipped_for_ever() {
 }
 
 #[tokio::test]
-async fn permission_is_given_when_the_body_is_wanted() {
+async fn continue_is_sent_only_when_the_body_is_read() {
     let (mut client, http1) = pair();
     let head = b"PUT /a HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 3\r\n\r\n";
     client.write_all(head).await.unwrap();
     next(&http1).await;
     assert_eq!(http1.unread(), Unread::Unknown);
-    assert!(!http1.skip_body(10).await, "nobody knows whether it comes");
+    assert!(
+        !http1.skip_body(10).await,
+        "the client may or may not send the body"
+    );
     let ask = async {
         let mut said = vec![0; CONTINUE.len()];
         client.read_exact(&mut said).await.unwrap();
@@ -101,7 +104,7 @@ async fn permission_is_given_when_the_body_is_wanted() {
 }
 
 #[tokio::test]
-async fn a_body_that_breaks_off_is_an_error() {
+async fn truncated_body_is_an_error() {
     let (mut client, http1) = pair();
     client
         .write_all(b"PUT /a HTTP/1.1\r\nContent-Length: 3\r\n\r\nab")
@@ -113,7 +116,7 @@ async fn a_body_that_breaks_off_is_an_error() {
 }
 
 #[tokio::test]
-async fn what_follows_a_large_body_is_the_next_request() {
+async fn pipelined_request_after_a_large_body_is_read() {
     let (mut client, http1) = pair();
     let head = format!(
         "PUT /a HTTP/1.1\r\nContent-Length: {}\r\n\r\n",
@@ -133,7 +136,7 @@ async fn what_follows_a_large_body_is_the_next_request() {
 }
 
 #[tokio::test]
-async fn a_connection_at_rest_holds_no_buffer() {
+async fn idle_connection_holds_no_large_buffer() {
     let (mut client, http1) = pair();
     let body = vec![b'x'; 100_000];
     client
@@ -159,7 +162,7 @@ async fn a_request_that_waits_holds_no_buffer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_may_read_slowly_but_not_stop() {
+async fn write_times_out_only_when_the_client_stops_reading() {
     let (mut client, stream) = tokio::io::duplex(10);
     let http1 = Http1Stream::new(Box::new(stream), 4096, 0);
     let begun = tokio::time::Instant::now();
