@@ -301,7 +301,8 @@ pub(super) async fn reply_now<A: Api>(
 
 fn options_without_wait<A: Api>(server: &Server<A>, params: &Params) -> Result<ReadOptions, Error> {
     let mut options = options(server.settings(), server.random(), params)?;
-    (options.min_index, options.wait) = Default::default();
+    options.min_index = 0;
+    options.wait = Duration::ZERO;
     Ok(options)
 }
 

@@ -268,7 +268,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_writes_what_serde_json_writes(
+        fn output_matches_serde_json(
             output in text(),
             value in prop_oneof![
                 text().prop_map(Value::from),

@@ -78,12 +78,12 @@ impl From<node::Error> for Error {
 
 impl From<Error> for Response {
     fn from(error: Error) -> Self {
-        let passes = matches!(
+        let is_transient = matches!(
             error.status,
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
         );
         let mut response = response::text(error.status, error.text.into_owned());
-        if passes {
+        if is_transient {
             // The request had no effect, so the client may retry after one second.
             response.set("Retry-After", Value::Number(1));
         }

@@ -243,9 +243,9 @@ fn fold(value: &mut Value) {
 
 /// Folds the values of a data map or list. As in Go, `null` becomes an empty string.
 fn fold_values(value: &mut Value) {
-    let fold_one = |one: &mut Value| match one {
-        Value::Null => *one = "".into(),
-        _ => fold(one),
+    let fold_one = |item: &mut Value| match item {
+        Value::Null => *item = "".into(),
+        _ => fold(item),
     };
     match value {
         Value::Object(fields) => fields.values_mut().for_each(fold_one),
@@ -346,7 +346,8 @@ mod tests {
     #[test]
     fn durations_are_texts_or_nanoseconds() {
         let seconds = |body: &str| {
-            parse_with_unknown::<JsonDuration>(body.as_bytes(), &[]).map(|(one, _)| one.0.as_secs())
+            parse_with_unknown::<JsonDuration>(body.as_bytes(), &[])
+                .map(|(parsed, _)| parsed.0.as_secs())
         };
         for body in ["\"1h\"", "3600000000000", "3.6e12"] {
             assert_eq!(seconds(body), Ok(3600), "{body}");

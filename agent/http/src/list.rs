@@ -224,7 +224,8 @@ impl List {
         let mut piece = known(false).unwrap_or_else(|| self.rows.encode(first));
         if compressed {
             let (bytes, checksum) = gzip::compress_piece(&piece.bytes);
-            (piece.bytes, piece.checksum) = (bytes, Arc::new(checksum));
+            piece.bytes = bytes;
+            piece.checksum = Arc::new(checksum);
         }
 
         if Arc::strong_count(self) > 1

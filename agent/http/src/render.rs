@@ -183,7 +183,9 @@ impl<'s, A: Api> Request<'s, A> {
             }
         };
 
-        if let (Some(place), true) = (&mut place, response.status.is_success()) {
+        if response.status.is_success()
+            && let Some(place) = &mut place
+        {
             **place = SharedBody::of(&response.body, is_filtered, server.memory());
         }
         if let (Body::List(list), Some(memory)) = (&response.body, memory) {

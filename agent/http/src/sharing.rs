@@ -176,13 +176,13 @@ mod tests {
     async fn body_is_built_once_per_version_and_dropped_with_the_last_request() {
         let questions = Questions::default();
         let memory = Memory::default();
-        let one = questions.join(b"a");
+        let first = questions.join(b"a");
         let other = questions.join(b"a");
         let version = |index| Version::State(index, None);
-        let mut place = one.lock(version(7)).await;
+        let mut place = first.lock(version(7)).await;
         assert!(other.lock(version(7)).now_or_never().is_none());
         *place = SharedBody::of(&Body::Whole("[]".into()), true, &memory);
-        drop((place, one));
+        drop((place, first));
         assert!(other.lock(version(7)).await.is_some());
         assert!(questions.join(b"b").lock(version(7)).await.is_none());
         assert!(other.lock(version(8)).await.is_none());

@@ -212,22 +212,22 @@ impl GrantsBody {
         Ok(AclGrants {
             policies,
             service_identities: services
-                .map(|one| ServiceIdentity {
-                    service_name: one.servicename,
-                    datacenters: one.datacenters,
+                .map(|service| ServiceIdentity {
+                    service_name: service.servicename,
+                    datacenters: service.datacenters,
                 })
                 .collect(),
             node_identities: nodes
-                .map(|one| NodeIdentity {
-                    node_name: one.nodename,
-                    datacenter: one.datacenter,
+                .map(|node| NodeIdentity {
+                    node_name: node.nodename,
+                    datacenter: node.datacenter,
                 })
                 .collect(),
             templated_policies: templated
-                .map(|one| TemplatedPolicy {
-                    template_name: one.templatename,
-                    name: one.templatevariables.name,
-                    datacenters: one.datacenters,
+                .map(|policy| TemplatedPolicy {
+                    template_name: policy.templatename,
+                    name: policy.templatevariables.name,
+                    datacenters: policy.datacenters,
                 })
                 .collect(),
         })
@@ -304,23 +304,23 @@ impl<'a> GrantsView<'a> {
         Self {
             policies: links(&grants.policies, names),
             service_identities: services
-                .map(|one| ServiceView {
-                    service_name: &one.service_name,
-                    datacenters: &one.datacenters,
+                .map(|service| ServiceView {
+                    service_name: &service.service_name,
+                    datacenters: &service.datacenters,
                 })
                 .collect(),
             node_identities: nodes
-                .map(|one| NodeView {
-                    node_name: &one.node_name,
-                    datacenter: &one.datacenter,
+                .map(|node| NodeView {
+                    node_name: &node.node_name,
+                    datacenter: &node.datacenter,
                 })
                 .collect(),
             templated_policies: templated
-                .map(|one| TemplatedView {
-                    template_name: &one.template_name,
-                    template_variables: (!one.name.is_empty())
-                        .then_some(VariablesView { name: &one.name }),
-                    datacenters: &one.datacenters,
+                .map(|policy| TemplatedView {
+                    template_name: &policy.template_name,
+                    template_variables: (!policy.name.is_empty())
+                        .then_some(VariablesView { name: &policy.name }),
+                    datacenters: &policy.datacenters,
                 })
                 .collect(),
         }

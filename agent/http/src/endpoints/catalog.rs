@@ -36,7 +36,10 @@ pub(crate) async fn datacenters<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let found = server.api().datacenters().await?;
-    let names: Vec<&str> = found.iter().map(|one| one.name.as_str()).collect();
+    let names: Vec<&str> = found
+        .iter()
+        .map(|datacenter| datacenter.name.as_str())
+        .collect();
     Ok(server.json(&request.params, &names))
 }
 

@@ -42,10 +42,10 @@ pub(crate) async fn datacenters<A: Api>(
     let found = server.api().datacenters().await?;
     let views: Vec<_> = found
         .iter()
-        .map(|one| DatacenterView {
-            datacenter: &one.name,
+        .map(|datacenter| DatacenterView {
+            datacenter: &datacenter.name,
             area: "wan",
-            coordinates: one
+            coordinates: datacenter
                 .places
                 .iter()
                 .map(|(node, coord)| PlaceView {

@@ -83,7 +83,7 @@ pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
     loop {
         let server = after_wait.as_ref().unwrap_or(server);
         changes.mark_unchanged();
-        let (shown, now) = look(server, params);
+        let (shown, now) = list_response(server, params);
         // The index is derived from an event ID and is not monotonic, so any different index means a change.
         if index == 0 || now != index || timeout.is_elapsed() {
             return Ok(shown);
@@ -102,7 +102,7 @@ pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
 /// The current response and its index. The index is 1 without events, so that a client that blocks on it does not spin.
 ///
 /// Only the name is a filter, as in Consul: `?node=` and the others select the agents that receive an event.
-fn look<A: Api>(server: &Server<A>, params: &Params) -> (Response, u64) {
+fn list_response<A: Api>(server: &Server<A>, params: &Params) -> (Response, u64) {
     let found = server
         .api()
         .events()

@@ -114,11 +114,11 @@ async fn change<A: Api>(
     scope: &Scope,
     step: RevisionCommand,
 ) -> Result<Response, Error> {
-    let one = Scope {
+    let single = Scope {
         is_prefix: false,
         ..scope.clone()
     };
-    query(server, &Params::default(), RevisionQuery::Edits(one)).await?;
+    query(server, &Params::default(), RevisionQuery::Edits(single)).await?;
     let outcome = server.apply(Command::Revisions(Box::new(step))).await?;
     Ok(server.json(params, &(outcome != Outcome::Bool(false))))
 }
@@ -166,6 +166,6 @@ fn show(differences: &[Difference]) -> Value {
         Some(RowVersion::Entry(entry)) => entries::show(entry),
     };
     let all = differences.iter();
-    all.map(|one| json!({"Name": one.name, "Before": version(&one.before), "After": version(&one.after)}))
+    all.map(|difference| json!({"Name": difference.name, "Before": version(&difference.before), "After": version(&difference.after)}))
         .collect()
 }

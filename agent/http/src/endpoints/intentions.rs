@@ -110,7 +110,7 @@ async fn by_id<A: Api>(
         let (found, headers) = list(server, &request.params).await?;
         let found = found
             .iter()
-            .find(|one| one.id() == id)
+            .find(|intention| intention.id() == id)
             .ok_or_else(unknown)?;
         return Ok(headers.add_to(server.json(&request.params, &found.show())));
     }
@@ -119,7 +119,7 @@ async fn by_id<A: Api>(
     let found = entries_now(server).await?;
     let known = intentions::all(&found)
         .into_iter()
-        .find(|one| one.id() == id);
+        .find(|intention| intention.id() == id);
     if request.method == "PUT" {
         let known = known.ok_or_else(unknown)?;
         let wanted = decode(server, &mut request).await?;
@@ -168,7 +168,7 @@ async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Res
         }
         result => result?,
     };
-    let exact = |one: &&Intention| one.is_between(source, destination);
+    let exact = |intention: &&Intention| intention.is_between(source, destination);
     let found = found.iter().find(exact).ok_or_else(unknown)?;
     Ok(headers.add_to(server.json(&request.params, &found.show())))
 }
@@ -184,7 +184,9 @@ async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<R
         // A client that does a read-modify-write sends the metadata back, so accept it if unchanged.
         let found = entries_now(server).await?;
         let all = intentions::all(&found);
-        let own = all.iter().find(|one| one.is_between(&source, &destination));
+        let own = all
+            .iter()
+            .find(|intention| intention.is_between(&source, &destination));
         let sent = Value::Object(body.meta);
         if own.is_some_and(|own| own.show()["Meta"] == sent) {
             meta = sent.as_object().cloned().unwrap_or_default();
@@ -211,8 +213,8 @@ async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<R
 async fn delete_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let (source, destination) = ends(&request.params)?;
-    remove(server, destination, |one| {
-        intentions::is_source(one, source)
+    remove(server, destination, |candidate| {
+        intentions::is_source(candidate, source)
     })
     .await?;
     Ok(server.json(&request.params, &true))
@@ -406,7 +408,8 @@ async fn put<A: Api>(
     let mut pauses = PAUSES;
     for _ in 0..TRIES {
         let found = entries_now(server).await?;
-        let exists = |one: &Intention| one.is_between(&wanted.source, &wanted.destination);
+        let exists =
+            |intention: &Intention| intention.is_between(&wanted.source, &wanted.destination);
         if only_new && intentions::all(&found).iter().any(exists) {
             return Err(Error::internal(format!(
                 "Duplicate intention found: {} => {}",

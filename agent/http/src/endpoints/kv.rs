@@ -28,7 +28,7 @@ pub(crate) fn handle<A: Api>(
     let boxed: BoxFuture<'_, _> = match request.method.as_str() {
         "PUT" => match key_names::problem(&key) {
             None => Box::pin(put(server, request, key)),
-            Some(problem) => Box::pin(put_questionable(server, request, key, problem)),
+            Some(problem) => Box::pin(put_with_key_warning(server, request, key, problem)),
         },
         "DELETE" => Box::pin(delete(server, request, key)),
         _ if key.starts_with('/') || key.contains("//") => {
@@ -190,7 +190,7 @@ fn show_list<A: Api>(
 }
 
 /// Writes a key that Consul 1.22 and later reject, and sets the header that Consul's client shows as a warning.
-async fn put_questionable<A: Api>(
+async fn put_with_key_warning<A: Api>(
     server: &Server<A>,
     request: Request,
     key: String,

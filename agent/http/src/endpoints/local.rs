@@ -330,7 +330,8 @@ pub(crate) fn health_by_name<A: Api>(
     for health in &found {
         let (its_code, word) = aggregate_status(health);
         if code == 404 || its_code > code {
-            (code, why) = (its_code, word.to_owned());
+            code = its_code;
+            why = word.to_owned();
         }
         shown.push(HealthOfService::of(
             word,

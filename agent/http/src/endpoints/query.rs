@@ -293,7 +293,7 @@ impl<A: Api> prepared::Reader for RequestReader<'_, A> {
 
     async fn datacenters(&self) -> Result<Vec<String>, Error> {
         let all = self.server.api().datacenters().await?;
-        Ok(all.into_iter().map(|one| one.name).collect())
+        Ok(all.into_iter().map(|datacenter| datacenter.name).collect())
     }
 
     async fn read(
@@ -345,7 +345,7 @@ async fn explain<A: Api>(
     let Answer::PreparedQueries(listed) = listed else {
         return Err(unexpected());
     };
-    if listed.iter().all(|one| one.id != query.id) {
+    if listed.iter().all(|visible| visible.id != query.id) {
         return Err(denied());
     }
     let query = with_nulls(query);

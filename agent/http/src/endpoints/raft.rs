@@ -141,8 +141,12 @@ pub(crate) async fn verify<A: Api>(
         compared(state, files.unwrap_or_else(absent))
     };
     let servers: Vec<_> = report.servers.into_iter().map(with_files).collect();
-    let differs =
-        |one: &ComparedServer| matches!(one.result, StateResult::Differs | StateResult::NoMajority);
+    let differs = |compared_server: &ComparedServer| {
+        matches!(
+            compared_server.result,
+            StateResult::Differs | StateResult::NoMajority
+        )
+    };
     let comparison = StateComparison {
         index: report.index,
         mismatch: servers.iter().any(differs),

@@ -30,8 +30,11 @@ const LOCK_DELAY_MIN: Duration = Duration::from_millis(10);
 
 /// Parses a session id; `None` if it is not a UUID in the usual form.
 pub(crate) fn parse_id(text: &str) -> Option<Uuid> {
-    // Other spellings of a UUID are not the id that was handed out.
-    Uuid::try_parse(text).ok().filter(|_| text.len() == 36)
+    // Accept only the hyphenated form, which is the form that the API returns.
+    if text.len() != 36 {
+        return None;
+    }
+    Uuid::try_parse(text).ok()
 }
 
 /// `PUT /v1/session/create`.

@@ -163,9 +163,11 @@ impl Unredacted {
             auth: identity.into_auth(),
             request,
             // `OPTIONS` succeeds for every path, so its success does not prove that the path is free of secrets.
-            whole_endpoint: endpoint
-                .and_then(|endpoint| endpoint.after_success)
-                .filter(|_| self.method != Method::OPTIONS),
+            whole_endpoint: if self.method == Method::OPTIONS {
+                None
+            } else {
+                endpoint.and_then(|endpoint| endpoint.after_success)
+            },
         }
     }
 }
@@ -226,10 +228,8 @@ impl Drop for Operation {
             );
         };
 
-        if let Some(whole) = description
-            .whole_endpoint
-            .take()
-            .filter(|_| status.is_success())
+        if let Some(whole) = description.whole_endpoint.take()
+            && status.is_success()
         {
             description.request["endpoint"] = whole.into();
         }

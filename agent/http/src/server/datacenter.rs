@@ -136,7 +136,7 @@ impl<A: Api> Server<A> {
                 }
                 Destination::Local(datacenter) => {
                     let known = self.api().datacenters().await?;
-                    if !known.iter().any(|one| one.name == datacenter) {
+                    if !known.iter().any(|candidate| candidate.name == datacenter) {
                         return Err(Error::from(node::Error::NoPath));
                     }
                     self.dispatch(route, request, rest).await

@@ -130,10 +130,11 @@ mod tests {
             names.extend(calls.map(|call| call[1].to_owned()));
         }
         names.retain(|name| {
-            !ENDPOINTS.iter().any(|one| {
-                one.methods
+            !ENDPOINTS.iter().any(|endpoint| {
+                endpoint
+                    .methods
                     .iter()
-                    .any(|method| is_used(one.route, method, name))
+                    .any(|method| is_used(endpoint.route, method, name))
             })
         });
         // `relay-factor` is validated but has no effect.

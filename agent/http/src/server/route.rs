@@ -419,7 +419,9 @@ const fn endpoint(
 
 /// The path and methods of every endpoint. A path that ends in `/` also matches everything below it.
 pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
-    ENDPOINTS.iter().map(|one| (one.pattern, one.methods))
+    ENDPOINTS
+        .iter()
+        .map(|endpoint| (endpoint.pattern, endpoint.methods))
 }
 
 /// The endpoint that a path matches, in the form of [`endpoints`].

@@ -120,14 +120,17 @@ impl Digests {
         let generations = self.lock();
         *generations
             .iter()
-            .find_map(|one| one.get(&(question, index)))?
+            .find_map(|generation| generation.get(&(question, index)))?
     }
 
     fn insert(&self, question: u64, index: u64, digest: u64) {
         let key = (question, index);
         let mut generations = self.lock();
-        let known = generations.iter().find_map(|one| one.get(&key));
-        let digest = Some(digest).filter(|_| known.is_none_or(|known| *known == Some(digest)));
+        let known = generations
+            .iter()
+            .find_map(|generation| generation.get(&key));
+        let is_consistent = known.is_none_or(|known| *known == Some(digest));
+        let digest = is_consistent.then_some(digest);
         let [newest, older] = &mut *generations;
         if newest.len() >= GENERATION_MAX {
             *older = std::mem::take(newest);

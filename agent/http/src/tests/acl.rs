@@ -65,7 +65,9 @@ async fn policies_are_sorted_by_name() {
     }
     let found = bench.get("/v1/acl/policies").await.json();
     let names = found.as_array().unwrap().iter();
-    let names: Vec<_> = names.map(|one| one["Name"].as_str().unwrap()).collect();
+    let names: Vec<_> = names
+        .map(|policy| policy["Name"].as_str().unwrap())
+        .collect();
     let wanted = [
         "ant",
         "builtin/global-read-only",

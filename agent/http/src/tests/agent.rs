@@ -182,12 +182,12 @@ async fn metrics_count_queries_by_service_and_tags() {
     let counters = metrics["Counters"].as_array().unwrap();
     let counters: Vec<_> = counters
         .iter()
-        .map(|one| {
-            let labels = (&one["Labels"]["service"], &one["Labels"]["tag"]);
+        .map(|counter| {
+            let labels = (&counter["Labels"]["service"], &counter["Labels"]["tag"]);
             let service = labels.0.as_str().unwrap();
             let tag = labels.1.as_str();
-            let name = one["Name"].as_str().unwrap();
-            let count = one["Count"].as_u64().unwrap();
+            let name = counter["Name"].as_str().unwrap();
+            let count = counter["Count"].as_u64().unwrap();
             (name, service, tag.unwrap_or_default(), count)
         })
         .collect();

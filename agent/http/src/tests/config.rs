@@ -17,10 +17,10 @@ async fn speaking_http() -> TestServer {
 async fn an_entry_is_written_read_listed_and_removed() {
     let bench = speaking_http().await;
     bench.put("/v1/config", SPLITTER).await.is(200, "true");
-    let one = bench.get("/v1/config/service-splitter/web").await;
-    let index = one.index();
+    let entry = bench.get("/v1/config/service-splitter/web").await;
+    let index = entry.index();
     assert_eq!(
-        one.json(),
+        entry.json(),
         json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 100}],
                "CreateIndex": index, "ModifyIndex": index})
     );
@@ -38,7 +38,7 @@ async fn an_entry_is_written_read_listed_and_removed() {
         .await
         .is(200, "true");
     let list = bench.get("/v1/config/service-splitter").await;
-    assert_eq!(list.json(), json!([one.json()]));
+    assert_eq!(list.json(), json!([entry.json()]));
     assert_eq!(
         bench
             .get("/v1/config/")

@@ -25,9 +25,9 @@ async fn coordinates_are_updated_and_shown() {
     let all = bench.get("/v1/coordinate/nodes").await;
     let expected = |node: &str, x: f64| json!({"Node": node, "Segment": "", "Coord": {"Vec": [x, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0], "Error": 0.5, "Adjustment": 0.0, "Height": 0.0}});
     assert_eq!(all.json(), json!([expected("a", 0.2), expected("b", 0.1)]));
-    let one = bench.get("/v1/coordinate/node/B").await;
-    assert_eq!(one.json(), json!([expected("b", 0.1)]));
-    assert_eq!(one.index(), all.index());
+    let single = bench.get("/v1/coordinate/node/B").await;
+    assert_eq!(single.json(), json!([expected("b", 0.1)]));
+    assert_eq!(single.index(), all.index());
     let unknown = bench.get("/v1/coordinate/node/zz").await;
     unknown.is(404, "");
     assert_eq!(unknown.index(), all.index());

@@ -18,7 +18,7 @@ async fn an_intention_is_managed_by_id() {
         .await
         .json();
     let path = format!("{PATH}/{}", made["ID"].as_str().unwrap());
-    let one = bench.get(&path).await.json();
+    let stored = bench.get(&path).await.json();
     for (field, value) in [
         ("ID", made["ID"].clone()),
         ("SourceNS", json!("default")),
@@ -29,9 +29,9 @@ async fn an_intention_is_managed_by_id() {
         ("Meta", json!({"owner": "me"})),
         ("Precedence", json!(9)),
     ] {
-        assert_eq!(one[field], value, "{field}");
+        assert_eq!(stored[field], value, "{field}");
     }
-    assert!(one["CreatedAt"].is_string(), "{one}");
+    assert!(stored["CreatedAt"].is_string(), "{stored}");
     let again = bench
         .send("POST", PATH, intention("web", "db", "deny"))
         .await;
@@ -48,7 +48,7 @@ async fn an_intention_is_managed_by_id() {
     assert_eq!(renamed.json(), made);
     let list = bench.get(PATH).await.json();
     assert_eq!(list[0]["SourceName"], "api");
-    assert_eq!(list[0]["CreatedAt"], one["CreatedAt"]);
+    assert_eq!(list[0]["CreatedAt"], stored["CreatedAt"]);
     assert_eq!(list.as_array().unwrap().len(), 1);
     // The intention is stored as a source in a config entry.
     let entry = bench.get("/v1/config/service-intentions/db").await.json();
@@ -74,10 +74,13 @@ async fn an_intention_is_managed_by_source_and_destination() {
         .put(&path, r#"{"Action": "deny"}"#)
         .await
         .is(200, "true");
-    let one = bench.get(&path).await.json();
-    assert_eq!((&one["Action"], &one["ID"]), (&json!("deny"), &Value::Null));
+    let stored = bench.get(&path).await.json();
+    assert_eq!(
+        (&stored["Action"], &stored["ID"]),
+        (&json!("deny"), &Value::Null)
+    );
     let list = bench.get(PATH).await;
-    assert_eq!(list.json(), json!([one]));
+    assert_eq!(list.json(), json!([stored]));
     let held = bench
         .get(&format!("{PATH}?filter=Action%20==%20allow"))
         .await;
@@ -118,12 +121,12 @@ async fn an_intention_that_was_read_can_be_sent_back() {
         .await
         .is(200, "true");
     let path = format!("{PATH}/exact?source=web&destination=db");
-    let mut one = bench.get(&path).await.json();
-    assert_eq!(one["Meta"]["Owner"], "me");
-    bench.put(&path, one.to_string()).await.is(200, "true");
-    assert_eq!(bench.get(&path).await.json()["Meta"], one["Meta"]);
-    one["Meta"]["Owner"] = json!("you");
-    assert_eq!(bench.put(&path, one.to_string()).await.status, 500);
+    let mut stored = bench.get(&path).await.json();
+    assert_eq!(stored["Meta"]["Owner"], "me");
+    bench.put(&path, stored.to_string()).await.is(200, "true");
+    assert_eq!(bench.get(&path).await.json()["Meta"], stored["Meta"]);
+    stored["Meta"]["Owner"] = json!("you");
+    assert_eq!(bench.put(&path, stored.to_string()).await.status, 500);
 }
 
 #[tokio::test]
@@ -159,7 +162,7 @@ async fn the_most_specific_intention_decides() {
     let found = found.json();
     let ranks = |name: &str| {
         let all = found[name].as_array().unwrap().iter();
-        all.map(|one| one["Precedence"].as_i64().unwrap())
+        all.map(|intention| intention["Precedence"].as_i64().unwrap())
             .collect::<Vec<_>>()
     };
     assert_eq!((ranks("db"), ranks("x")), (vec![9, 8, 6, 5], vec![6, 5]));

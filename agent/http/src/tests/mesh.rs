@@ -444,10 +444,10 @@ async fn the_agent_shows_a_gateway_with_proxy_defaults() {
         .put("/v1/agent/service/register", gateway)
         .await
         .is(200, "");
-    let one = bench.get("/v1/agent/service/edge").await.json();
-    assert_eq!(one["Proxy"]["Config"]["protocol"], "http");
+    let single = bench.get("/v1/agent/service/edge").await.json();
+    assert_eq!(single["Proxy"]["Config"]["protocol"], "http");
     let all = bench.get("/v1/agent/services").await.json();
-    assert_eq!(all["edge"]["Proxy"], one["Proxy"]);
+    assert_eq!(all["edge"]["Proxy"], single["Proxy"]);
 }
 
 #[tokio::test(start_paused = true)]

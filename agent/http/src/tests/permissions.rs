@@ -172,7 +172,7 @@ async fn intention_match_needs_read_access_only_to_the_named_service() {
         let path = format!("/v1/connect/intentions/match?by={by}&name=web");
         let found = bench.get(&path).await.json();
         let found = found["web"].as_array().unwrap().iter();
-        let names: Value = found.map(|one| one[other].clone()).collect();
+        let names: Value = found.map(|intention| intention[other].clone()).collect();
         assert_eq!(names, wanted, "{by}");
     }
 }

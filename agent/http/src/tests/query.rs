@@ -70,9 +70,9 @@ async fn unset_prepared_query_fields_are_null() {
         "DNS": {"TTL": ""},
         "CreateIndex": 2, "ModifyIndex": 2,
     });
-    let one = bench.get(&format!("/v1/query/{id}")).await.json();
-    assert_eq!(one, json!([wanted]));
-    assert_eq!(bench.get("/v1/query").await.json(), one);
+    let stored = bench.get(&format!("/v1/query/{id}")).await.json();
+    assert_eq!(stored, json!([wanted]));
+    assert_eq!(bench.get("/v1/query").await.json(), stored);
 }
 
 #[tokio::test]

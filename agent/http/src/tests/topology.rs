@@ -205,10 +205,10 @@ async fn gateway_intentions_are_listed_once() {
         .json();
     let found = found.as_array().unwrap().iter();
     let ends: Vec<_> = found
-        .map(|one| {
+        .map(|intention| {
             (
-                one["SourceName"].as_str().unwrap(),
-                one["DestinationName"].as_str().unwrap(),
+                intention["SourceName"].as_str().unwrap(),
+                intention["DestinationName"].as_str().unwrap(),
             )
         })
         .collect();

@@ -51,19 +51,19 @@ async fn nodes_are_shown_with_services_and_checks() {
         .map(|n| &n["Node"])
         .collect();
     assert_eq!(named, ["one", "three"]);
-    let one = &nodes[0];
+    let first = &nodes[0];
     assert_eq!(
-        (&one["ID"], &one["Address"]),
+        (&first["ID"], &first["Address"]),
         (&json!(""), &json!("10.0.0.3"))
     );
-    assert_eq!(one["Services"][0]["ID"], "web");
-    assert_eq!(one["Services"][1]["Kind"], "connect-proxy");
-    let checks = one["Checks"].as_array().unwrap();
+    assert_eq!(first["Services"][0]["ID"], "web");
+    assert_eq!(first["Services"][1]["Kind"], "connect-proxy");
+    let checks = first["Checks"].as_array().unwrap();
     let checks: Vec<_> = checks.iter().map(|check| &check["CheckID"]).collect();
     assert_eq!(checks, ["alive", "web", "web-proxy"]);
     // The single-node endpoint returns the same data, and ignores the name's case.
     let alone = bench.get("/v1/internal/ui/node/ONE").await;
-    assert_eq!(alone.json(), *one);
+    assert_eq!(alone.json(), *first);
     bench.get("/v1/internal/ui/node/two").await.is(404, "");
     bench
         .get("/v1/internal/ui/node/")
@@ -225,7 +225,7 @@ async fn gateways_count_their_services() {
         let services = services.as_array().unwrap();
         services
             .iter()
-            .find(|one| one["Name"] == name)
+            .find(|service| service["Name"] == name)
             .cloned()
             .unwrap()
     };
@@ -431,7 +431,7 @@ async fn proxies_without_a_mode_inherit_it_from_config_entries() {
     }
     let services = bench.get("/v1/internal/ui/services").await.json();
     let services = services.as_array().unwrap().iter();
-    let transparent = services.filter(|one| one["TransparentProxy"] == true);
-    let names: Vec<_> = transparent.map(|one| &one["Name"]).collect();
+    let transparent = services.filter(|service| service["TransparentProxy"] == true);
+    let names: Vec<_> = transparent.map(|service| &service["Name"]).collect();
     assert_eq!(names, ["web"]);
 }

@@ -40,7 +40,9 @@ impl View {
 }
 
 pub(super) fn list<A: Api>(server: &Server<A>, request: &Request) -> Response {
-    let all = TEMPLATES.iter().map(|one| (one.name, View::of(one)));
+    let all = TEMPLATES
+        .iter()
+        .map(|template| (template.name, View::of(template)));
     server.json(&request.params, &all.collect::<BTreeMap<_, _>>())
 }
 

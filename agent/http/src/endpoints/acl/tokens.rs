@@ -321,7 +321,8 @@ pub(super) async fn create<A: Api>(
     }
 
     let mut token = sent.into_token(server, end).await?;
-    (token.accessor, token.created_ms) = (accessor, now_ms);
+    token.accessor = accessor;
+    token.created_ms = now_ms;
     if token.secret.is_empty() {
         token.secret = server.random().uuid().to_string();
     }

@@ -98,7 +98,9 @@ fn show<A: Api>(
     let response = match &answer {
         Answer::Services(services) => server.json(&params, services),
         Answer::ServiceNodes(instances) => {
-            let instances = instances.iter().map(|one| (&*one.node, &*one.service));
+            let instances = instances
+                .iter()
+                .map(|instance| (&*instance.node, &*instance.service));
             server.compact_json(&params, &selection.names(instances))
         }
         _ => return Box::pin(ready(Err(unexpected()))),

@@ -111,7 +111,10 @@ impl CentralConfig {
 
     /// The service with these entries merged into its proxy.
     pub(super) fn merged(&self, service: &Arc<Service>) -> Arc<Service> {
-        let Some(mut proxy) = proxy_of(service).filter(|_| !self.entries.is_empty()) else {
+        if self.entries.is_empty() {
+            return service.clone();
+        }
+        let Some(mut proxy) = proxy_of(service) else {
             return service.clone();
         };
         self.merge(service, &mut proxy);

@@ -141,8 +141,8 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
 
 fn summaries_of_nodes(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSummary> {
     let instances = nodes.iter().flat_map(instances);
-    let instances =
-        instances.filter(|one| filter.matches_all() || filter.matches(&HealthView::of(one)));
+    let instances = instances
+        .filter(|instance| filter.matches_all() || filter.matches(&HealthView::of(instance)));
     let instances: Vec<_> = instances.collect();
     let all = summaries(instances.iter()).into_values();
     all.map(|summary| Arc::new(summary.into_owned())).collect()
@@ -154,8 +154,10 @@ fn whole_summaries(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSumma
     let mut all = summaries(instances.iter());
     if !filter.matches_all() {
         let matching = instances.iter();
-        let matching = matching.filter(|one| filter.matches(&HealthView::of(one)));
-        let names: BTreeSet<&str> = matching.map(|one| one.service.service.as_str()).collect();
+        let matching = matching.filter(|instance| filter.matches(&HealthView::of(instance)));
+        let names: BTreeSet<&str> = matching
+            .map(|instance| instance.service.service.as_str())
+            .collect();
         all.retain(|name, _| names.contains(name));
     }
     let all = all.into_values();
@@ -194,7 +196,7 @@ async fn with_gateways<A: Api>(
     params: &Params,
     mut services: Vec<SharedSummary>,
 ) -> Result<Response, Error> {
-    services.sort_by(|one, other| one.name.cmp(&other.name));
+    services.sort_by(|a, b| a.name.cmp(&b.name));
 
     let mut behind_gateway = BTreeSet::new();
     for summary in &mut services {
@@ -210,7 +212,7 @@ async fn with_gateways<A: Api>(
         Arc::make_mut(summary)
             .gateway_config
             .associated_service_count = linked.len();
-        behind_gateway.extend(linked.into_iter().map(|one| one.service));
+        behind_gateway.extend(linked.into_iter().map(|link| link.service));
     }
 
     let with_health = params.has("health");

@@ -77,7 +77,8 @@ fn check_yaml(text: &str) -> Result<(), SyntaxError> {
             continue;
         }
         if let Some(Some(mapping)) = open.last_mut() {
-            if let (Event::Scalar(key, ..), false) = (&event, mapping.expects_value)
+            if !mapping.expects_value
+                && let Event::Scalar(key, ..) = &event
                 && key != "<<"
                 && !mapping.keys.insert(key.to_string())
             {

@@ -176,7 +176,9 @@ fn show_gateway_services<A: Api>(
         Answer::Graph(GraphAnswer::Gateway(found)) => {
             let datacenter = server.datacenter();
             let domains = &server.settings().dns_domains;
-            let shown = found.iter().map(|one| behind(one, datacenter, domains));
+            let shown = found
+                .iter()
+                .map(|backend| behind(backend, datacenter, domains));
             Ok(headers.add_to(server.json(&params, &shown.collect::<Vec<_>>())))
         }
         _ => Err(unexpected()),
@@ -184,13 +186,13 @@ fn show_gateway_services<A: Api>(
     Box::pin(ready(shown))
 }
 
-fn behind<'a>(one: &'a GatewayBackend, datacenter: &str, domains: &[String]) -> Summary<'a> {
-    let mut summary = Summary::of(&one.service);
-    for instance in &one.instances {
+fn behind<'a>(backend: &'a GatewayBackend, datacenter: &str, domains: &[String]) -> Summary<'a> {
+    let mut summary = Summary::of(&backend.service);
+    for instance in &backend.instances {
         summary.add(instance);
     }
     let known = &mut summary.gateway_config.addresses;
-    for said in &one.said {
+    for said in &backend.said {
         for address in addresses(said, datacenter, domains) {
             if !known.contains(&address) {
                 known.push(address);

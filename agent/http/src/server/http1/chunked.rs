@@ -161,22 +161,23 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn it_does_not_matter_how_a_body_is_cut(cuts in proptest::collection::vec(0..WIRE.len(), 0..8)) {
-            let mut cuts = cuts;
-            cuts.sort_unstable();
-            let (mut pieces, mut from) = (Vec::new(), 0);
-            for cut in cuts.into_iter().chain([WIRE.len()]) {
-                pieces.push(&WIRE[from..cut]);
-                from = cut;
+            #[test]
+            fn decoding_does_not_depend_on_split_points(cuts in proptest::collection::vec(0..WIRE.len(), 0..8)) {
+                let mut cuts = cuts;
+                cuts.sort_unstable();
+    let mut pieces = Vec::new();
+    let mut from = 0;
+                for cut in cuts.into_iter().chain([WIRE.len()]) {
+                    pieces.push(&WIRE[from..cut]);
+                    from = cut;
+                }
+                let (body, over, rest) = decode(&pieces).unwrap();
+                prop_assert_eq!((body.as_slice(), over, rest.len()), (b"abc0123456789".as_slice(), true, 0));
             }
-            let (body, over, rest) = decode(&pieces).unwrap();
-            prop_assert_eq!((body.as_slice(), over, rest.len()), (b"abc0123456789".as_slice(), true, 0));
-        }
 
-        #[test]
-        fn garbage_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
-            let _ = decode(&[&bytes]);
+            #[test]
+            fn garbage_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
+                let _ = decode(&[&bytes]);
+            }
         }
-    }
 }
