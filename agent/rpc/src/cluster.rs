@@ -20,11 +20,11 @@ pub struct RaftServer {
     pub node: String,
     /// Server RPC address.
     pub address: SocketAddr,
-    /// Whether it is the leader.
+    /// Whether the server is the leader.
     pub leader: bool,
-    /// Whether it is a voter.
+    /// Whether the server is a voter.
     pub voter: bool,
-    /// Last log index that the leader knows to be on it.
+    /// Last log index that the leader knows the server to have.
     pub last_index: u64,
 }
 
@@ -50,17 +50,17 @@ pub struct ServerHealth {
     pub member_status: String,
     /// Consul version that the server reports in its `build` tag.
     pub version: String,
-    /// Whether it is the leader.
+    /// Whether the server is the leader.
     pub leader: bool,
-    /// Time since it last answered the leader; zero for the leader, `None` before its first answer.
+    /// Time since the server last answered the leader; zero for the leader, `None` before its first answer.
     pub last_contact: Option<Duration>,
-    /// Term of its last log entry, as far as the leader knows.
+    /// Term of the server's last log entry, as far as the leader knows.
     pub last_term: u64,
-    /// Index of its last log entry, as far as the leader knows.
+    /// Index of the server's last log entry, as far as the leader knows.
     pub last_index: u64,
-    /// Whether it is healthy.
+    /// Whether the server is healthy.
     pub healthy: bool,
-    /// Whether it is a voter.
+    /// Whether the server is a voter.
     pub voter: bool,
     /// Time of the last change of `healthy`, in milliseconds since the Unix epoch.
     pub stable_since_ms: u64,
@@ -71,31 +71,31 @@ pub struct ServerHealth {
 pub struct ClusterHealth {
     /// The servers, sorted by name.
     pub servers: Vec<ServerHealth>,
-    /// Whether all are healthy.
+    /// Whether all servers are healthy.
     pub healthy: bool,
     /// How many healthy voters may fail before the quorum is lost.
     pub failure_tolerance: usize,
 }
 
-/// What one server says about itself, also without a leader.
+/// The status that a server reports about itself, even without a leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerStatus {
     /// Consul node id.
     pub id: Uuid,
-    /// Whether it leads a quorum, or hears from a leader that does.
+    /// Whether the server is a leader with a quorum, or is in contact with one.
     pub has_leader: bool,
-    /// Term of its last log entry.
+    /// Term of the server's last log entry.
     pub last_term: u64,
-    /// Index of its last log entry; 0 if it has no Raft data.
+    /// Index of the server's last log entry; 0 if it has no Raft data.
     pub last_index: u64,
-    /// The health of the catalog in its state, if that was asked for.
+    /// The health of the catalog in the server's state, if requested.
     pub catalog: Option<CatalogHealth>,
 }
 
 /// A datacenter and the network coordinates of its servers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Datacenter {
-    /// Its name.
+    /// Name of the datacenter.
     pub name: String,
     /// Coordinates of its servers in the WAN pool, by node name, as far as they are known.
     pub places: Vec<(String, Coordinate)>,

@@ -91,7 +91,7 @@ pub enum Error {
     #[error("{}", ACL_DISABLED)]
     #[serde(skip)]
     AclDisabled,
-    /// The CA signs no certificate now, whatever the request is.
+    /// The CA currently cannot sign any certificate.
     #[error("{0}")]
     #[serde(skip)]
     CaUnavailable(&'static agent_ca::Error),
@@ -179,14 +179,14 @@ impl Error {
         matches!(self, Self::Denied(why) if why.kind == DenialKind::UnknownAuthMethod)
     }
 
-    /// The error of a login whose bearer token proves no identity.
+    /// The error of a login whose bearer token the auth method rejected.
     pub fn bearer_rejected(method: &str, why: &str) -> Self {
         Self::Denied(
             format!("{PERMISSION_DENIED}: auth method {method:?}{BEARER_REJECTED}{why}").into(),
         )
     }
 
-    /// Whether the bearer token of a login proves no identity.
+    /// Whether the auth method rejected the bearer token of a login.
     pub fn is_bearer_rejected(&self) -> bool {
         matches!(self, Self::Denied(why) if why.kind == DenialKind::BearerRejected)
     }

@@ -1,5 +1,5 @@
-//! The formats and features that this program understands, and those that a cluster uses. The operator compares both
-//! before it gives the servers another program.
+//! The formats and features that this binary understands, and those that a cluster uses. The operator compares both before it
+//! moves the servers to another binary.
 
 use agent_raft::transport;
 use agent_state::{Feature, Store};
@@ -24,12 +24,12 @@ fn with_features(features: impl Iterator<Item = Feature>) -> Formats {
         .collect()
 }
 
-/// What this program understands.
+/// The formats and features that this binary understands.
 pub fn understood() -> Formats {
     with_features(Feature::all())
 }
 
-/// What a program has to understand to take the place of this server.
+/// The formats and features that a binary must understand to replace this server.
 pub fn in_use(store: &Store) -> Formats {
     with_features(used_features(store))
 }

@@ -53,17 +53,18 @@ use agent_types::coordinate::Coordinate;
 /// support.
 pub const VERSION: u8 = 1;
 
-/// Size above which the response to a read is decoded on the pool.
+/// Size above which the response to a read is decoded on the thread pool.
 const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// A byte after a request, for the receiver's limits. A release ignores those that it does not know.
+/// An optional byte after a request, which tells the receiver how to apply its limits. Releases ignore marks that they do not
+/// know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
     /// A server of the receiver's datacenter has counted the request, and applied the limits of clients. Since 0.4.0.
     Counted = 1,
-    /// The request is the sending agent's own, and no rate limit applies. Since 0.5.0.
+    /// The sending agent makes the request for itself, so no rate limit applies. Since 0.5.0.
     Unlimited = 2,
-    /// Both. Since 0.5.0.
+    /// Both `Counted` and `Unlimited`. Since 0.5.0.
     CountedUnlimited = 3,
 }
 
@@ -76,7 +77,7 @@ pub enum Request {
     Read(Query, ReadOptions),
     /// Returns the addresses of the leader and the voters.
     Peers,
-    /// Returns the Raft configuration as this server knows it; with `true` only if it is the leader.
+    /// Returns the Raft configuration as this server knows it. With `true`, only the leader answers.
     RaftConfiguration(bool),
     /// Removes a server from the Raft configuration.
     RemovePeer(PeerRef),
@@ -155,20 +156,20 @@ pub enum Request {
     Logout,
     /// Returns the status of ACL replication. Answered by the leader, which replicates.
     ReplicationStatus,
-    /// A step of a login in a browser. Answered by the leader, which remembers the logins that have begun.
+    /// A step of a browser login. Answered by the leader, which keeps the state of pending logins.
     Oidc(Box<OidcRequest>),
     /// Compares the state of all servers. Answered by the leader.
     VerifyState,
-    /// A step of such a comparison, between servers.
+    /// A step of a state comparison, sent between servers.
     StateCheck {
         /// Raft id of the receiver: another server may have its address by now.
         to: RaftId,
         /// The step.
         request: StateRequest,
     },
-    /// What this server knows without a leader. Only for servers with the gossip tag `release`.
+    /// Returns this server's local status, which needs no leader. Only for servers with the gossip tag `release`.
     Status {
-        /// Whether to count the catalog. Only that needs a token, which a server without data cannot resolve.
+        /// Whether to include catalog counts. Only these need a token, which a server without data cannot resolve.
         catalog: bool,
     },
     /// Returns the status of the proxies.
@@ -180,26 +181,26 @@ pub enum Request {
     ReportProxies {
         /// Node name of the client.
         agent: String,
-        /// All of its proxies.
+        /// All proxies that the client serves.
         proxies: Vec<ProxyStatus>,
     },
-    /// Returns the requests of the last minute.
+    /// Returns statistics about the requests of the last minute.
     Traffic {
-        /// Whether the receiver adds those of the other servers.
+        /// Whether the receiver adds the statistics of the other servers.
         all_servers: bool,
     },
     /// Returns the size of the state and its quota. Answered by the leader.
     StateUsage {
-        /// Whether it has the largest parts, even if the state is far from its quota.
+        /// Whether to list the largest parts of the state, even if the state is far from its quota.
         is_detailed: bool,
     },
-    /// Returns the receiver's memory, for the quota.
+    /// Returns the receiver's memory limit, from which the quota is computed.
     ServerLimits,
-    /// Returns what keeps a secondary datacenter from replicating. Answered by a leader with the gossip tag `ft_primary`.
+    /// Returns the replication errors of a secondary datacenter. Answered by a leader with the gossip tag `ft_primary`.
     ReplicationProblems,
     /// Returns the servers that do not respond to Raft's messages. Answered by the leader.
     SilentServers,
-    /// Has all servers reread their files, and repair them. Answered by the leader.
+    /// Makes all servers verify their files and repair damaged ones. Answered by the leader.
     VerifyFiles,
     /// A blocking query on a list, which may be answered with [`Answer::Watched`]. It is always the outermost wrapper.
     Watch {
@@ -210,7 +211,7 @@ pub enum Request {
     },
     /// Returns the totals of requests and commits. Servers up to 0.6.0 refuse it.
     Activity {
-        /// Whether the receiver adds those of the other servers.
+        /// Whether the receiver adds the totals of the other servers.
         all_servers: bool,
     },
 }
@@ -220,7 +221,7 @@ pub enum Request {
 pub struct Promise {
     /// Id of the future cluster.
     pub cluster: Uuid,
-    /// Node id of the server that will form it.
+    /// Node id of the server that will form the cluster.
     pub initiator: Uuid,
     /// Number of servers that the initiator expects.
     pub expect: u32,
@@ -331,7 +332,7 @@ impl Request {
         )
     }
 
-    /// Whether it is a blocking query.
+    /// Whether this request is a blocking query.
     pub fn is_blocking(&self) -> bool {
         matches!(self, Self::Read(_, options) if options.min_index > 0)
     }
@@ -353,7 +354,7 @@ impl Request {
         }
     }
 
-    /// The secret ID of its token, or else the empty one, and the request in its wrappers.
+    /// Returns the secret ID of the request's token (empty if it has none), and the request without its wrappers.
     pub fn unwrapped(&self) -> (&str, &Self) {
         match self {
             Self::WithToken { token, request } => (&token.0, request.unwrapped().1),
@@ -362,7 +363,7 @@ impl Request {
         }
     }
 
-    /// The datacenter that it names in its wrappers.
+    /// The datacenter named by the request's wrappers, if any.
     pub fn datacenter(&self) -> Option<&str> {
         match self {
             Self::WithToken { request, .. } => request.datacenter(),
@@ -484,7 +485,7 @@ mod tests {
     use super::*;
     use agent_state::{Command, KvCommand, KvOp, KvWrite, Stamped};
 
-    /// Agents of that release send and expect these bytes.
+    /// Agents of release 0.1.0 send and expect these bytes.
     #[test]
     fn messages_have_the_form_of_release_0_1_0() {
         let write = KvWrite {

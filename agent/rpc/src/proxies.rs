@@ -6,39 +6,39 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// A proxy or gateway, and its xDS stream. What is not known is empty.
+/// A proxy or gateway, and its xDS stream. Fields that are not known are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProxyStatus {
-    /// The node on which it is registered.
+    /// The node on which the proxy is registered.
     pub node: String,
-    /// Its service ID.
+    /// The proxy's service ID.
     #[serde(rename = "ID")]
     pub id: String,
     /// `connect-proxy`, or the kind of a gateway.
     pub kind: String,
     /// The service of a sidecar, or the name of a gateway.
     pub service: String,
-    /// Whether it has the current configuration.
+    /// Whether the proxy has the current configuration.
     pub state: ProxyState,
-    /// Why it is in that state, if more is known.
+    /// Why the proxy is in that state, if known.
     pub reason: String,
-    /// The node name of the agent that serves it, or did so last.
+    /// Node name of the agent that serves the proxy, or that served it last.
     pub agent: String,
-    /// When its stream began, or when the last one ended.
+    /// When the proxy's stream began, or when its last stream ended.
     pub since: Option<Timestamp>,
     /// The version of Envoy.
     pub envoy_version: String,
-    /// The end of the first of its certificates from the mesh's CA.
+    /// The earliest expiry among the proxy's certificates from the mesh CA.
     pub certificate_expires_at: Option<Timestamp>,
-    /// The last resource that it has rejected on this stream.
+    /// The last resource that the proxy has rejected on this stream.
     pub last_rejection: Option<ProxyRejection>,
-    /// What its token cannot read, each with the permission.
+    /// The resources that the proxy's token cannot read, each with the missing permission.
     pub missing_permissions: Vec<String>,
-    /// The accessor ID of its token, if it lacks a permission.
+    /// The accessor ID of the proxy's token, if the token lacks a permission.
     #[serde(rename = "AccessorID")]
     pub accessor_id: Option<Uuid>,
-    /// When its agent has reported this.
+    /// When the proxy's agent reported this status.
     pub reported_at: Option<Timestamp>,
 }
 
@@ -46,20 +46,20 @@ pub struct ProxyStatus {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProxyState {
-    /// Its token is unknown, or may not write its service.
+    /// The proxy's token is unknown, or lacks write permission for its service.
     Refused,
-    /// It has no stream, although it had one, or its checks pass.
+    /// The proxy has no stream, although it had one before or its checks pass.
     Disconnected,
-    /// It has rejected a part of its current configuration.
+    /// The proxy has rejected a part of its current configuration.
     Rejecting,
-    /// It has not acknowledged its current configuration, or its agent cannot read that.
+    /// The proxy has not acknowledged its current configuration, or its agent cannot read that configuration.
     Behind,
-    /// It has had no stream since its agent started.
+    /// The proxy has had no stream since its agent started.
     NeverConnected,
-    /// The agent that would know has not reported.
+    /// The proxy's agent has not reported its status.
     #[default]
     Unknown,
-    /// It has acknowledged its current configuration.
+    /// The proxy has acknowledged its current configuration.
     InSync,
 }
 
@@ -67,9 +67,9 @@ pub enum ProxyState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProxyRejection {
-    /// When.
+    /// When Envoy rejected the resource.
     pub at: Timestamp,
-    /// Its type and name.
+    /// Type and name of the resource.
     pub resource: String,
     /// Envoy's explanation.
     pub message: String,
@@ -80,7 +80,7 @@ pub struct ProxyRejection {
 pub struct ProxyList {
     /// The proxies.
     pub proxies: Vec<ProxyStatus>,
-    /// Whether ACLs have removed others.
+    /// Whether ACLs filtered proxies out of the list.
     pub is_filtered: bool,
 }
 
@@ -106,12 +106,12 @@ impl fmt::Display for ProxyState {
 }
 
 impl ProxyStatus {
-    /// Whether its stream has ended. One that never had a stream may not use xDS at all, like HAProxy.
+    /// Whether the proxy had a stream that has ended. A proxy that never had a stream may not use xDS at all, like HAProxy.
     pub fn has_lost_stream(&self) -> bool {
         self.state == ProxyState::Disconnected && self.since.is_some()
     }
 
-    /// Whether its token is refused, or cannot read something that it needs.
+    /// Whether the proxy's token is refused, or cannot read a resource that the proxy needs.
     pub fn lacks_permission(&self) -> bool {
         self.state == ProxyState::Refused || !self.missing_permissions.is_empty()
     }

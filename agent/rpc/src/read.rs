@@ -25,7 +25,7 @@ pub struct ReadOptions {
     pub consistency: Consistency,
     /// Answer only once the result's index is above this one; 0 answers at once.
     pub min_index: u64,
-    /// Longest time to wait for `min_index`, jitter included. The caller applies Consul's defaults and bounds.
+    /// Maximum time to wait for `min_index`, jitter included. The caller applies Consul's defaults and bounds.
     pub wait: Duration,
     /// With [`Consistency::Stale`]: ask the leader instead when the server's last contact with it is older than this.
     pub max_stale: Option<Duration>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 
-/// The current problem of each kind of data that has one.
+/// The current replication problems, by kind of data.
 pub type ReplicationProblems = BTreeMap<Replicated, ReplicationProblem>;
 
 /// Data that is replicated from the primary datacenter. Append only.
@@ -22,7 +22,7 @@ pub enum Replicated {
 }
 
 impl Replicated {
-    /// Its name in messages.
+    /// The name of this kind of data in messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::ConfigEntries => "config entries",

@@ -1,4 +1,4 @@
-//! What servers exchange to compare their state.
+//! Messages that servers exchange to compare their state.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,8 +15,8 @@ pub enum StateRequest {
     Hash(u64),
     /// Returns the receiver's [`Findings`].
     Findings,
-    /// As [`StateRequest::Findings`], and tells the receiver to fetch those of the leader. It does not carry them,
-    /// because any agent can send a request.
+    /// Like [`StateRequest::Findings`], and also tells the receiver to fetch the leader's findings. The request does not carry
+    /// the findings itself, because any agent can send a request.
     Finished,
     /// Rereads the receiver's files, and repairs them. Since 0.7.0.
     VerifyFiles,
@@ -67,27 +67,27 @@ pub struct ServerState {
     pub node: String,
     /// Server RPC address.
     pub address: SocketAddr,
-    /// The hash of its whole state, in hexadecimal; empty if it gave none.
+    /// The hash of the server's whole state, in hexadecimal; empty if the server returned none.
     pub hash: String,
-    /// How it compares with the others.
+    /// How the server's state compares with that of the others.
     pub verdict: Verdict,
 }
 
 /// How the state of a server compares with the others. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It is that of the majority of the compared servers.
+    /// The state matches that of the majority of the compared servers.
     Agrees,
-    /// It differs from that of the majority, in these tables.
+    /// The state differs from that of the majority, in these tables.
     Differs(Vec<String>),
     /// The compared servers differ in these tables, and no state has a majority.
     NoMajority(Vec<String>),
-    /// It was not compared, with the reason.
+    /// The state was not compared, for this reason.
     NotCompared(String),
 }
 
 impl Verdict {
-    /// What to do about this verdict on the server `node`; `None` if it is no difference.
+    /// The remedy for this verdict on the server `node`; `None` if the verdict reports no difference.
     pub fn remedy(&self, node: &str) -> Option<String> {
         match self {
             Self::Agrees | Self::NotCompared(_) => None,

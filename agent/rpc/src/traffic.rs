@@ -1,7 +1,8 @@
 //! Counts the requests of the last minute by token, address, route, key prefix and service.
 //!
-//! The first requests of each second are all counted. Of the later ones a shrinking share is, each with the weight of those
-//! that it stands for. So a flood costs an atomic addition for most of its requests. Each table keeps its busiest names.
+//! The first requests of each second are all counted. Later ones are sampled at a decreasing rate, and each sample is weighted by
+//! the number of requests that it represents. So in a flood, most requests cost only an atomic addition. Each table keeps its
+//! busiest names.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -13,17 +14,17 @@ use tokio::time::Instant;
 
 use crate::{TrafficCounts, TrafficReport, TrafficRow};
 
-/// Requests of a second that are all counted.
+/// Number of requests per second that are counted exactly, before sampling starts.
 const EXACT_PER_SECOND: u64 = 256;
 
-/// A report covers the current slice of time, and so many before it.
+/// Length of a time slice. A report covers the current slice and `FULL_SLICES` slices before it.
 const SLICE_SECONDS: u64 = 10;
 const FULL_SLICES: u64 = 6;
 
 /// Number of names at which a table of a slice drops its quieter half.
 const NAMES_MAX: usize = 256;
 
-/// Longest name in bytes. Longer ones are cut.
+/// Maximum length of a name in bytes. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 128;
 
 /// A value for each list of a [`TrafficReport`], in their order.
@@ -40,7 +41,7 @@ pub struct Traffic {
 
 #[derive(Default)]
 struct Counts {
-    /// With their numbers, the oldest first.
+    /// The time slices with their numbers, oldest first.
     slices: VecDeque<(u64, Tables)>,
     waiting: Tables,
     /// All completed requests.
@@ -63,7 +64,7 @@ pub struct Sample {
     traffic: Arc<Traffic>,
     weight: u64,
     started: Instant,
-    /// The first one is the secret ID of the token.
+    /// The request's name in each list. The first is the secret ID of the token.
     names: PerList<Option<Box<str>>>,
     is_waiting: bool,
     /// Whether the request writes.
@@ -84,17 +85,17 @@ impl Traffic {
         })
     }
 
-    /// Notes the arrival of a request, and returns a sample if it is among those that are counted.
+    /// Records the arrival of a request, and returns a sample if the request is selected for counting.
     pub fn sample(self: &Arc<Self>, now: Instant) -> Option<Box<Sample>> {
         let second = self.second(now);
         let mut arrival = self.arrivals.fetch_add(1, Ordering::Relaxed);
         if arrival >> 32 < second {
-            // Another thread may do the same. Then a few more requests are counted, each with its right weight.
+            // Another thread may reset the counter too. Then a few more requests are sampled, each with its correct weight.
             arrival = second << 32;
             self.arrivals.store(arrival + 1, Ordering::Relaxed);
         }
         let weight = ((arrival & u64::from(u32::MAX)) / EXACT_PER_SECOND + 1).next_power_of_two();
-        // Not each nth request, because clients that take turns would be counted always or never.
+        // Sample by hash instead of every nth request, or clients that alternate would be counted always or never.
         let mixed = arrival.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mixed = (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32;
         (mixed & (weight - 1) == 0).then(|| {
@@ -111,7 +112,7 @@ impl Traffic {
         })
     }
 
-    /// The counts. Tokens are named by their secret IDs, which the caller must replace.
+    /// Returns the current counts. Tokens are named by their secret IDs, which the caller must replace.
     pub fn report(&self, now: Instant) -> TrafficReport {
         let second = self.second(now);
         let first = (second / SLICE_SECONDS).saturating_sub(FULL_SLICES);
@@ -145,7 +146,7 @@ impl Traffic {
     }
 
     fn lock(&self) -> MutexGuard<'_, Counts> {
-        // After a panic, at worst one request is missing.
+        // Ignore poisoning: after a panic, at worst one request is missing.
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -156,7 +157,7 @@ impl Sample {
         self.names[0] = Some(cut(secret));
     }
 
-    /// Sets all other names. `address` is `None` for a Unix socket.
+    /// Sets the request's address, route and subject. `address` is `None` for a Unix socket.
     pub fn describe(&mut self, address: Option<IpAddr>, route: String, subject: Subject<'_>) {
         (self.names[1], self.names[2]) = (Some(name_of(address)), Some(route.into()));
         match subject {
@@ -166,7 +167,7 @@ impl Sample {
         }
     }
 
-    /// Counts it as a blocking query from now on. Its names must be set.
+    /// Counts the request as a waiting blocking query from now on. Its names must already be set.
     pub fn wait(&mut self) {
         self.is_waiting = true;
         let mut counts = self.traffic.lock();
@@ -191,6 +192,7 @@ impl Drop for Sample {
             microseconds: weight * time * u64::from(!self.is_waiting),
             waiting: 0,
         };
+
         let number = self.traffic.second(now) / SLICE_SECONDS;
         let Counts {
             slices,
@@ -203,6 +205,7 @@ impl Drop for Sample {
             slices.push_back((number, Tables::default()));
         }
         let (_, tables) = slices.back_mut().expect("one was added");
+
         for ((table, waiting), name) in tables.iter_mut().zip(waiting).zip(&mut self.names) {
             let Some(name) = name.take() else { continue };
             if let Some(counts) = waiting.get_mut(&name).filter(|_| self.is_waiting) {
@@ -223,7 +226,7 @@ impl Drop for Sample {
 
 fn name_of(address: Option<IpAddr>) -> Box<str> {
     match address.map(|ip| ip.to_canonical()) {
-        // `Display` takes a tenth of the instructions of a stale read.
+        // Formatted by hand, because `Display` would take a tenth of the instructions of a stale read.
         Some(IpAddr::V4(ip)) => {
             let mut text = String::with_capacity(".255".len() * 4);
             for octet in ip.octets() {
@@ -237,7 +240,7 @@ fn name_of(address: Option<IpAddr>) -> Box<str> {
     }
 }
 
-/// The first two folders of a key, or the first one if the second looks like an ID.
+/// The first two path segments of a key, or only the first if the second looks like an ID.
 fn prefix_of(key: &str) -> &str {
     let mut ends = key.match_indices('/').map(|(at, _)| at + 1);
     match (ends.next(), ends.next()) {

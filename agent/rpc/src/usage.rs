@@ -1,4 +1,4 @@
-//! Who uses the cluster, and what fills its state: as agents exchange it, and as the API shows it.
+//! Traffic and state size reports, as agents exchange them and as the API shows them.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use agent_state::StatePart;
 use agent_types::size;
 
-/// The share of the quota in percent from which there are warnings.
+/// Percentage of the quota at which warnings start.
 const NEAR_PERCENT: u64 = 75;
 
 /// The size of the state, and its quota. Sizes are estimates of memory.
@@ -16,9 +16,9 @@ const NEAR_PERCENT: u64 = 75;
 pub struct StateUsage {
     /// The sum of `tables`.
     pub bytes: u64,
-    /// `None` if none is set, and no server knows its memory.
+    /// The quota. `None` if none is set, and no server knows its memory limit.
     pub quota_bytes: Option<u64>,
-    /// Whether writes are refused above it.
+    /// Whether writes are refused above the quota.
     pub is_enforced: bool,
     /// The memory that each server may use, by node name.
     pub server_memory: BTreeMap<String, u64>,
@@ -26,26 +26,26 @@ pub struct StateUsage {
     pub tables: BTreeMap<String, u64>,
     /// The largest prefixes of keys that the token may read.
     pub prefixes: Vec<StatePart>,
-    /// The same for services.
+    /// The largest services that the token may read.
     pub services: Vec<StatePart>,
-    /// The time to which [`StatePart::added_bytes`] refers.
+    /// The time window to which [`StatePart::added_bytes`] refers.
     pub added_within_seconds: u64,
-    /// How long the history keeps a change. `None` if it is off.
+    /// How long the history keeps a change. `None` if the history is disabled.
     pub history_seconds: Option<u64>,
     /// The number of tokens and addresses that have a limit.
     pub limited_clients: usize,
 }
 
-/// What the leader needs to know of each server.
+/// The limits and settings that each server reports to the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerLimits {
-    /// The memory that it may use, if it knows.
+    /// The memory that the server may use, if known.
     pub memory_bytes: Option<u64>,
-    /// Whether its configuration enables the history.
+    /// Whether the server's configuration enables the history.
     pub has_history: bool,
 }
 
-/// What a server has done since it started. The difference between two readings gives rates.
+/// A server's counters since it started. The difference between two readings gives rates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServerActivity {
@@ -55,9 +55,9 @@ pub struct ServerActivity {
     pub uptime_milliseconds: u64,
     /// Completed requests, counted as for a [`TrafficReport`].
     pub requests: u64,
-    /// Writes that it has committed as the leader.
+    /// Writes that the server has committed as the leader.
     pub commits: u64,
-    /// The sum of their commit times.
+    /// The sum of the commit times of these writes.
     pub commit_microseconds: u64,
 }
 
@@ -65,7 +65,7 @@ pub struct ServerActivity {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TrafficReport {
-    /// The time that it covers.
+    /// The time span that the report covers.
     pub seconds: u64,
     /// By accessor ID. Empty without ACLs.
     pub tokens: Vec<TrafficRow>,
@@ -81,33 +81,33 @@ pub struct TrafficReport {
     pub silent_servers: Vec<String>,
 }
 
-/// The requests that have something in common.
+/// One row of a report: the requests with the same token, address, route, key prefix or service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TrafficRow {
-    /// What they have in common. In parentheses if it cannot be shown.
+    /// The token, address, route, key prefix or service. In parentheses if it is a placeholder for a name that cannot be shown.
     pub name: String,
     /// The description of a token, or the node with an address.
     pub description: String,
-    /// Their numbers.
+    /// The counters of these requests.
     pub counts: TrafficCounts,
 }
 
-/// Numbers about requests.
+/// Counters for a group of requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TrafficCounts {
     /// Requests that have ended.
     pub requests: u64,
-    /// Those among them that were writes.
+    /// Completed requests that were writes.
     pub writes: u64,
-    /// Those that a limit for their token or address has refused.
+    /// Requests that were refused by a limit for their token or address.
     pub refused: u64,
-    /// Bytes of their bodies and responses.
+    /// Total bytes of request bodies and responses.
     pub bytes: u64,
-    /// Time until their responses were sent, without that of blocking queries.
+    /// Total response time, excluding blocking queries.
     pub microseconds: u64,
-    /// Blocking queries that wait now.
+    /// Blocking queries that are currently waiting.
     pub waiting: u64,
 }
 
@@ -117,7 +117,7 @@ impl StateUsage {
         self.quota_bytes.is_some_and(|quota| self.bytes >= quota)
     }
 
-    /// Whether it is large enough for a warning.
+    /// Whether the state is close enough to its quota for a warning.
     pub fn is_near_quota(&self) -> bool {
         let near = |quota: u64| quota / 100 * NEAR_PERCENT;
         self.quota_bytes
@@ -171,14 +171,14 @@ impl TrafficCounts {
         self.waiting += other.waiting;
     }
 
-    /// Orders rows by all numbers at once, so that few large or slow requests count, too.
+    /// The sort key of a row. It combines all counters, so that a few large or slow requests rank high too.
     pub fn weight(&self) -> u64 {
         self.requests + self.bytes / 4096 + self.microseconds / 10_000 + self.waiting
     }
 }
 
 impl TrafficReport {
-    /// Most rows of each list.
+    /// Maximum number of rows in each list.
     const ROWS_MAX: usize = 100;
 
     /// All lists, in the order of the fields.

@@ -1,4 +1,4 @@
-//! Replies to blocking queries on lists, which carry only what the asking agent's copy lacks.
+//! Replies to blocking queries on lists. They carry only the difference to the requesting agent's copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub struct ListVersion {
 /// The reply to a [`Request::Watch`](crate::Request::Watch). The other fields are those of a [`Reply`](crate::Reply).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WatchReply {
-    /// The version to which `update` leads.
+    /// The version of the list after `update` is applied.
     pub version: ListVersion,
     /// The list, or how it differs from the copy.
     pub update: ListUpdate,
@@ -34,7 +34,7 @@ pub struct WatchReply {
     pub filtered: bool,
 }
 
-/// What brings a copy up to date. Append only.
+/// The data that brings a copy of a list up to date. Append only.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ListUpdate {
     /// The whole list.
@@ -44,7 +44,7 @@ pub enum ListUpdate {
 }
 
 impl ListUpdate {
-    /// Its size, in the unit of [`Answer::rows`].
+    /// The size of the update, in the unit of [`Answer::rows`].
     pub fn rows(&self) -> usize {
         match self {
             Self::Whole(answer) => answer.rows(),
