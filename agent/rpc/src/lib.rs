@@ -487,7 +487,7 @@ mod tests {
 
     /// Agents of release 0.1.0 send and expect these bytes.
     #[test]
-    fn messages_have_the_form_of_release_0_1_0() {
+    fn messages_have_the_format_of_release_0_1_0() {
         let write = KvWrite {
             value: "v".into(),
             flags: 7,

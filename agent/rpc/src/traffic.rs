@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_noisy_client_stands_out_of_any_number_of_others_in_bounded_memory() {
+    async fn busiest_client_is_found_among_many_with_bounded_memory() {
         let traffic = Traffic::new();
         for number in 0..200_000 {
             match number % 4 {
