@@ -159,7 +159,8 @@ impl Sample {
 
     /// Sets the request's address, route and subject. `address` is `None` for a Unix socket.
     pub fn describe(&mut self, address: Option<IpAddr>, route: String, subject: Subject<'_>) {
-        (self.names[1], self.names[2]) = (Some(name_of(address)), Some(route.into()));
+        self.names[1] = Some(name_of(address));
+        self.names[2] = Some(route.into());
         match subject {
             Subject::Nothing => {}
             Subject::Key(key) => self.names[3] = Some(cut(prefix_of(key))),
@@ -208,7 +209,9 @@ impl Drop for Sample {
 
         for ((table, waiting), name) in tables.iter_mut().zip(waiting).zip(&mut self.names) {
             let Some(name) = name.take() else { continue };
-            if let Some(counts) = waiting.get_mut(&name).filter(|_| self.is_waiting) {
+            if self.is_waiting
+                && let Some(counts) = waiting.get_mut(&name)
+            {
                 counts.waiting -= weight;
                 if counts.waiting == 0 {
                     waiting.remove(&name);

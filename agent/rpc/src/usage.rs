@@ -136,15 +136,18 @@ impl StateUsage {
     /// Says how large the state and its largest known part are, in two sentences.
     pub fn summary(&self) -> String {
         let quota = size::print(self.quota_bytes.unwrap_or(0));
-        let prefixes = self.prefixes.iter().map(|one| (one, "the prefix", "keys"));
+        let prefixes = self
+            .prefixes
+            .iter()
+            .map(|prefix| (prefix, "the prefix", "keys"));
         let services = self
             .services
             .iter()
-            .map(|one| (one, "the service", "instances"));
+            .map(|service| (service, "the service", "instances"));
         let table = self.tables.iter().max_by_key(|(_, bytes)| **bytes);
         let (table, table_bytes) = table.map_or(("", 0), |(name, bytes)| (name, *bytes));
-        let part = prefixes.chain(services).max_by_key(|(one, ..)| one.bytes);
-        let largest = match part.filter(|(one, ..)| one.bytes >= table_bytes / 10) {
+        let part = prefixes.chain(services).max_by_key(|(part, ..)| part.bytes);
+        let largest = match part.filter(|(part, ..)| part.bytes >= table_bytes / 10) {
             Some((part, kind, rows)) => format!(
                 "{kind} {:?}, with {} in {} {rows}, of which {} were added in the last {} s",
                 part.name,
