@@ -1,8 +1,8 @@
 //! Changes of a stopped agent's data directory that give it a new identity.
 //!
-//! A change is prepared in `clone.tmp`, and committed by renaming that to `clone.new`. Then the former files move into
-//! `before-clone-TIME`, and the new ones into their place. After a crash, the directory is therefore unchanged, or
-//! [`finish`] completes the change. None of the former files is deleted.
+//! A change is prepared in `clone.tmp`, and committed by renaming that directory to `clone.new`. Then the former files move into
+//! `before-clone-TIME`, and the new ones into their place. After a crash, the directory is therefore unchanged, or [`finish`]
+//! completes the change. None of the former files is deleted.
 
 use std::fs;
 use std::io;
@@ -16,19 +16,19 @@ use uuid::Uuid;
 const NODE_ID: &str = "node-id";
 const SERF: &str = "serf";
 
-/// The new files while they are written.
+/// Directory that holds the new files while they are written.
 const UNFINISHED: &str = "clone.tmp";
-/// The new files when they are complete.
+/// Directory that holds the new files once they are complete.
 const COMMITTED: &str = "clone.new";
 /// Directory in [`COMMITTED`] that collects the former files.
 const FORMER: &str = "former";
-/// Prefix of its final name. The time follows.
+/// Prefix of the final name of the directory with the former files. A timestamp follows.
 pub const BEFORE_CLONE: &str = "before-clone-";
 
-/// What a directory becomes.
+/// The role that a directory has after the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// The only voter of the cluster with this id, with the state that it has.
+    /// The only voter of the cluster with this id, keeping the directory's current state.
     Voter(Uuid),
     /// A server without data that can only join the cluster with this id.
     EmptyServer(Uuid),
@@ -72,7 +72,7 @@ pub async fn prepare(env: &Env, directory: &Path, role: Role) -> io::Result<()> 
     write_atomic(&*env.disk, &new.join(NODE_ID), text.as_bytes())
 }
 
-/// Puts what [`prepare`] has written into effect.
+/// Activates the files that [`prepare`] has written.
 pub fn commit(env: &Env, directory: &Path) -> io::Result<()> {
     rename(env, &directory.join(UNFINISHED), &directory.join(COMMITTED))?;
     finish(env, directory)
@@ -101,7 +101,7 @@ pub fn finish(env: &Env, directory: &Path) -> io::Result<()> {
     env.disk.sync_dir(directory)
 }
 
-/// Relative paths of everything that says who an agent is and whom it knows. Gossip keys are not among them.
+/// Relative paths of the files with the agent's identity and its known members. Gossip keyrings are excluded.
 fn identity_files(env: &Env, directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files: Vec<PathBuf> = [RAFT, NODE_ID, OWNER].map(PathBuf::from).into();
     if directory.join(SERF).exists() {

@@ -1,5 +1,5 @@
-//! Restores of snapshots that Consul wrote: what only this program can judge of the converted state, and what users are
-//! told about it.
+//! Restores of HashiCorp Consul snapshots: validates the converted state against what this agent supports, and reports the result
+//! to the user.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,34 +10,34 @@ use agent_state::{AclCommand, AclToken, Command, ImportedAcl, Stamped, Store};
 
 pub use agent_consul_snapshot::is_archive;
 
-/// For rows that are restored, although this version cannot use them. A policy that were left out could have had a `deny`
-/// rule: so requests with it are refused instead.
+/// Reason for rows that are restored although this version cannot use them. Leaving out a policy could drop a `deny` rule, so the
+/// policy is kept and requests that use it are refused.
 const WITHOUT_EFFECT: &str = "restored, but this version cannot use it";
 
-/// A snapshot of Consul, ready to be restored.
+/// A converted Consul snapshot, ready to be restored.
 pub struct ConsulSnapshot {
-    /// Its metadata.
+    /// The snapshot's metadata.
     pub about: About,
-    /// Its state.
+    /// The converted state.
     pub store: Store,
-    /// What has no place in the state, or no effect.
+    /// Items that are not restored, or are restored without effect.
     pub left_out: Vec<LeftOutItem>,
 }
 
-/// The answer to a restore of a snapshot of Consul. Consul's clients ignore it.
+/// The response to a restore of a Consul snapshot. Consul's clients ignore it.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RestoreReport {
     /// What changes for the user, one sentence each.
     pub notes: Vec<String>,
-    /// What has no place here.
+    /// Items that were not restored, or have no effect.
     pub left_out: Vec<LeftOutItem>,
 }
 
 /// Reads and converts a snapshot of Consul.
 ///
 /// # Errors
-/// When it is truncated, damaged or too large.
+/// The snapshot is truncated, damaged or too large.
 pub fn read(archive: &[u8]) -> Result<ConsulSnapshot, Error> {
     read_with(archive, |_| {})
 }
@@ -71,10 +71,10 @@ pub fn read_with(archive: &[u8], each: impl FnMut(&Record)) -> Result<ConsulSnap
     })
 }
 
-/// Names the ACL rows that this version would not accept from a client.
+/// Records in `left_out` the ACL rows that this version would not accept from a client.
 fn check_acl(acl: &ImportedAcl, left_out: &mut LeftOut) {
     let mut check = |kind: &str, name: &str, step: AclCommand| {
-        // At the end of time, no token is a new one, for which more rules hold.
+        // Validate at the maximum time, so that no token counts as new. Stricter rules apply to new tokens.
         if let Some(why) = agent_acl::invalid_step(&step, u64::MAX) {
             left_out.add(kind, WITHOUT_EFFECT, &format!("{name}: {why}"));
         }
@@ -111,7 +111,7 @@ fn check_acl(acl: &ImportedAcl, left_out: &mut LeftOut) {
     }
 }
 
-/// Adds a token to the state of a snapshot, unless that has its secret.
+/// Adds a token to the state of a snapshot, unless the state already has a token with that secret.
 pub fn add_token(store: &mut Store, token: AclToken) {
     let add = Stamped {
         unix_ms: token.created_ms,
@@ -124,13 +124,14 @@ impl ConsulSnapshot {
     /// Adds the initial management token of the servers' configuration, unless the snapshot has it. The leader creates a
     /// missing one, but only some time after a restore.
     pub fn add_initial_token(&mut self, token: AclToken) {
-        // Without ACLs in the snapshot, the cluster keeps its own.
+        // If the snapshot has no ACLs, the cluster keeps its own, so no token is needed.
         if !self.store.acl().is_empty() {
             add_token(&mut self.store, token);
         }
     }
 
-    /// What the client with this token is told once the snapshot is restored. `acl`: whether ACLs are enabled here.
+    /// The report for the client with this token, after the snapshot is restored. `acl` says whether ACLs are enabled in this
+    /// cluster.
     pub fn report(&self, token: &str, acl: bool) -> RestoreReport {
         let mut notes = vec![
             "Nodes of the other cluster whose agents are not in this cluster are removed within a minute, and their sessions are invalidated."

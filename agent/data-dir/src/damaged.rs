@@ -12,10 +12,10 @@ use super::clone::rename;
 use agent_env::Env;
 use agent_raft::{clone::write_empty, identity, log};
 
-/// Follows the name of the Raft directory in that of a damaged copy.
+/// Suffix that is appended to the name of a damaged Raft directory when it is set aside.
 const ASIDE: &str = ".aside-damaged-";
 
-/// Follows the name of the Raft directory in that of the directory which is about to replace it.
+/// Suffix of the directory that is about to replace the Raft directory.
 const REPLACEMENT: &str = ".healing-tmp";
 
 /// The directories with damaged data that was set aside earlier.
@@ -44,7 +44,8 @@ pub fn copies(env: &Env, data_dir: &Path) -> io::Result<Vec<PathBuf>> {
 /// A file operation failed.
 pub fn set_aside(env: &Env, data_dir: &Path, cluster: Uuid) -> io::Result<PathBuf> {
     let raft = location(env, data_dir);
-    // They hold no data, and the new log needs their space. A damaged directory may not be listable.
+    // Remove the spare files: they hold no data, and the new log needs their space. Ignore errors, because a damaged directory
+    // may not be listable.
     let _ = log::remove_spares(env.disk.clone(), &raft);
 
     let replacement = beside(&raft, REPLACEMENT);
@@ -58,7 +59,7 @@ pub fn set_aside(env: &Env, data_dir: &Path, cluster: Uuid) -> io::Result<PathBu
     Ok(aside)
 }
 
-/// Completes a [`set_aside`] that a crash has interrupted after its first rename, or forgets one that had not got so far.
+/// Completes a [`set_aside`] that a crash interrupted after its first rename, or cleans up after one that crashed earlier.
 ///
 /// # Errors
 /// A file operation failed.
@@ -71,7 +72,7 @@ pub fn finish(env: &Env, data_dir: &Path) -> io::Result<()> {
     clear(env, &replacement)
 }
 
-/// The Raft directory itself. `raft/` may be a link to another disk, and must stay one.
+/// The real path of the Raft directory. `raft/` may be a symbolic link to another disk, and must remain one.
 fn location(env: &Env, data_dir: &Path) -> PathBuf {
     let raft = data_dir.join(RAFT);
     let target = env.disk.read_link(&raft);

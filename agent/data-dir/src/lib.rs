@@ -1,4 +1,4 @@
-//! The data directory of a stopped agent: what it belongs to, and setting its Raft data aside.
+//! Operations on the data directory of a stopped agent: finding its cluster and owner, and moving its Raft data aside.
 
 pub mod clone;
 pub mod consul_snapshot;

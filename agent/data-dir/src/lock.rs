@@ -17,8 +17,8 @@ pub enum LockError {
     InUse { path: PathBuf, remedy: &'static str },
 }
 
-/// Creates the data directory if necessary and locks it until the result is dropped. Two agents that write to the
-/// same Raft log would corrupt it. `remedy` is what to do if it is in use.
+/// Creates the data directory if necessary and locks it until the result is dropped. Two agents that write to the same Raft log
+/// would corrupt it. `remedy` is the advice in the error if the directory is in use.
 pub fn lock(path: &Path, remedy: &'static str) -> Result<FileLock, LockError> {
     if fs::metadata(path).is_ok_and(|found| !found.is_dir()) {
         return Err(LockError::NotADirectory(path.to_owned()));

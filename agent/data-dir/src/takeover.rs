@@ -26,22 +26,23 @@ use plan::Plan;
 
 pub use server::{check_term, first_state};
 
-/// Directory with the plan, the last snapshot, and what was moved out of the way.
+/// Directory with the plan, the last snapshot, and the files of Consul that were moved aside.
 pub const FORMER: &str = "before-takeover";
 
-/// The gossip snapshots in `serf/`. That of the LAN pool is last, because moving it completes a takeover.
+/// The gossip snapshots in `serf/`. The LAN snapshot is last, because moving it completes a takeover.
 const GOSSIP_SNAPSHOTS: [&str; 2] = ["remote.snapshot", "local.snapshot"];
 
-/// Has the time at which Consul's server last ran. It refuses to start after `server_rejoin_age_max`, a week by default.
+/// File with the time at which the Consul server last ran. Consul refuses to start after `server_rejoin_age_max`, a week by
+/// default.
 const LAST_SEEN: &str = "server_metadata.json";
 
 /// Term of the state that the former leader starts with. An elected leader writes its entries in a later one.
 pub const FOUNDING_TERM: u64 = 1;
 
-/// Most members of Consul's gossip snapshot that a client without `retry_join` tries.
+/// Maximum number of members from Consul's gossip snapshot that a client without `retry_join` tries to join.
 const REMEMBERED_MAX: usize = 32;
 
-/// How to give up a takeover before the new cluster has formed.
+/// Instructions for cancelling a takeover before the new cluster has formed.
 pub const CANCEL: &str = "Nothing is lost. To start over, run 'agent takeover cancel' on all servers. If you swapped them by hand, stop them, run 'agent takeover undo -data-dir=DIR', and start Consul.";
 
 /// Why a directory is not taken over.
@@ -100,11 +101,13 @@ pub async fn at_start(env: &Env, config: &Config) -> Result<Vec<SocketAddr>, Err
     if plan.is_none() && remembered.is_none() {
         return Ok(prepared_servers(config));
     }
-    // A client of Consul locks no file.
+
+    // A Consul client locks no file, so check its gossip port to see whether it still runs.
     let address = config.gossip_bind();
     if TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
         return Err(Error::Running(address.to_string()));
     }
+
     let registrations = Registrations::read(directory)?;
     if let Some(plan) = &plan {
         server::replace_raft(env, config, plan).await?;
@@ -126,13 +129,15 @@ pub async fn at_start(env: &Env, config: &Config) -> Result<Vec<SocketAddr>, Err
     })
 }
 
-/// Gives a locked directory back to Consul, with today's services and checks. Returns where its own Raft data is now.
+/// Hands a locked directory back to Consul, with the current services and checks. Returns the path to which this agent's Raft
+/// data was moved.
 pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
     let former = directory.join(FORMER);
     let is_taken_over = former.exists() || directory.join(REGISTRATIONS).exists();
     if !is_taken_over && consul_members(directory).is_none() {
         return Err(Error::NotTakenOver(directory.to_owned()));
     }
+
     Plan::remove(env, directory)?;
     let mut aside = None;
     if has_former_raft(directory) {
@@ -143,6 +148,7 @@ pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
         }
         rename(env, &former.join(RAFT), &directory.join(RAFT))?;
     }
+
     if consul_members(directory).is_none() && directory.join(REGISTRATIONS).exists() {
         for name in ["services", "checks"] {
             put_aside(env, directory, &directory.join(name))?;
@@ -150,6 +156,7 @@ pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
         consul_files::write_back(env, directory)?;
         put_aside(env, directory, &directory.join(REGISTRATIONS))?;
     }
+
     for name in GOSSIP_SNAPSHOTS {
         if former.join(name).exists() {
             rename(env, &former.join(name), &directory.join("serf").join(name))?;
@@ -159,7 +166,8 @@ pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
     Ok(aside)
 }
 
-/// Whether a stopped server may have an entry of an elected leader. A majority has one once a write has been acknowledged.
+/// Whether a stopped server may have a log entry from an elected leader. Once a write has been acknowledged, a majority of the
+/// servers has such an entry.
 pub async fn may_have_writes(env: &Env, directory: &Path) -> bool {
     let last = crate::clone::last_entry(env, directory).await;
     !last.is_ok_and(|last| last.is_none_or(|last| last.term <= FOUNDING_TERM))
@@ -183,7 +191,8 @@ fn own_gossip_snapshot(directory: &Path) -> serde_json::Value {
     serde_json::from_slice(&snapshot).unwrap_or_default()
 }
 
-/// The servers that a client without `retry_join` knew at `agent takeover prepare`, until it has joined or left a cluster.
+/// The servers that a client without `retry_join` knew at `agent takeover prepare`. Empty once the client has joined or left a
+/// cluster.
 fn prepared_servers(config: &Config) -> Vec<SocketAddr> {
     let snapshot = own_gossip_snapshot(&config.data_dir);
     if config.retry_join.is_empty() && snapshot["cluster"].is_null() && snapshot["left"] != true {
@@ -202,7 +211,7 @@ fn consul_members(directory: &Path) -> Option<Vec<SocketAddr>> {
     }
 }
 
-/// Reads a gossip snapshot of Consul, which appends its lines to whatever it finds.
+/// Parses a Consul gossip snapshot. Unknown lines are skipped, because Consul appends to any existing file.
 fn parse_members(snapshot: &str) -> Option<Vec<SocketAddr>> {
     let mut members = BTreeMap::new();
     let mut is_of_consul = false;
@@ -230,7 +239,7 @@ fn put_aside(env: &Env, directory: &Path, path: &Path) -> Result<(), Error> {
     rename(env, path, &to)
 }
 
-/// Frees a path by appending a number to the name of the file that has it.
+/// Renames an existing file at `path` to `path.N`, so that it is not overwritten.
 fn keep_earlier(env: &Env, path: &Path) -> Result<(), Error> {
     let mut numbered = (1..=u32::MAX).map(|number| {
         let mut name = path.as_os_str().to_owned();

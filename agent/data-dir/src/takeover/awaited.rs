@@ -1,6 +1,7 @@
 //! Nodes of Consul whose agents have not joined the new cluster yet. Pure.
 //!
-//! They keep their instances and sessions until a deadline. It is in their metadata, which each agent replaces with its own.
+//! These nodes keep their service instances and sessions until a deadline. The deadline is stored in the node metadata, which
+//! each agent overwrites when it joins.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ const AWAITED: &str = "consul-awaited";
 /// Metadata key of the deadline, in RFC 3339 format.
 const DEADLINE: &str = "consul-awaited-until";
 
-/// Time for swapping all hosts. Nobody checks the instances of a missing host, so it must not be much longer.
+/// Time allowed for swapping all hosts. The instances of a missing host are not health-checked, so it must not be much longer.
 const WAIT_SECONDS: u64 = 15 * 60;
 
 /// The commands that mark the nodes of all living agents.

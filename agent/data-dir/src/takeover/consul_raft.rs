@@ -41,7 +41,7 @@ struct Meta {
 }
 
 impl ConsulRaft {
-    /// The one in a data directory, if there is any.
+    /// Finds Consul's Raft data in a data directory, if there is any.
     pub fn find(directory: &Path) -> Option<Self> {
         let paths = [BOLT_DB, WAL_META].map(|name| directory.join(RAFT).join(name));
         let database = paths.into_iter().find(|path| path.is_file())?;
@@ -131,7 +131,7 @@ fn bytes_at<const N: usize>(bytes: &[u8], offset: usize) -> [u8; N] {
     std::array::from_fn(|at| bytes[offset + at])
 }
 
-/// A `raft.db` whose last transaction has set the term. The one before it had term 1.
+/// A `raft.db` whose last transaction has set the term to `term`. The previous transaction had term 1.
 #[cfg(test)]
 pub(super) fn sample(term: u64, transaction: u64) -> Vec<u8> {
     const PAGE: usize = 256;

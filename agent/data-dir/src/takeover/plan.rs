@@ -1,4 +1,4 @@
-//! What `agent takeover` leaves in the data directory of a Consul agent for the first start of this agent.
+//! The files that `agent takeover` writes to the data directory of a Consul agent for the first start of this agent.
 
 use std::fs;
 use std::io;
@@ -26,19 +26,19 @@ pub struct Plan {
     pub own: Uuid,
     /// Consul's leader.
     pub leader: Server,
-    /// Sorted by node ID.
+    /// Consul's followers, sorted by node ID.
     pub followers: Vec<Server>,
     /// The leader's Raft term.
     pub term: u64,
-    /// Set on the leader, by `agent takeover save`.
+    /// Why the saved snapshot is complete. Set on the leader, by `agent takeover save`.
     pub saved: Option<Fence>,
-    /// Raft IDs of the followers at that time. A follower that has run Consul again has a new one.
+    /// Raft IDs of the followers when the snapshot was saved. A follower that has run Consul again since then has a new ID.
     #[serde(default)]
     pub fenced_by: Vec<RaftId>,
     /// Node IDs of the followers that do not vote.
     #[serde(default)]
     pub non_voters: Vec<Uuid>,
-    /// Whether the new cluster serves already, so that this server joins it without data.
+    /// Whether the new cluster is already serving, so that this server joins it without data.
     #[serde(default)]
     pub has_formed: bool,
 }
@@ -50,13 +50,13 @@ pub struct Server {
     pub id: Uuid,
     /// Node name.
     pub name: String,
-    /// Address of its server port.
+    /// The server's RPC address.
     pub address: SocketAddr,
-    /// Address of its LAN gossip port.
+    /// The server's LAN gossip address.
     pub gossip: SocketAddr,
 }
 
-/// Why Consul has acknowledged no write after the saved snapshot.
+/// The guarantee that Consul has acknowledged no write after the saved snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fence {
     /// The leader has no quorum, because its followers run this agent.
@@ -68,7 +68,7 @@ pub enum Fence {
 impl Plan {
     /// ID of the new cluster: the same on all servers that were prepared under one leader.
     ///
-    /// It has UUID version 4, like those of upgraded clusters, so no default quota refuses what Consul accepted.
+    /// The ID is a version 4 UUID, like those of upgraded clusters, so that no default quota refuses data that Consul accepted.
     pub fn cluster(&self) -> Uuid {
         let mut hash = Sha256::new_with_prefix(self.term.to_be_bytes());
         for server in self.servers() {
@@ -113,7 +113,7 @@ impl Plan {
     }
 }
 
-/// Whether `count` of `voters` servers are so many that the others have no quorum.
+/// Whether taking `count` of `voters` servers away leaves the others without a quorum.
 pub fn blocks_quorum(count: usize, voters: usize) -> bool {
     count >= voters.div_ceil(2)
 }

@@ -24,20 +24,20 @@ use agent_env::{BoxStream, Env};
 use agent_raft::{PeerNode, RaftId};
 use agent_tls::Tls;
 
-/// Begins the request and the response. Neither TLS nor the server protocols of Consul and this agent begin with a `t`.
+/// Prefix of the request and the response. Neither TLS nor the server protocols of Consul and this agent begin with a `t`.
 const MAGIC: &[u8; 8] = b"takeover";
 
 /// How long the followers may take to start.
 const START_TIME_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// What a swapped server tells about itself.
+/// The information that a swapped server returns about itself.
 pub struct Responder {
-    /// Its node ID.
+    /// The server's node ID.
     pub node_id: Uuid,
-    /// Its Raft ID, while it waits for Consul's data.
+    /// The server's Raft ID, while it waits for Consul's data.
     pub waiting_as: Option<RaftId>,
-    /// The state of its cluster.
+    /// The state of the server's new cluster.
     pub progress: Progress,
 }
 
@@ -65,7 +65,7 @@ pub async fn waiting_followers(
     }
 }
 
-/// Whether so many other voters wait for the data that the remaining servers have no quorum.
+/// Whether enough other voters have been swapped and wait for the data that the remaining Consul servers have no quorum.
 pub(super) async fn others_block_elections(env: &Env, plan: &Plan) -> bool {
     let voters = plan.servers().count() - plan.non_voters.len();
     let others = plan.followers.iter();
@@ -98,7 +98,7 @@ pub fn is_expected(env: &Env, directory: &Path) -> bool {
     env.disk.exists(&directory.join(RAFT).join(BOLT_DB))
 }
 
-/// Responds if the connection is a probe, also one of [`progress`]. Returns any other connection, with nothing consumed.
+/// Responds if the connection is a probe or a [`progress`] request. Returns any other connection, with nothing consumed.
 pub async fn intercept(
     stream: BoxStream,
     config: &Config,

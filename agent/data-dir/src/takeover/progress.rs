@@ -1,7 +1,7 @@
-//! Asks the server port of a host which product listens there, and how far the takeover has come.
+//! Asks the server port of a host whether Consul or this agent listens there, and how far the takeover has progressed.
 //!
-//! Consul logs an error for each request that it does not understand, and armed clients ask for days. So they first close a
-//! connection without sending anything. Consul ignores that, and a swapped server responds with a [`Greeting`].
+//! Consul logs an error for each request that it does not understand, and armed clients poll for days. So a client first opens a
+//! connection and closes it without sending anything. Consul ignores that, and a swapped server responds with a [`Greeting`].
 //!
 //! The request has `MAGIC`, a byte that says whether TLS follows, the server's node ID and a nonce. The response has the
 //! [`Progress`] as JSON, with an HMAC for each gossip key of the server.
@@ -24,7 +24,7 @@ use agent_types::GossipKey;
 
 pub(super) const MAGIC: &[u8; 8] = b"takeask1";
 
-/// A server that takes longer counts as silent.
+/// Time limit for a response. A slower server counts as not responding.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The state of a swapped server.
@@ -36,10 +36,10 @@ pub struct Progress {
     pub is_serving: bool,
 }
 
-/// What a server responds to an empty connection. It is cheap, and not verified.
+/// A server's response to a connection on which nothing is sent. It is cheap to get, and not authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Greeting {
-    /// Nothing.
+    /// No response: the server is Consul.
     Consul,
     /// `MAGIC` and 0: this agent, without a leader.
     Waiting,
@@ -50,7 +50,7 @@ pub enum Greeting {
 /// What runs on the host of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Seen {
-    /// Consul.
+    /// The host runs Consul.
     Consul,
     /// This agent, with the expected node ID and credentials.
     Agent(Progress),

@@ -14,7 +14,7 @@ use agent_config::Config;
 use agent_env::Env;
 use agent_state::{Command, Outcome, RestoreCommand, Stamped, Store};
 
-/// The new Raft data, until it has taken the place of Consul's.
+/// Directory with the new Raft data, until it replaces Consul's.
 pub(super) const UNFINISHED: &str = "raft.takeover";
 
 /// The plan, if the directory has Raft data of Consul that is to be replaced. Completes an interrupted replacement.
@@ -51,6 +51,7 @@ pub(super) async fn replace_raft(env: &Env, config: &Config, plan: &Plan) -> Res
     if new.exists() {
         fs::remove_dir_all(&new).map_err(failed("remove", &new))?;
     }
+
     if plan.is_leader() && !plan.has_formed {
         write_leader(env, directory, plan, &consul).await?;
     } else {
@@ -60,7 +61,9 @@ pub(super) async fn replace_raft(env: &Env, config: &Config, plan: &Plan) -> Res
         }
         agent_raft::clone::write_empty(env, &new, plan.cluster()).map_err(failed("write", &new))?;
     }
-    // Consul cannot open a directory as its log. Otherwise it would start here without data, and could form a cluster.
+
+    // Create a directory named like Consul's log file, so that Consul cannot start here. Otherwise it would start without data,
+    // and could form a cluster.
     let guarded = fs::create_dir(new.join(BOLT_DB)).and_then(|()| env.disk.sync_dir(&new));
     guarded.map_err(failed("write", &new))?;
     rename(
@@ -73,8 +76,8 @@ pub(super) async fn replace_raft(env: &Env, config: &Config, plan: &Plan) -> Res
 
 /// Checks that a follower whose Consul is in term `found` has not helped to elect a later leader.
 ///
-/// A late follower begins elections when the leader has lost its quorum. None of them can have succeeded if enough others
-/// have stopped in the term of the plan.
+/// A follower that is swapped late starts elections once the leader has lost its quorum. None of these elections can have
+/// succeeded if enough other followers have stopped in the term of the plan.
 pub async fn check_term(env: &Env, plan: &Plan, found: u64) -> Result<(), Error> {
     if found == plan.term || probe::others_block_elections(env, plan).await {
         return Ok(());
@@ -101,7 +104,7 @@ async fn write_leader(
     }
     let store = first_state(&plan::read_snapshot(directory)?, env.clock.unix_ms());
     let store = store.map_err(failed("convert the snapshot in", &directory.join(FORMER)))?;
-    // Again, because the followers may have gone back to Consul since the snapshot was saved.
+    // Probe the followers again, because they may have gone back to Consul since the snapshot was saved.
     let followers = probe::waiting_followers(env, plan).await?;
     if !plan.fenced_by.iter().all(|id| followers.contains_key(id)) {
         return Err(Error::NotSaved);
@@ -113,13 +116,14 @@ async fn write_leader(
     written.await.map_err(failed("write", &new))
 }
 
-/// The state of the new cluster. It is restored at the index after Consul's last one, so that no result has a lower index
-/// than it had there.
+/// The initial state of the new cluster. It is restored at the index after Consul's last one, so that no query returns a lower
+/// index than it did in Consul.
 pub fn first_state(archive: &[u8], unix_ms: u64) -> io::Result<Store> {
     let snapshot = consul_snapshot::read(archive).map_err(io::Error::other)?;
     for item in snapshot.left_out.iter().filter(|item| item.is_loss()) {
         tracing::warn!(target: "agent", %item, "Not restored from the Consul snapshot");
     }
+
     let bytes = bytes::Bytes::from(snapshot.store.encode());
     let id = uuid::Uuid::nil();
     let crc32c = crc32c::crc32c(&bytes);
@@ -135,6 +139,7 @@ pub fn first_state(archive: &[u8], unix_ms: u64) -> io::Result<Store> {
             crc32c,
         },
     ];
+
     let marks = awaited::marks(&snapshot.store, unix_ms);
     let index = snapshot.about.index + 1;
     drop(snapshot);
