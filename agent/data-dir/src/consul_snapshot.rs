@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_learns_what_becomes_of_its_token() {
+    fn report_says_whether_the_request_token_was_restored() {
         let snapshot = read(WITH_ACLS).expect("readable");
         let note = |token: &str| snapshot.report(token, true).notes.pop().expect("a note");
         let known = note("5f0b7c1e-0000-4000-8000-000000000001");

@@ -137,7 +137,7 @@ async fn leader_needs_a_snapshot_and_waiting_followers() {
 }
 
 #[tokio::test]
-async fn only_server_starts_only_with_the_log_of_its_snapshot() {
+async fn single_server_starts_only_if_its_log_is_unchanged_since_the_snapshot() {
     let host = Host::new(true);
     let fingerprint = ConsulRaft::find(host.path())
         .unwrap()
@@ -227,7 +227,7 @@ async fn leader_refuses_a_snapshot_from_before_a_follower_ran_consul_again() {
 }
 
 #[tokio::test]
-async fn client_believes_only_a_known_server_with_its_gossip_key() {
+async fn client_trusts_only_a_known_server_with_its_gossip_key() {
     let keyring = |letters: &[char]| {
         let keys = letters
             .iter()
@@ -262,7 +262,7 @@ async fn client_believes_only_a_known_server_with_its_gossip_key() {
 }
 
 #[tokio::test]
-async fn client_with_tls_believes_only_a_server_of_its_ca() {
+async fn client_with_tls_trusts_only_a_server_of_its_ca() {
     let mut host = Host::new(true);
     let mut client = Host::new(false);
     for name in ["own", "other"] {
@@ -310,7 +310,7 @@ fn nodes_of_agents_are_awaited_for_fifteen_minutes() {
 }
 
 #[tokio::test]
-async fn registrations_are_copied_once_and_given_back_as_they_are_then() {
+async fn registrations_are_copied_once_and_undo_writes_back_their_current_state() {
     let host = Host::new(false);
     for (name, file) in [
         (
@@ -387,7 +387,7 @@ async fn client_looks_for_the_prepared_servers_until_it_has_a_cluster() {
 }
 
 #[test]
-fn recovery_token_that_consul_before_1_11_has_stored_is_read() {
+fn recovery_token_stored_by_consul_before_1_11_is_read() {
     let tokens: agent_config::Tokens = serde_json::from_str(r#"{"agent_master": "t"}"#).unwrap();
     assert_eq!(tokens.agent_recovery.0, "t");
 }
