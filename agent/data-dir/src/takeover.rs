@@ -231,7 +231,10 @@ fn parse_members(snapshot: &str) -> Option<Vec<SocketAddr>> {
 
 /// Moves `path`, if it exists, into [`FORMER`].
 fn put_aside(env: &Env, directory: &Path, path: &Path) -> Result<(), Error> {
-    let Some(name) = path.file_name().filter(|_| path.exists()) else {
+    if !path.exists() {
+        return Ok(());
+    }
+    let Some(name) = path.file_name() else {
         return Ok(());
     };
     let to = create_former(directory)?.join(name);

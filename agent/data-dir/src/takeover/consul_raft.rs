@@ -82,7 +82,9 @@ impl ConsulRaft {
     pub fn fingerprint(&self) -> Result<u64, Error> {
         let read = || {
             let mut segments = Vec::new();
-            if let Some(wal) = self.database.parent().filter(|_| self.is_wal()) {
+            if self.is_wal()
+                && let Some(wal) = self.database.parent()
+            {
                 for entry in fs::read_dir(wal)? {
                     segments.push(entry?.path());
                 }

@@ -168,7 +168,8 @@ async fn serve(plan: &mut Plan, followers: usize, config: &Config) {
         is_serving: false,
     };
     for (node_id, listener) in listeners {
-        let (config, tls) = (config.clone(), agent_tls::Tls::load(config).unwrap());
+        let tls = agent_tls::Tls::load(config).unwrap();
+        let config = config.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let own = || Responder {
