@@ -1,4 +1,4 @@
-//! What of an answer is compared, and where two answers differ.
+//! Normalizes responses and finds the differences between two of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,10 +8,10 @@ use ::tests::Reply;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-/// Headers of the connection, not of the answer.
+/// Headers that describe the connection rather than the response.
 const IGNORED_HEADERS: [&str; 4] = ["connection", "content-length", "date", "transfer-encoding"];
 
-/// Numbers that count what else a server has written, or for how long.
+/// Fields whose values depend on a server's other writes or on how long it has run.
 const COUNTERS: [&str; 8] = [
     "AppliedIndex",
     "CreateIndex",
@@ -24,13 +24,13 @@ const COUNTERS: [&str; 8] = [
 ];
 const COUNTING_HEADERS: [&str; 3] = ["age", "x-consul-index", "x-consul-lastcontact"];
 
-/// Ends of the names of maps whose keys are chosen by users.
+/// Name suffixes of maps whose keys are chosen by users.
 const FREE_MAPS: [&str; 2] = ["Meta", "/Config"];
 
-/// Characters of a value that are printed.
+/// The maximum number of characters of a value that are printed.
 const SHOWN: usize = 400;
 
-/// A field with two values. `None`: it is missing.
+/// A field whose value differs between Consul and the agent. `None` means that the field is missing.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Difference {
     /// `status`, `header NAME`, or the JSON pointer of a part of the body. A body that is not JSON is `/`.
@@ -51,7 +51,8 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Differences that this module ignores, in sentences of the compatibility page. A test looks them up there.
+/// The sentences of the compatibility page that describe the differences this module ignores. A test checks that the page
+/// contains them.
 #[cfg(test)]
 pub(crate) const IGNORED: [&str; 2] = [
     "Empty lists and maps are `[]` and `{}`, where Consul sometimes has `null`.",
@@ -67,14 +68,14 @@ const READ_HEADERS: [&str; 5] = [
     "x-consul-query-backend",
 ];
 
-/// What an agent says of itself, which differs between any two.
+/// An agent's own address and version, which always differ between two agents.
 pub(crate) struct Identity {
     pub(crate) ip: Ipv4Addr,
     pub(crate) version: String,
 }
 
-/// An answer without what differs between any two agents: addresses, versions, ids, times and indexes have the same text in
-/// both.
+/// A normalized response. Addresses, versions, IDs, times and indexes are replaced by placeholders, because they differ between
+/// any two agents.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) headers: Map<String, Value>,
@@ -82,7 +83,7 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// `unordered`: the order of lists means nothing.
+    /// Normalizes an HTTP response. If `unordered` is set, the order of lists is ignored.
     pub(crate) fn new(reply: &Reply, from: &Identity, unordered: bool) -> Self {
         let headers = reply.headers.iter();
         let headers = headers.filter(|(name, _)| !IGNORED_HEADERS.contains(&name.as_str()));
@@ -96,7 +97,7 @@ impl Answer {
         });
         let body = match serde_json::from_slice(&reply.body) {
             Ok(json) => neutral(json, from),
-            // Consul ends some errors with a line end.
+            // Consul ends some error messages with a newline.
             Err(_) if reply.status >= 400 => neutral_text(reply.text().trim_end(), from).into(),
             Err(_) => neutral_text(&reply.text(), from).into(),
         };
@@ -106,7 +107,7 @@ impl Answer {
         }
     }
 
-    /// For what is not HTTP: `status` is an exit code, and the body without what differs between any two agents.
+    /// Builds a non-HTTP response. `status` is an exit code, and `body` must already be normalized.
     pub(crate) fn without_headers(status: u16, mut body: Value, unordered: bool) -> Self {
         if unordered {
             sort(&mut body);
@@ -118,12 +119,12 @@ impl Answer {
         }
     }
 
-    /// Whether it is the error of an HTTP request.
+    /// Returns whether this is an HTTP error response.
     pub(crate) fn is_error(&self) -> bool {
         self.status >= 400
     }
 
-    /// All fields that differ.
+    /// Returns all fields that differ.
     pub(crate) fn differences(consul: &Self, agent: &Self) -> Vec<Difference> {
         let mut found = Vec::new();
         if consul.status != agent.status {
@@ -134,7 +135,7 @@ impl Answer {
             });
         }
         compare_maps("header ", &consul.headers, &agent.headers, &mut found);
-        // An unknown key is a result, too: one can wait for it.
+        // A 404 is not treated as an error, because a blocking query can wait for a missing key.
         let is_error = consul.status >= 400 && consul.status != 404;
         found.retain(|one| {
             let name = one.field.strip_prefix("header ").unwrap_or_default();
@@ -205,8 +206,8 @@ fn sort(value: &mut Value) {
     }
 }
 
-/// A value without empty fields and hashes, and with its fields by name: what may differ would put equal elements into another
-/// order.
+/// Returns the sort key of a value: the value without empty fields and hashes, and with its fields sorted by name. Otherwise,
+/// permitted differences would sort equal elements differently.
 fn essence(value: &Value) -> Value {
     let is_empty = |value: &Value| match value {
         Value::Null | Value::Bool(false) => true,
@@ -230,8 +231,9 @@ fn essence(value: &Value) -> Value {
     }
 }
 
-/// Whether two values mean the same: numbers can be written in several ways, and Consul's `null` is an empty list or one
-/// of the [`FREE_MAPS`]. In any other object, a typed client may require certain keys.
+/// Returns whether two values are equivalent. Numbers can be written in several ways, and Consul's `null` equals an empty list or
+/// an empty map from [`FREE_MAPS`]. It does not equal any other empty object, because a typed client may require certain keys
+/// there.
 fn means_the_same(field: &str, consul: Option<&Value>, agent: Option<&Value>) -> bool {
     match (consul, agent) {
         (Some(Value::Null), Some(Value::Array(elements))) => elements.is_empty(),
@@ -246,7 +248,7 @@ fn means_the_same(field: &str, consul: Option<&Value>, agent: Option<&Value>) ->
     }
 }
 
-/// A value without what differs between any two agents.
+/// Normalizes a value by replacing the parts that differ between any two agents.
 pub(crate) fn neutral(value: Value, from: &Identity) -> Value {
     match value {
         Value::String(text) => Value::String(neutral_text(&text, from)),
@@ -266,7 +268,8 @@ pub(crate) fn neutral(value: Value, from: &Identity) -> Value {
     }
 }
 
-/// Replaces the agent's address, random ids and times. Ids that start with eight zeros are fixed ones.
+/// Replaces the agent's address and version, random IDs and times with placeholders. IDs that start with eight zeros are fixed,
+/// and are kept.
 pub(crate) fn neutral_text(text: &str, from: &Identity) -> String {
     const ID: usize = 36;
     if is_time(text) {
@@ -289,7 +292,7 @@ pub(crate) fn neutral_text(text: &str, from: &Identity) -> String {
     neutral
 }
 
-/// Whether it is a time such as `2024-05-01T10:00:00.5Z`, and not the year 1, which stands for none.
+/// Returns whether `text` is a timestamp such as `2024-05-01T10:00:00.5Z`. The year 1 means "unset" and does not count.
 fn is_time(text: &str) -> bool {
     let has = |at: usize, wanted: u8| text.as_bytes().get(at) == Some(&wanted);
     let starts_with_year = text

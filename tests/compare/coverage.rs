@@ -1,4 +1,5 @@
-//! What the tables have to contain: every endpoint, every configuration key, and reasons that the compatibility page names.
+//! Checks that the tables cover every endpoint and configuration key, and that the compatibility page documents each known
+//! difference.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -38,6 +39,7 @@ fn every_endpoint_that_consul_has_is_asked() {
             Some((request.method.as_str(), endpoint_of(path)?))
         })
         .collect();
+
     let existing =
         endpoints().flat_map(|(path, methods)| methods.iter().map(move |of| (*of, path)));
     let missing: Vec<_> = existing
@@ -57,13 +59,14 @@ fn every_key_that_has_an_effect_is_validated() {
         .filter(|request| request.method == "VALIDATE")
         .filter_map(|request| serde_json::from_str(&request.body).ok())
         .collect();
+
     let page = page("reference/configuration-keys.md");
     let rows = page.lines().filter_map(|line| {
         let (key, effect) = line.strip_prefix("| `")?.split_once("` | ")?;
         let is_used = effect.starts_with("used") || effect.starts_with("deprecated");
         is_used.then_some(key)
     });
-    // Consul does not have these, or no longer, or only in its Enterprise edition.
+    // Consul never had these keys, has removed them, or has them only in its Enterprise edition.
     let is_own = |key: &str| {
         matches!(
             key,
@@ -79,6 +82,7 @@ fn every_key_that_has_an_effect_is_validated() {
             || key.starts_with("raft_clone.")
             || key.starts_with("raft_set_aside.")
     };
+
     let missing: Vec<&str> = rows
         .filter(|key| !is_own(key))
         .filter(|key| {
@@ -105,6 +109,7 @@ fn known_differences_are_on_the_compatibility_page() {
         let of_requests = group.requests.into_iter().flat_map(|one| one.known);
         known.extend(of_requests);
     }
+
     let words = known.iter().filter_map(|known| match &known.reason {
         Reason::Page(words) => Some(words.as_str()),
         Reason::Since(_) => None,

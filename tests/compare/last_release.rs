@@ -1,6 +1,8 @@
-//! Programs that were written against the last release keep working: the tables, run against its binary and today's.
+//! Checks that clients written against the last release keep working, by running the tables against the released binary and the
+//! current one.
 //!
-//! What succeeded still succeeds, with the same status and at least the same fields. Their values may change.
+//! A request that succeeded must still succeed, with the same status and at least the same fields. The values of the fields may
+//! change.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +14,8 @@ use crate::answer::Answer;
 use crate::peer::Peer;
 use crate::table::{self, Group, Request};
 
-/// Breaks that correct a wrong or unsafe result: patterns of the request and of what is lost, and the reason. Each has a line in
-/// the changelog. A release empties the list.
+/// Permitted breaking changes, which correct a wrong or unsafe result. Each entry has a pattern for the request, a pattern for
+/// the lost status or field, and the reason. Each also has a line in the changelog. The list is emptied at every release.
 const EXCEPTIONS: &[(&str, &str, &str)] = &[];
 
 #[test]
@@ -42,7 +44,7 @@ fn what_succeeded_with_the_last_release_still_succeeds() {
     assert!(outdated.is_empty(), "no breaks any more: {outdated:#?}");
 }
 
-/// The requests of a group that have lost something, each with what it has lost.
+/// Returns the breaking changes in a group, as pairs of the request and the status or field that was lost.
 fn breaks_in(group: &Group) -> Vec<(String, String)> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let block = AddressBlock::take();
@@ -71,7 +73,7 @@ fn breaks_in(group: &Group) -> Vec<(String, String)> {
     found
 }
 
-/// What a program could rely on in the old answer, and the new one lacks.
+/// Returns the parts of the old response that a client could rely on and that the new response lacks.
 fn lost(request: &Request, old: &Answer, new: &Answer) -> Vec<String> {
     let is_command = matches!(request.method.as_str(), "RUN" | "VALIDATE");
     let has_succeeded = |answer: &Answer| match request.method.as_str() {
@@ -93,7 +95,7 @@ fn lost(request: &Request, old: &Answer, new: &Answer) -> Vec<String> {
         add_fields("", &answer.body, &mut fields);
         fields
     };
-    // A request with `only` has lists whose elements depend on the moment, such as metrics.
+    // A request with `only` returns lists whose elements vary over time, such as metrics.
     let is_stable = |field: &&String| {
         request.only.is_empty() || field.starts_with("/stdout/*") || !field.contains("/*")
     };
@@ -109,10 +111,11 @@ fn add_fields(path: &str, value: &Value, fields: &mut BTreeSet<String>) {
     let kind = match value {
         Value::Null => return,
         Value::Bool(_) => "boolean".to_owned(),
-        // An index of 0 stays a number, and others have become this word.
+        // Normalization replaces every index except 0 with this placeholder.
         Value::String(text) if text == "NUMBER" => "number".to_owned(),
         Value::Number(_) => "number".to_owned(),
-        // Scripts find a line by its first word, and resolvers a record by its type. A single word is a value.
+        // Scripts identify a line by its first word, and resolvers identify a record by its type. A line with a single word is a
+        // value.
         Value::String(line) if path == "/stdout/*" && line.contains(' ') => word(line, 0),
         Value::String(record) if path == "/answers/*" => word(record, 3),
         Value::String(code) if path == "/code" => code.clone(),

@@ -1,7 +1,8 @@
-//! Asks a Consul and this project's agent the same, and prints where their answers differ.
+//! Sends the same requests to Consul and to this project's agent, and prints the differences between their responses.
 //!
-//! `make compare CONSUL=/usr/bin/consul` runs it, with `GROUP="kv sessions"` only these files of `requests`. The groups `random`
-//! and `random-agent` have no file: `SEED` repeats them. The exit code is 1 if there are differences that the tables do not list.
+//! Run it with `make compare CONSUL=/usr/bin/consul`. `GROUP="kv sessions"` selects only these files of the `requests` directory.
+//! The groups `random` and `random-agent` are generated, and `SEED` reproduces them. The exit code is 1 if there are differences
+//! that the tables do not list.
 
 mod answer;
 #[cfg(test)]
@@ -24,10 +25,10 @@ use answer::{Answer, Difference};
 use peer::Peer;
 use table::{Group, Known, Reason, Request, Version};
 
-/// Writes that are printed before a difference of the group that ends early.
+/// How many preceding writes are printed when a group stops at its first difference.
 const SHOWN_BEFORE: usize = 10;
 
-/// How long answers may differ that converge. Consul updates some alias checks only once a minute.
+/// How long eventually consistent responses may differ. Consul updates some alias checks only once a minute.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(70);
 
 fn main() -> ExitCode {
@@ -41,6 +42,7 @@ fn main() -> ExitCode {
         Ok(consul) => compare(&consul, &chosen),
         Err(error) => Err(format!("CONSUL={}: {error}", consul.display())),
     };
+
     match compared {
         Ok(0) => {
             println!("no differences but the known ones");
@@ -69,6 +71,7 @@ fn compare(consul: &Path, chosen: &[String]) -> Result<usize, String> {
         let group = is_chosen(name).then(|| draw(*drawn.get_or_insert_with(seed)));
         groups.push((name.to_owned(), group.unwrap_or_default()));
     }
+
     if let Some(unknown) = chosen
         .iter()
         .find(|name| groups.iter().all(|(of, _)| of != *name))
@@ -79,6 +82,7 @@ fn compare(consul: &Path, chosen: &[String]) -> Result<usize, String> {
             names.join(", ")
         ));
     }
+
     let mut count = 0;
     for (name, group) in &groups {
         if is_chosen(name) {
@@ -92,7 +96,7 @@ fn compare(consul: &Path, chosen: &[String]) -> Result<usize, String> {
     Ok(count)
 }
 
-/// Whose binary runs the commands that talk to this project's agent.
+/// Selects the binary whose CLI sends commands to this project's agent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CommandLine {
     Own,
@@ -117,12 +121,14 @@ fn compare_group(
     if command_line == CommandLine::Consul {
         agent.program.clone_from(&consul.program);
     }
+
     let version = table::version(&consul.identity.version).unwrap_or_default();
     println!(
         "{name}: {} requests, Consul {}",
         group.requests.len(),
         consul.identity.version
     );
+
     let mut count = 0;
     for request in &group.requests {
         let is_foreign = request.needs_own_command_line && command_line == CommandLine::Consul;
@@ -141,6 +147,7 @@ fn compare_group(
             }
             sleep(Duration::from_millis(100));
         };
+
         if request.any_refusal && consul.is_error() && agent.is_error() {
             continue;
         }
@@ -153,6 +160,7 @@ fn compare_group(
             );
         }
         found.retain(is_unknown);
+
         if !found.is_empty() {
             println!("\n  {} {}", request.method, request.path);
             if !request.body.is_empty() {
@@ -162,6 +170,7 @@ fn compare_group(
                 println!("{difference}");
             }
         }
+
         count += found.len();
         if group.ends_early && count > 0 {
             println!("\n  The requests before it:");
@@ -179,7 +188,7 @@ fn compare_group(
     count
 }
 
-/// The known differences of a request that are none any more, with their reasons.
+/// Returns the known differences of a request that no longer occur, with their reasons.
 fn outdated<'a>(request: &'a Request, found: &[Difference]) -> Vec<(&'a str, &'a str)> {
     let known = request.known.iter().filter_map(|known| {
         let Reason::Page(words) = &known.reason else {
@@ -192,7 +201,7 @@ fn outdated<'a>(request: &'a Request, found: &[Difference]) -> Vec<(&'a str, &'a
     known.collect()
 }
 
-/// Whether a difference is neither known nor outside of the fields that the request is about.
+/// Returns whether a difference must be reported: it is in a field that the request compares, and is not a known difference.
 fn counts(
     difference: &Difference,
     request: &Request,

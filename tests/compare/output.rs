@@ -1,4 +1,4 @@
-//! What commands print and DNS answers, in the form in which it is compared.
+//! Normalizes command output and DNS responses for comparison.
 
 use hickory_proto::op::Message;
 use hickory_proto::rr::Record;
@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use crate::answer::{Identity, neutral, neutral_text};
 
-/// The output of a command: JSON as it is, other text by line. Of an error only the first line counts, since usage follows.
+/// Normalizes the output of a command. JSON is kept as JSON, and other text is split into lines. Only the first line of stderr is
+/// kept, because usage text follows it.
 pub(crate) fn printed(stdout: &str, stderr: &str, from: &Identity) -> Value {
     let shown = match serde_json::from_str(stdout) {
         Ok(json) => neutral(json, from),
@@ -16,7 +17,7 @@ pub(crate) fn printed(stdout: &str, stderr: &str, from: &Identity) -> Value {
     json!({"stdout": shown, "stderr": error.unwrap_or_default()})
 }
 
-/// An answer of DNS. The order of records means nothing.
+/// Normalizes a DNS response. The order of records is ignored.
 pub(crate) fn resolved(message: &Message, from: &Identity) -> Value {
     let section = |records: &[Record]| {
         let texts = records.iter().map(|record| line(&record.to_string(), from));
@@ -42,8 +43,7 @@ fn lines(text: &str, from: &Identity) -> Vec<String> {
     text.trim_end().lines().map(|one| line(one, from)).collect()
 }
 
-/// A line without what differs between any two agents, and with one space between words: the widths of columns follow from
-/// addresses and ids.
+/// Normalizes a line, and leaves a single space between words, because column widths depend on addresses and IDs.
 fn line(text: &str, from: &Identity) -> String {
     let text = neutral_text(text, from);
     let mut before = "";
@@ -54,7 +54,7 @@ fn line(text: &str, from: &Identity) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Replaces times, the first characters of ids, and numbers after the name of an index.
+/// Replaces times, short ID prefixes, and numbers that follow an index label with placeholders.
 fn neutral_word<'a>(label: &str, word: &'a str) -> &'a str {
     let count = |of: fn(&u8) -> bool| word.bytes().filter(of).count();
     let digits = count(u8::is_ascii_digit);
@@ -66,7 +66,7 @@ fn neutral_word<'a>(label: &str, word: &'a str) -> &'a str {
     if word.len() == 8 && digits > 0 && word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return "ID";
     }
-    // Serial numbers of zones are times.
+    // The serial number of a DNS zone is a Unix timestamp.
     let is_number = digits == word.len() && word != "0";
     let label = label.trim_matches(|c: char| !c.is_ascii_alphabetic());
     let label = label.to_ascii_lowercase();

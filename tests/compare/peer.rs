@@ -1,4 +1,4 @@
-//! One of the two agents: how it is started, and asked in each way that the tables know.
+//! Starts one of the two compared agents, and sends it each kind of request that the tables support.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,24 +19,24 @@ use crate::table::{ROOT, Request};
 /// Name of both nodes.
 const NODE: &str = "n";
 
-/// The configuration files: of the settings, and of services and checks.
+/// The names of the configuration files: one for the settings, and one for services and checks.
 const SETTINGS: &str = "agent.json";
 const DEFINITIONS: &str = "agent-definitions.json";
 
 /// How long a request with `until` is repeated.
 const UNTIL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// An agent, which is a cluster of its own.
+/// An agent that forms a single-server cluster.
 pub(crate) struct Peer {
-    /// The binary that runs its commands: its own, unless another is set.
+    /// The binary that runs CLI commands. It defaults to the agent's own binary.
     pub(crate) program: PathBuf,
-    /// Where its commands run.
+    /// The working directory of CLI commands.
     folder: PathBuf,
     http: Http,
-    /// The token of its commands, if it has ACLs.
+    /// The token for CLI commands, if ACLs are enabled.
     token: Option<&'static str>,
     pub(crate) identity: Identity,
-    /// Values for `{NAME}`.
+    /// The values of the `{NAME}` placeholders.
     kept: BTreeMap<String, String>,
     /// The agent's own binary, and its name in logs.
     daemon: (PathBuf, String),
@@ -45,7 +45,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// Starts a server, and waits until it is complete in its catalog. `settings` replace those of [`configuration`].
+    /// Starts a server, and waits until its own catalog entry is complete. `settings` override those of [`configuration`].
     pub(crate) fn start(
         name: &str,
         program: &Path,
@@ -80,7 +80,7 @@ impl Peer {
         }
     }
 
-    /// Sends a request, and keeps what later ones need.
+    /// Sends a request, and stores the values that later requests need.
     pub(crate) fn answer(&mut self, request: &Request) -> Answer {
         let awaited = request.until.as_deref().unwrap_or_default();
         let started = Instant::now();
@@ -100,7 +100,7 @@ impl Peer {
         answer
     }
 
-    /// Sends a request once. Returns the text of its answer, too.
+    /// Sends a request once. Returns the raw text of the response and its normalized form.
     fn ask(&mut self, request: &Request) -> (String, Answer) {
         let path = self.fill(&request.path);
         let body = self.fill(&request.body);
@@ -129,7 +129,7 @@ impl Peer {
             }
             "VALIDATE" => {
                 let output = self.validate(&body);
-                // The words differ: whether the file is accepted counts.
+                // The messages differ, so only the exit code is compared.
                 let answer = Answer::without_headers(code(&output), Value::Null, unordered);
                 (String::new(), answer)
             }
@@ -153,7 +153,7 @@ impl Peer {
             }
             method => {
                 let reply = self.http.request(method, &path, body.as_bytes());
-                // An agent that does not answer is a difference, too.
+                // A missing response is reported as a difference too.
                 let reply = reply.unwrap_or_else(|error| Reply {
                     status: 0,
                     headers: Vec::new(),
@@ -164,7 +164,7 @@ impl Peer {
         }
     }
 
-    /// Runs a command of the program, which talks to this agent.
+    /// Runs a CLI command against this agent.
     fn run<'a>(&self, words: impl Iterator<Item = &'a str>, input: &str) -> Output {
         let mut command = Command::new(&self.program);
         command
@@ -180,13 +180,13 @@ impl Peer {
             .stderr(Stdio::piped());
         let mut child = command.spawn().expect("the program of the agent");
         let mut stdin = child.stdin.take().expect("it is piped");
-        // Most commands end without reading it.
+        // Most commands exit without reading stdin.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
         child.wait_with_output().expect("a child")
     }
 
-    /// Checks a configuration file, beside one with what every agent needs.
+    /// Validates a configuration file, together with a base file that has the required settings.
     fn validate(&self, file: &str) -> Output {
         let data = self.folder.join("unused");
         let base = json!({"data_dir": data, "bind_addr": self.identity.ip.to_string()});
@@ -199,7 +199,7 @@ impl Peer {
         self.run(["validate", "base.json", "file.json"].into_iter(), "")
     }
 
-    /// Replaces `{NAME}` by what was kept under that name.
+    /// Replaces each `{NAME}` with the value stored under that name.
     fn fill(&self, text: &str) -> String {
         let kept = self.kept.iter();
         kept.fold(text.to_owned(), |text, (name, value)| {
@@ -212,7 +212,8 @@ fn write_definitions(folder: &Path, text: &str) {
     fs::write(folder.join(DEFINITIONS), text).expect("a file in a temporary folder");
 }
 
-/// Starts a server with the files in `folder`. Returns it with its entry in its catalog, once that is complete.
+/// Starts a server with the configuration files in `folder`. Waits until the server's catalog entry is complete, and returns the
+/// process and the entry.
 fn launch(name: &str, program: &Path, folder: &Path, http: Http) -> (Process, Value) {
     let mut command = Command::new(program);
     command.env_clear().arg("agent");
@@ -224,7 +225,7 @@ fn launch(name: &str, program: &Path, folder: &Path, http: Http) -> (Process, Va
         assert!(process.is_running(), "{name} has exited");
         let path = format!("/v1/health/service/consul?token={ROOT}");
         let reply = http.get(&path).map_err(|e| e.to_string())?;
-        // The leader adds the node first, and the agent its addresses and metadata later.
+        // The leader registers the node first, and the agent adds its addresses and metadata later.
         let is_complete = reply.status == 200 && reply.text().contains("consul-network-segment");
         is_complete
             .then(|| reply.json())
@@ -233,13 +234,13 @@ fn launch(name: &str, program: &Path, folder: &Path, http: Http) -> (Process, Va
     (process, node)
 }
 
-/// The exit code. A program that a signal has ended has none.
+/// Returns the exit code, or `u16::MAX` if the process was ended by a signal.
 fn code(output: &Output) -> u16 {
     let code = output.status.code().map(u16::try_from);
     code.and_then(Result::ok).unwrap_or(u16::MAX)
 }
 
-/// The configuration of both agents: a cluster of one server, which connects to nobody.
+/// Returns the configuration of both agents: a single-server cluster that makes no outgoing connections.
 fn configuration(ip: &str, data: &Path) -> Map<String, Value> {
     let config = json!({
         "node_name": NODE,

@@ -1,7 +1,7 @@
-//! Random changes of the state, which follow from a seed. After each change both agents must show the same.
+//! Generates random state changes from a seed. After each change, both agents must return the same state.
 //!
-//! There are few names, so that changes meet each other. Values are those that both programs accept, or refuse for a reason of
-//! their own: what else is refused is in the tables.
+//! Only a few names are used, so that changes affect the same objects. The values are accepted by both agents, unless the current
+//! state makes them invalid. The tables cover other invalid input.
 
 use ::tests::Random;
 use serde_json::{Map, Value, json};
@@ -11,7 +11,7 @@ use crate::table::{Group, Known, ROOT, Reason, Request, with_acls};
 mod entries;
 mod local;
 
-/// Makes the group of a seed.
+/// Generates a group from a seed.
 type Draw = fn(u64) -> Group;
 
 /// The random groups, by name.
@@ -20,12 +20,12 @@ pub(crate) const GROUPS: [(&str, Draw); 2] = [("random", group), ("random-agent"
 const CHANGES: usize = 400;
 const SERVICES: [&str; 5] = ["web", "more", "db", "api", "cache"];
 const NODES: [&str; 4] = ["a", "B", "c.d", "e"];
-/// As they stand in a path.
+/// The KV keys, URL-encoded for use in a path.
 const KEYS: [&str; 9] = ["a", "a/", "a/b", "a/b/c", "ab", "b", "B", "%C3%A9", "a%20b"];
 
 const DEFAULT: &str = "where Consul shows a default";
 
-/// Fields that may differ after any change, with words of the compatibility page.
+/// Fields that may differ after any change, each with a quotation from the compatibility page.
 const KNOWN: [(&str, &str); 8] = [
     ("*/LockIndex", "`LockIndex` of a key only grows"),
     ("*/AutoVirtualIPs*", "A service has a virtual IP"),
@@ -45,7 +45,7 @@ fn known(of: &[(&str, &str)]) -> Vec<Known> {
     known.collect()
 }
 
-/// The changes of a seed, each followed by requests that show its effects.
+/// Generates the changes for a seed, each followed by requests that read its effects.
 fn group(seed: u64) -> Group {
     let mut random = Random::new(seed);
     // Locks need sessions.
@@ -65,7 +65,7 @@ fn group(seed: u64) -> Group {
     }
 }
 
-/// A change, and the paths that show the state of its subject.
+/// Returns a random change, and the paths that read the state it affects.
 fn change(random: &mut Random) -> (Request, Vec<String>) {
     match random.below(8) {
         0..2 => (key(random), paths(&["kv/?recurse", "session/list"])),
@@ -98,7 +98,7 @@ fn catalog_paths() -> Vec<String> {
     all
 }
 
-/// A request whose refusals may have other words. An empty body is none.
+/// Builds a write request, for which any two error responses count as equal. A `Value::Null` body means no body.
 fn writes(method: &str, path: &str, body: &Value) -> Request {
     let separator = if path.contains('?') { '&' } else { '?' };
     let body = match body {
@@ -136,12 +136,12 @@ fn shows(path: &str) -> Request {
     }
 }
 
-/// Whether one of `chances` comes true.
+/// Returns true with a probability of 1 in `chances`.
 fn once_in(random: &mut Random, chances: u64) -> bool {
     random.below(chances) == 0
 }
 
-/// Adds a field to an object, once in so many times.
+/// Adds a field to an object with a probability of 1 in `chances`.
 fn sometimes(random: &mut Random, chances: u64, object: &mut Value, field: &str, value: Value) {
     if once_in(random, chances) {
         object[field] = value;
@@ -307,7 +307,7 @@ fn acl(random: &mut Random) -> Request {
     )
 }
 
-/// An object with these fields, without those that are null.
+/// Builds an object from these fields, omitting null values.
 fn object(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
     let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
     let fields = fields.map(|(name, value)| (name.to_owned(), value));

@@ -1,73 +1,73 @@
 //! The tables of requests, one file per group.
 //!
-//! A block of lines is a request: its method and path, its body indented by two spaces, and settings. Blocks are separated
-//! by empty lines. `{NAME}` in a path or body stands for a value that an earlier request kept, `{ip}` for the agent's address
-//! and `{root}` for a token that allows everything.
+//! Each block of lines describes a request: its method and path, its body indented by two spaces, and settings. Blocks are
+//! separated by empty lines. In a path or body, `{NAME}` stands for a value that an earlier request stored with `keep`, `{ip}`
+//! for the agent's address, and `{root}` for the management token.
 //!
-//! In place of an HTTP method can stand:
+//! These words can replace the HTTP method:
 //!
-//! | word | what is asked |
+//! | word | meaning |
 //! | --- | --- |
-//! | `RUN WORDS...` | a command of the program itself; the body is its input, and `''` an empty word |
-//! | `DNS NAME TYPE` | the DNS server |
-//! | `VALIDATE` | whether the body is a valid configuration |
-//! | `RELOAD`, `RESTART` | a reload, or a start after `kill -9`, with the body as a second configuration file |
+//! | `RUN WORDS...` | runs a CLI command; the body is its stdin, and `''` is an empty argument |
+//! | `DNS NAME TYPE` | queries the DNS server |
+//! | `VALIDATE` | checks whether the body is a valid configuration |
+//! | `RELOAD`, `RESTART` | reloads, or restarts after `kill -9`, with the body as a second configuration file |
 //!
 //! | setting | meaning |
 //! | --- | --- |
-//! | `keep NAME POINTER` | keeps a value of the answer, by its JSON pointer |
-//! | `file NAME` | writes the body of a command to this file, too |
-//! | `until TEXT` | asks again until the answer has this text, for changes that arrive later |
-//! | `only FIELD...` | compares these fields alone |
-//! | `own` | a command that is not compared when Consul's command line talks to both |
-//! | `unordered` | the order of lists means nothing |
-//! | `differs FIELD: WORDS` | a known difference. The words are from the sentence of the compatibility page about it. |
-//! | `since VERSION [FIELD]` | new in this version of Consul: the field, or all of the endpoint |
+//! | `keep NAME POINTER` | stores the value at this JSON pointer of the response |
+//! | `file NAME` | also writes the body of a command to this file |
+//! | `until TEXT` | repeats the request until the response contains this text, for asynchronous changes |
+//! | `only FIELD...` | compares only these fields |
+//! | `own` | skips the command when the Consul CLI is run against both agents |
+//! | `unordered` | ignores the order of lists |
+//! | `differs FIELD: WORDS` | a known difference. The words are quoted from the compatibility page. |
+//! | `since VERSION [FIELD]` | the field, or the whole endpoint, is new in this version of Consul |
 //!
-//! A block without a request is for all requests of the file: `agents acl` starts agents with ACLs, and `agents {...}` such with
-//! these settings. `*` in a field stands for any text.
+//! A block without a request applies to all requests of the file. `agents acl` starts the agents with ACLs, and `agents {...}`
+//! starts them with these settings. `*` in a field matches any text.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
-/// The token that allows everything, where agents have ACLs.
+/// The management token of agents that have ACLs enabled.
 pub(crate) const ROOT: &str = "b1f8a1c2-37f5-4c0e-9d0e-6d1a5a8dcafe";
 
 /// The requests of a file.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Group {
-    /// What the configuration of its agents has besides the usual.
+    /// Additional configuration for the group's agents.
     pub(crate) settings: Map<String, Value>,
-    /// Whether the first difference ends it, because the next ones would follow from it.
+    /// Whether the group stops at the first difference, because later differences would be caused by it.
     pub(crate) ends_early: bool,
     pub(crate) known: Vec<Known>,
     pub(crate) requests: Vec<Request>,
 }
 
-/// A request, and what is expected of its answers.
+/// A request, and the rules for comparing its responses.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Request {
-    /// An HTTP method, or a word that stands in its place.
+    /// An HTTP method, or a keyword such as `RUN` or `DNS`.
     pub(crate) method: String,
     pub(crate) path: String,
     pub(crate) body: String,
     /// Names and JSON pointers of values for later requests.
     pub(crate) keep: Vec<(String, String)>,
-    /// The file that gets the body of a command.
+    /// The file to which the body of a command is written.
     pub(crate) file: Option<String>,
     pub(crate) until: Option<String>,
-    /// Whether both agents are asked again while they differ, for changes that arrive later.
+    /// Whether the request is repeated while the two responses differ, for asynchronous changes.
     pub(crate) converges: bool,
-    /// Patterns of the fields that count; all if empty.
+    /// Patterns of the fields to compare. If empty, all fields are compared.
     pub(crate) only: Vec<String>,
     pub(crate) unordered: bool,
-    /// Whether it is compared only when each agent has its own command line.
+    /// Whether the request is compared only when each agent is used with its own CLI.
     pub(crate) needs_own_command_line: bool,
-    /// Whether two refusals count as the same, whatever their status and words.
+    /// Whether any two error responses count as equal, regardless of status and message.
     pub(crate) any_refusal: bool,
-    /// The version of Consul that brought it.
+    /// The Consul version that introduced the request.
     pub(crate) since: Option<Version>,
     pub(crate) known: Vec<Known>,
 }
@@ -82,7 +82,7 @@ pub(crate) struct Known {
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Reason {
-    /// Words of the compatibility page.
+    /// A quotation from the compatibility page.
     Page(String),
     /// Older versions of Consul do not have the field.
     Since(Version),
@@ -97,7 +97,7 @@ pub(crate) fn version(text: &str) -> Option<Version> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
-/// Whether `*` in the pattern can stand for some text, so that it is `text`.
+/// Returns whether `text` matches `pattern`, in which `*` matches any text.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
@@ -108,7 +108,7 @@ pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     }
 }
 
-/// The settings of agents with ACLs, which refuse everything without a token.
+/// Returns the settings that enable ACLs with a default-deny policy.
 pub(crate) fn with_acls() -> Map<String, Value> {
     let acl = json!({
         "enabled": true,
@@ -118,7 +118,7 @@ pub(crate) fn with_acls() -> Map<String, Value> {
     Map::from_iter([("acl".to_owned(), acl)])
 }
 
-/// The folder of this program's sources.
+/// Returns the source directory of this binary.
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("compare")
 }
@@ -197,7 +197,7 @@ fn parse(text: &str) -> Result<Group, String> {
                 _ => return Err(wrong()),
             }
         }
-        // The last line of a body has no end, as when a program sends it.
+        // Remove the trailing newline, because clients send bodies without one.
         request.body.truncate(request.body.trim_end().len());
         if request.method.is_empty() {
             group.known.append(&mut request.known)

@@ -14,7 +14,7 @@ const KINDS: [&str; 5] = [
     "service-intentions",
 ];
 
-/// What shows all entries and their effects.
+/// Returns the paths that read all config entries and their effects.
 pub(super) fn paths() -> Vec<String> {
     let mut all: Vec<String> = KINDS.map(|kind| format!("config/{kind}")).into();
     all.push("connect/intentions".to_owned());
@@ -42,7 +42,7 @@ pub(super) fn change(random: &mut Random) -> Request {
     writes("PUT", "config", &entry)
 }
 
-/// The value, once in so many times, and else none.
+/// Returns `value` with a probability of 1 in `chances`, and null otherwise.
 fn maybe(random: &mut Random, chances: u64, value: Value) -> Value {
     if once_in(random, chances) {
         value

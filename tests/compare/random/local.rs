@@ -1,5 +1,5 @@
-//! Random calls of the agent's own API, with definitions in a file, reloads and crashes. After each, both agents must list the
-//! same services and checks, and so must their catalogs.
+//! Generates random calls to the agent API, mixed with definitions in a file, reloads and crashes. After each step, both agents
+//! and their catalogs must list the same services and checks.
 //!
 //! The API and the file use the same few IDs, so that their definitions replace each other.
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{DEFAULT, known, once_in, shows, sometimes, writes};
 use crate::table::{Group, Request};
 
-/// The statuses of aliases are compared only at the end of each round, because Consul may take a minute.
+/// The statuses of alias checks are compared only at the end of each round, because Consul may take a minute to update them.
 const ROUNDS: usize = 2;
 const CHANGES_PER_ROUND: usize = 100;
 
@@ -27,10 +27,10 @@ const CHECKS: [&str; 6] = [
     "service:*:2",
 ];
 
-/// The service that has all aliases. None refers to it, so there are no cycles.
+/// The service that owns all alias checks. No alias check targets it, so there are no cycles.
 const FRONT: &str = "front";
 
-/// Fields that may differ after any change, with words of the compatibility page.
+/// Fields that may differ after any change, each with a quotation from the compatibility page.
 const KNOWN: [(&str, &str); 4] = [
     ("*/ServiceTags*", "the current tags of their service"),
     ("*/Interval", DEFAULT),
@@ -59,7 +59,7 @@ impl File {
         file
     }
 
-    /// The IDs of the checks inside its services.
+    /// Returns the IDs of the checks that are embedded in the file's services.
     fn embedded_ids(&self) -> impl Iterator<Item = String> {
         self.services.iter().flat_map(|(name, service)| {
             let checks = service["checks"].as_array().expect("a list");
@@ -80,7 +80,7 @@ impl File {
     }
 }
 
-/// The changes of a seed, each followed by requests that show its effects.
+/// Generates the changes for a seed, each followed by requests that read its effects.
 pub(super) fn group(seed: u64) -> Group {
     let random = &mut Random::new(seed);
     let mut file = File::default();
@@ -97,7 +97,7 @@ pub(super) fn group(seed: u64) -> Group {
         requests.extend(aliases("Status"));
     }
     Group {
-        // Otherwise a new output reaches the catalog minutes later.
+        // Without this setting, changed check output reaches the catalog only minutes later.
         settings: [("check_update_interval".to_owned(), json!("0s"))]
             .into_iter()
             .collect(),
@@ -138,7 +138,8 @@ fn change(random: &mut Random) -> Request {
     }
 }
 
-/// Ends the service's maintenance first, because only Consul would replace that check, too.
+/// Registers a service with `replace-existing-checks`. Ends the service's maintenance mode first, because Consul would replace
+/// the maintenance check too, while this agent would not.
 fn replace_checks(random: &mut Random) -> Vec<Request> {
     let id = *random.pick(&SERVICES);
     vec![
@@ -152,7 +153,8 @@ fn replace_checks(random: &mut Random) -> Vec<Request> {
 
 /// A reload or a restart, sometimes with a new file.
 ///
-/// Before it, the checks whose results Consul treats differently get the result of a new check: see the compatibility page.
+/// First, the checks whose results Consul treats differently are reset to critical, the status of a new check. The compatibility
+/// page describes these differences.
 fn load(random: &mut Random, file: &mut File) -> Vec<Request> {
     let method = *random.pick(&["RELOAD", "RESTART"]);
     let mut reset = BTreeSet::new();
@@ -193,7 +195,7 @@ fn put(path: &str, body: &Value) -> Request {
     writes("PUT", &format!("agent/{path}"), body)
 }
 
-/// A service. The API and files have different names for the ID of its checks.
+/// Generates a service definition. `id_field` is the name of a check's ID field, which differs between the API and files.
 fn service(random: &mut Random, id: &str, id_field: &str) -> Value {
     let mut service = json!({"name": id, "port": 80 + random.below(2)});
     let tags = json!([*random.pick(&["v1", "v2"])]);
@@ -213,7 +215,7 @@ fn service(random: &mut Random, id: &str, id_field: &str) -> Value {
     service
 }
 
-/// A check that is registered by itself, for this service or for the node.
+/// Generates a standalone check for this service or for the node.
 fn check(random: &mut Random, service: &str) -> Value {
     let mut check = ttl(random);
     let id = check_id(random, service);
@@ -225,7 +227,7 @@ fn check(random: &mut Random, service: &str) -> Value {
     check
 }
 
-/// A check that does not expire during a run. Its notes tell its definitions apart.
+/// Generates a TTL check that does not expire during a run. Its random notes distinguish definitions with the same ID.
 fn ttl(random: &mut Random) -> Value {
     json!({"ttl": "10h", "notes": format!("definition {}", random.below(1000))})
 }
@@ -235,7 +237,7 @@ fn check_id(random: &mut Random, service: &str) -> String {
     random.pick(&CHECKS).replace('*', service)
 }
 
-/// What the agent has, which must be equal at once, and what the catalog has.
+/// Returns the requests that read the agent's local state, which must be equal immediately, and the catalog, which must converge.
 fn views() -> Vec<Request> {
     let no_alias = format!("?filter=ServiceID!={FRONT}");
     let mut views = vec![
@@ -248,14 +250,14 @@ fn views() -> Vec<Request> {
     views
 }
 
-/// Compares which aliases there are, and this field of them.
+/// Returns the requests that compare the set of alias checks, and this field of each.
 fn aliases(field: &str) -> [Request; 2] {
     ["agent/checks", "health/node/n"].map(|path| {
         let mut view = converging(
             &format!("{path}?filter=ServiceID=={FRONT}"),
             &format!("/*/{field}"),
         );
-        // A missing row, in a map or a list.
+        // These patterns detect a missing element of a map or a list.
         view.only.extend(["/*0", "/*1"].map(str::to_owned));
         view
     })
