@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_in_another_order_do_not_reorder_equal_elements() {
+    fn field_order_does_not_affect_the_sorting_of_elements() {
         let body = |fields: &str| answer(200, ("a", "b"), &format!(r#"[{{"B":1}},{fields}]"#));
         let one = body(r#"{"A":1,"B":1}"#);
         let other = body(r#"{"B":1,"A":1}"#);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_indexes_times_and_addresses_do_not_differ() {
+    fn ids_indexes_times_and_addresses_are_ignored() {
         let one = answer(
             200,
             ("x-consul-index", "7"),
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn each_difference_has_its_field() {
+    fn each_difference_names_its_field() {
         let one = answer(
             200,
             ("x-consul-index", "7"),
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn null_is_an_empty_object_only_where_users_choose_the_keys() {
+    fn null_equals_an_empty_object_only_for_maps_with_user_defined_keys() {
         let is_same = |field| means_the_same(field, Some(&Value::Null), Some(&json!({})));
         assert!(is_same("/0/NodeMeta") && !is_same("/0/TaggedAddresses"));
     }

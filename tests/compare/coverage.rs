@@ -26,7 +26,7 @@ fn requests() -> Vec<Request> {
 }
 
 #[test]
-fn every_endpoint_that_consul_has_is_asked() {
+fn every_consul_endpoint_has_a_request() {
     let page = page("reference/compatibility.md");
     let requests = requests();
     let asked: BTreeSet<_> = requests

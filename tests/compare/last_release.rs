@@ -20,7 +20,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[];
 
 #[test]
 #[ignore = "make test-all"]
-fn what_succeeded_with_the_last_release_still_succeeds() {
+fn requests_that_succeeded_with_the_last_release_still_succeed() {
     let groups = table::groups().expect("valid tables");
     let found: Vec<_> = groups
         .iter()
@@ -41,7 +41,10 @@ fn what_succeeded_with_the_last_release_still_succeeds() {
         .iter()
         .filter(|listed| !found.iter().any(|one| excuses(listed, one)));
     let outdated: Vec<_> = outdated.collect();
-    assert!(outdated.is_empty(), "no breaks any more: {outdated:#?}");
+    assert!(
+        outdated.is_empty(),
+        "exceptions that no longer apply: {outdated:#?}"
+    );
 }
 
 /// Returns the breaking changes in a group, as pairs of the request and the status or field that was lost.
@@ -137,7 +140,7 @@ fn add_fields(path: &str, value: &Value, fields: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn a_refusal_another_exit_code_and_a_lost_field_are_breaks() {
+fn a_new_error_a_changed_exit_code_and_a_lost_field_are_breaking_changes() {
     let between = |method: &str, old: (u16, Value), new: (u16, Value)| {
         let request = Request {
             method: method.to_owned(),

@@ -33,7 +33,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(70);
 
 fn main() -> ExitCode {
     let Some(consul) = std::env::var_os("CONSUL").filter(|path| !path.is_empty()) else {
-        eprintln!("there is nothing to compare with: set CONSUL to the path of a consul program");
+        eprintln!("there is nothing to compare with: set CONSUL to the path of a Consul binary");
         return ExitCode::from(2);
     };
     let chosen: Vec<String> = std::env::args().skip(1).collect();
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
 
     match compared {
         Ok(0) => {
-            println!("no differences but the known ones");
+            println!("no differences other than the known ones");
             ExitCode::SUCCESS
         }
         Ok(found) => {
@@ -78,7 +78,7 @@ fn compare(consul: &Path, chosen: &[String]) -> Result<usize, String> {
     {
         let names: Vec<&str> = groups.iter().map(|(name, _)| name.as_str()).collect();
         return Err(format!(
-            "there is no group {unknown:?}, but {}",
+            "unknown group {unknown:?}; the groups are {}",
             names.join(", ")
         ));
     }
@@ -88,7 +88,7 @@ fn compare(consul: &Path, chosen: &[String]) -> Result<usize, String> {
         if is_chosen(name) {
             count += compare_group(consul, name, group, &everywhere, CommandLine::Own);
             if group.requests.iter().any(|request| request.method == "RUN") {
-                let name = format!("{name}, by Consul's command line");
+                let name = format!("{name}, with the Consul CLI");
                 count += compare_group(consul, &name, group, &everywhere, CommandLine::Consul);
             }
         }
@@ -173,7 +173,7 @@ fn compare_group(
 
         count += found.len();
         if group.ends_early && count > 0 {
-            println!("\n  The requests before it:");
+            println!("\n  Preceding writes:");
             let before = group
                 .requests
                 .iter()

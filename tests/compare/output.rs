@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_no_ids_times_indexes_and_widths() {
+    fn normalization_removes_ids_times_indexes_and_column_widths() {
         for (text, wanted) in [
             ("n     12a36153  127.70.0.1  dc1", "n ID IP dc1"),
             ("Last Index:      16", "Last Index: NUMBER"),
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_compared_as_such_and_errors_by_their_first_line() {
+    fn json_is_compared_as_json_and_errors_by_their_first_line() {
         let printed = |stdout, stderr| printed(stdout, stderr, &identity());
         assert_eq!(
             printed("{\"Address\": \"127.70.0.1\"}\n", ""),

@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_changes_and_another_seed_others() {
+    fn the_seed_determines_the_changes() {
         for (_, draw) in GROUPS {
             assert_eq!(draw(1), draw(1));
             assert_ne!(draw(1), draw(2));

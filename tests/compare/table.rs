@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_any_text() {
+    fn a_star_matches_any_text() {
         for (pattern, text, wanted) in [
             ("/a", "/a", true),
             ("/a", "/a/b", false),
