@@ -137,11 +137,11 @@ impl Answer {
         compare_maps("header ", &consul.headers, &agent.headers, &mut found);
         // A 404 is not treated as an error, because a blocking query can wait for a missing key.
         let is_error = consul.status >= 400 && consul.status != 404;
-        found.retain(|one| {
-            let name = one.field.strip_prefix("header ").unwrap_or_default();
+        found.retain(|difference| {
+            let name = difference.field.strip_prefix("header ").unwrap_or_default();
             let may_be_added = READ_HEADERS.contains(&name)
                 || matches!(name, "x-consul-query-warning" | "x-consul-body-warning");
-            !may_be_added || (one.consul.is_some() && !is_error)
+            !may_be_added || (difference.consul.is_some() && !is_error)
         });
         compare("", Some(&consul.body), Some(&agent.body), &mut found);
         found
@@ -326,55 +326,64 @@ mod tests {
     #[test]
     fn field_order_does_not_affect_the_sorting_of_elements() {
         let body = |fields: &str| answer(200, ("a", "b"), &format!(r#"[{{"B":1}},{fields}]"#));
-        let one = body(r#"{"A":1,"B":1}"#);
-        let other = body(r#"{"B":1,"A":1}"#);
-        assert!(Answer::differences(&one, &other).is_empty());
+        let first = body(r#"{"A":1,"B":1}"#);
+        let second = body(r#"{"B":1,"A":1}"#);
+        assert!(Answer::differences(&first, &second).is_empty());
     }
 
     #[test]
     fn ids_indexes_times_and_addresses_are_ignored() {
-        let one = answer(
+        let first = answer(
             200,
             ("x-consul-index", "7"),
             r#"["127.70.0.1:8300", {"ID": "40e4a748-2192-161a-0510-9bf59fe950b5", "CreateIndex": 3}, "2024-05-01T10:00:00Z"]"#,
         );
-        let other = answer(
+        let second = answer(
             200,
             ("x-consul-index", "12"),
             r#"[{"ID": "b1f8a1c2-1111-4000-8000-00000000cafe", "CreateIndex": 9}, "127.70.0.1:8300", "2025-05-01T11:00:00.5+01:00"]"#,
         );
-        assert_eq!(Answer::differences(&one, &other), Vec::<Difference>::new());
+        assert_eq!(
+            Answer::differences(&first, &second),
+            Vec::<Difference>::new()
+        );
     }
 
     #[test]
     fn empty_fields_and_hashes_do_not_change_the_order() {
-        let one = answer(
+        let first = answer(
             200,
             ("age", "0"),
             r#"[{"A": null, "Hash": "x", "N": 1}, {"B": 1, "N": 2}]"#,
         );
-        let other = answer(
+        let second = answer(
             200,
             ("age", "0"),
             r#"[{"B": 1, "N": 2}, {"A": [], "Hash": "x", "N": 1}]"#,
         );
-        assert_eq!(Answer::differences(&one, &other), Vec::<Difference>::new());
+        assert_eq!(
+            Answer::differences(&first, &second),
+            Vec::<Difference>::new()
+        );
     }
 
     #[test]
     fn each_difference_names_its_field() {
-        let one = answer(
+        let first = answer(
             200,
             ("x-consul-index", "7"),
             r#"{"a": [1, 2], "b": null, "c": null, "d": 0}"#,
         );
-        let other = answer(
+        let second = answer(
             404,
             ("x-consul-index", "0"),
             r#"{"a": [1], "b": 5, "c": [], "d": 0.0}"#,
         );
-        let found = Answer::differences(&one, &other);
-        let fields: Vec<_> = found.iter().map(|one| one.field.as_str()).collect();
+        let found = Answer::differences(&first, &second);
+        let fields: Vec<_> = found
+            .iter()
+            .map(|difference| difference.field.as_str())
+            .collect();
         assert_eq!(fields, ["status", "header x-consul-index", "/a/1", "/b"]);
         assert_eq!(
             (&found[2].consul, &found[2].agent),

@@ -43,7 +43,7 @@ fn every_consul_endpoint_has_a_request() {
     let existing =
         endpoints().flat_map(|(path, methods)| methods.iter().map(move |of| (*of, path)));
     let missing: Vec<_> = existing
-        .filter(|one| !asked.contains(one))
+        .filter(|endpoint| !asked.contains(endpoint))
         .filter(|(method, path)| !page.contains(&format!("| `{method} {path}` | ours |")))
         .collect();
     assert!(
@@ -106,7 +106,7 @@ fn known_differences_are_on_the_compatibility_page() {
         .chain(random::GROUPS.map(|(_, draw)| draw(1)));
     for group in groups {
         known.extend(group.known);
-        let of_requests = group.requests.into_iter().flat_map(|one| one.known);
+        let of_requests = group.requests.into_iter().flat_map(|request| request.known);
         known.extend(of_requests);
     }
 

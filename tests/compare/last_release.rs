@@ -31,7 +31,7 @@ fn requests_that_succeeded_with_the_last_release_still_succeed() {
     };
     let unlisted = found
         .iter()
-        .filter(|one| !EXCEPTIONS.iter().any(|listed| excuses(listed, one)));
+        .filter(|change| !EXCEPTIONS.iter().any(|listed| excuses(listed, change)));
     let unlisted: Vec<_> = unlisted.collect();
     assert!(
         unlisted.is_empty(),
@@ -39,7 +39,7 @@ fn requests_that_succeeded_with_the_last_release_still_succeed() {
     );
     let outdated = EXCEPTIONS
         .iter()
-        .filter(|listed| !found.iter().any(|one| excuses(listed, one)));
+        .filter(|listed| !found.iter().any(|change| excuses(listed, change)));
     let outdated: Vec<_> = outdated.collect();
     assert!(
         outdated.is_empty(),

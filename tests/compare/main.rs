@@ -65,7 +65,7 @@ fn main() -> ExitCode {
 fn compare(consul: &Path, chosen: &[String]) -> Result<usize, String> {
     let everywhere = table::known_everywhere()?;
     let mut groups = table::groups()?;
-    let is_chosen = |name: &str| chosen.is_empty() || chosen.iter().any(|one| one == name);
+    let is_chosen = |name: &str| chosen.is_empty() || chosen.iter().any(|group| group == name);
     let mut drawn = None;
     for (name, draw) in random::GROUPS {
         let group = is_chosen(name).then(|| draw(*drawn.get_or_insert_with(seed)));
@@ -152,12 +152,13 @@ fn compare_group(
             continue;
         }
         let mut found = Answer::differences(&consul, &agent);
-        let outdated = outdated(request, &found).into_iter();
-        for (field, words) in outdated.filter(|_| command_line == CommandLine::Own) {
-            println!(
-                "\n  {} {}\n    {field}: the same now, so that the table need not list it: {words}",
-                request.method, request.path
-            );
+        if command_line == CommandLine::Own {
+            for (field, words) in outdated(request, &found) {
+                println!(
+                    "\n  {} {}\n    {field}: no longer differs, so remove it from the table: {words}",
+                    request.method, request.path
+                );
+            }
         }
         found.retain(is_unknown);
 
@@ -177,10 +178,10 @@ fn compare_group(
             let before = group
                 .requests
                 .iter()
-                .take_while(|one| !std::ptr::eq(*one, request));
-            let writes: Vec<&Request> = before.filter(|one| one.method != "GET").collect();
-            for one in &writes[writes.len().saturating_sub(SHOWN_BEFORE)..] {
-                println!("  {} {}\n  {}", one.method, one.path, one.body);
+                .take_while(|earlier| !std::ptr::eq(*earlier, request));
+            let writes: Vec<&Request> = before.filter(|earlier| earlier.method != "GET").collect();
+            for write in &writes[writes.len().saturating_sub(SHOWN_BEFORE)..] {
+                println!("  {} {}\n  {}", write.method, write.path, write.body);
             }
             break;
         }
@@ -195,7 +196,9 @@ fn outdated<'a>(request: &'a Request, found: &[Difference]) -> Vec<(&'a str, &'a
             return None;
         };
         let field = known.field.as_str();
-        let is_found = found.iter().any(|one| table::matches(field, &one.field));
+        let is_found = found
+            .iter()
+            .any(|difference| table::matches(field, &difference.field));
         (!is_found).then_some((field, words.as_str()))
     });
     known.collect()

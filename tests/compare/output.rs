@@ -40,7 +40,7 @@ pub(crate) fn resolved(message: &Message, from: &Identity) -> Value {
 }
 
 fn lines(text: &str, from: &Identity) -> Vec<String> {
-    text.trim_end().lines().map(|one| line(one, from)).collect()
+    text.trim_end().lines().map(|raw| line(raw, from)).collect()
 }
 
 /// Normalizes a line, and leaves a single space between words, because column widths depend on addresses and IDs.

@@ -277,14 +277,14 @@ fn instance(random: &mut Random, service: &str) -> Value {
 }
 
 fn acl(random: &mut Random) -> Request {
-    let [one, other] = [random.below(3), random.below(3)];
+    let [first, second] = [random.below(3), random.below(3)];
     let rules = *random.pick(&["", "key \"a\" { policy = \"read\" }", "operator = \"read\""]);
-    let policies = json!([{"Name": format!("p{one}")}, {"Name": format!("p{other}")}]);
+    let policies = json!([{"Name": format!("p{first}")}, {"Name": format!("p{second}")}]);
     let services = json!([{"ServiceName": *random.pick(&SERVICES)}]);
     let kind = random.below(3);
     let mut new = match kind {
-        0 => json!({"Name": format!("p{one}"), "Rules": rules}),
-        1 => json!({"Name": format!("r{one}")}),
+        0 => json!({"Name": format!("p{first}"), "Rules": rules}),
+        1 => json!({"Name": format!("r{first}")}),
         _ => json!({"Description": "t", "Local": once_in(random, 4)}),
     };
     if kind > 0 {
@@ -297,7 +297,7 @@ fn acl(random: &mut Random) -> Request {
             2,
             &mut new,
             "Roles",
-            json!([{"Name": format!("r{other}")}]),
+            json!([{"Name": format!("r{second}")}]),
         );
     }
     writes(
