@@ -40,7 +40,7 @@ mod restore_test;
 
 /// Maximum number of concurrent reconciliations of each kind.
 const CONCURRENCY: u16 = 8;
-/// Delay after an error, and after one that is expected to pass, such as a conflict.
+/// Requeue delay after an error. `PASSING` applies to transient errors, such as conflicts.
 const FAILED: Duration = Duration::from_secs(10);
 const PASSING: Duration = Duration::from_millis(500);
 
@@ -61,7 +61,7 @@ enum Kind {
     Restore,
 }
 
-/// Runs until `shutdown` completes. `namespace` is the one to watch, None for all.
+/// Runs the controllers until `shutdown` completes. Watches `namespace`, or all namespaces if it is `None`.
 pub async fn run(
     worker: Arc<Worker>,
     namespace: Option<String>,
@@ -146,7 +146,7 @@ impl Worker {
     /// Reconciles one `ConsulSnapshot`. Returns the delay before the next reconciliation.
     ///
     /// # Errors
-    /// Why it failed; retrying is safe.
+    /// The reconcile failed. Retrying is safe.
     pub async fn snapshot(&self, namespace: &str, name: &str) -> Result<Option<Duration>, Error> {
         let found: ConsulSnapshot = self.get(namespace, name).await?.ok_or(Error::Gone)?;
         self.record_result(&found).await?;
@@ -156,6 +156,7 @@ impl Worker {
         let (_, job) = self.job(namespace, &job_owner, &before.conditions).await?;
         let expired = self.expired(namespace, &found, &job).await?;
         let target = cluster.as_ref().filter(|_| !before.phase.is_final());
+
         let mut input = snapshot::Input {
             snapshot: &found,
             cluster: cluster.as_ref(),
@@ -166,6 +167,7 @@ impl Worker {
             refusal: None,
             now: (self.now)(),
         };
+
         let mut decision = snapshot::decide(&input);
         match &decision.action {
             snapshot::JobAction::Nothing => {}
@@ -183,11 +185,12 @@ impl Worker {
                     .await?;
             }
         }
+
         self.forget(namespace, &decision.forget).await?;
         let ends = decision.status.phase.is_final() && !before.phase.is_final();
         if ends && decision.status.phase == JobPhase::Completed {
             let noted = self.note_backup(namespace, &found, &decision.status).await;
-            // The snapshot is good, whatever is wrong with the cluster's resource.
+            // The snapshot is valid even if the cluster's status cannot be updated.
             if let Some(refusal) = noted.as_ref().err().and_then(Error::refusal) {
                 tracing::warn!(
                     namespace,
@@ -199,6 +202,7 @@ impl Worker {
                 noted?;
             }
         }
+
         self.write_status(&found, &decision.status).await?;
         if ends && once::recorded_result(&found).is_none() {
             let message = decision.status.message.clone().unwrap_or_default();
@@ -215,8 +219,8 @@ impl Worker {
         Ok(decision.again)
     }
 
-    /// Deletes expired snapshots whose files are gone. One that the API server refuses to delete is
-    /// left to the next snapshot of the schedule.
+    /// Deletes the resources of expired snapshots whose files are gone. If the API server refuses a deletion, the schedule's next
+    /// snapshot tries again.
     async fn forget(&self, namespace: &str, expired: &[String]) -> Result<(), Error> {
         let api: Api<ConsulSnapshot> = self.api(namespace);
         let mut failed = None;
@@ -244,7 +248,7 @@ impl Worker {
     /// Reconciles one `ConsulSnapshotSchedule`. Returns the delay before the next reconciliation.
     ///
     /// # Errors
-    /// Why it failed; retrying is safe.
+    /// The reconcile failed. Retrying is safe.
     pub async fn schedule(&self, namespace: &str, name: &str) -> Result<Option<Duration>, Error> {
         let found: ConsulSnapshotSchedule = self.get(namespace, name).await?.ok_or(Error::Gone)?;
         let uid = found.uid().unwrap_or_default();
@@ -257,6 +261,7 @@ impl Worker {
             refusal: None,
             now: (self.now)(),
         };
+
         let mut decision = schedule::decide(&input);
         if let Some(make) = &mut decision.make {
             if let Some(cluster) = &cluster {
@@ -269,6 +274,7 @@ impl Worker {
         if input.refusal.is_some() {
             decision = schedule::decide(&input);
         }
+
         self.forget(namespace, &decision.forget).await?;
         if has_restore_tests(&found) {
             self.test_restore(&found, &made, cluster.as_ref(), &mut decision)
@@ -283,18 +289,19 @@ impl Worker {
     /// Reconciles one `ConsulRestore`. Returns the delay before the next reconciliation.
     ///
     /// # Errors
-    /// Why it failed; retrying is safe.
+    /// The reconcile failed. Retrying is safe.
     pub async fn restore(&self, namespace: &str, name: &str) -> Result<Option<Duration>, Error> {
         let found: ConsulRestore = self.get(namespace, name).await?.ok_or(Error::Gone)?;
         let records = self.restore_records(namespace, &found.spec.cluster).await?;
         let status = found.status.clone().unwrap_or_default();
-        // Before its Job may start. Also for one that an earlier release has finished.
+        // Record the restore before its Job may start. This also records restores that an earlier release has finished.
         if status.job_uid.is_some() {
             self.record_restore(&found, &records).await?;
         }
         if status.phase.is_final() {
             return Ok(None);
         }
+
         let cluster = self.get(namespace, &found.spec.cluster).await?;
         let source = match &found.spec.source.snapshot {
             Some(source) => self.get(namespace, source).await?,
@@ -310,6 +317,7 @@ impl Worker {
             }
             _ => false,
         };
+
         let mut input = restore::Input {
             restore: &found,
             cluster: cluster.as_ref(),
@@ -323,6 +331,7 @@ impl Worker {
             refusal: None,
             now: (self.now)(),
         };
+
         let mut decision = restore::decide(&input);
         match &decision.action {
             restore::JobAction::Nothing => {}
@@ -342,6 +351,7 @@ impl Worker {
                     .await?;
             }
         }
+
         let ends = decision.status.phase.is_final();
         if (ends || has_former_tokens) && status.job_uid.is_some() {
             self.announce_restore(&found, &records).await?;
@@ -369,7 +379,7 @@ impl Worker {
         Ok(self.api(namespace).get_opt(name).await?)
     }
 
-    /// The problem if the Service with the cluster's name belongs to somebody else.
+    /// Returns a problem if the Service with the cluster's name has another owner.
     async fn foreign_service(
         &self,
         namespace: &str,
@@ -389,7 +399,7 @@ impl Worker {
         own.or(self.shared.image.as_deref())
     }
 
-    /// The Job of a resource with these conditions, and its state.
+    /// Reads a resource's Job and its state. `conditions` are the resource's current conditions.
     async fn job(
         &self,
         namespace: &str,
@@ -419,8 +429,7 @@ impl Worker {
         Ok((found, status))
     }
 
-    /// Why a Job has no pod, if its ServiceAccount does not exist. Kubernetes only says so in an
-    /// Event, and tries again.
+    /// A message if the Job's ServiceAccount does not exist. Kubernetes reports that only in an Event, and keeps retrying.
     async fn missing_account(&self, namespace: &str, job: &Job) -> Result<Option<String>, Error> {
         let pod = job.spec.as_ref().and_then(|job| job.template.spec.as_ref());
         let Some(name) = pod.and_then(|pod| pod.service_account_name.as_deref()) else {
@@ -437,7 +446,7 @@ impl Worker {
         self.list(namespace, &with).await
     }
 
-    /// Not listed as typed objects, so that one that this version cannot read does not affect the others.
+    /// Lists resources as dynamic objects and skips those that this version cannot parse, so that they do not affect the others.
     async fn list<K>(&self, namespace: &str, with: &ListParams) -> Result<Vec<K>, Error>
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
@@ -456,7 +465,7 @@ impl Worker {
         Ok(all.items.into_iter().filter_map(read).collect())
     }
 
-    /// Before the Job is created: expired snapshots that it has to delete. Afterwards: all other
+    /// Before the Job is created, returns the expired snapshots that it has to delete. After it has succeeded, returns all other
     /// snapshots of the schedule, because the report says which were deleted.
     async fn expired(
         &self,
@@ -473,17 +482,20 @@ impl Worker {
         {
             return Ok(Vec::new());
         }
+
         let made = self.made(namespace, uid).await?;
         if *job != JobStatus::Absent {
             let others = made.iter().filter(|s| s.name_any() != found.name_any());
             return Ok(others.map(schedule::expired).collect());
         }
+
         let schedule: Option<ConsulSnapshotSchedule> = self.get(namespace, schedule).await?;
         // Without its schedule, a snapshot has no retention.
         let schedule = schedule.filter(|schedule| schedule.metadata.uid.as_ref() == Some(uid));
         let Some(schedule) = schedule else {
             return Ok(Vec::new());
         };
+
         let all = ListParams::default();
         let clusters = self.list::<ConsulCluster>(namespace, &all).await?;
         let restores = self.list::<ConsulRestore>(namespace, &all).await?;
@@ -493,7 +505,7 @@ impl Worker {
         Ok(schedule::retire(retention, &made, found, &protected, now))
     }
 
-    /// Creates the Job of a snapshot or restore, with the operator's own token if the cluster knows that.
+    /// Creates the Job of a snapshot or restore. The Job uses the operator's own token if that exists in the cluster.
     async fn create_job(
         &self,
         namespace: &str,
@@ -584,6 +596,7 @@ impl Worker {
         ) else {
             return Ok(());
         };
+
         let mut own = cluster.status.clone().unwrap_or_default();
         if own
             .last_backup

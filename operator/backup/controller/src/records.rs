@@ -17,7 +17,7 @@ use operator_api::names;
 use operator_backup::once;
 use operator_kube::Error;
 
-/// Not the field manager that applies the StatefulSet, which would remove the annotation.
+/// Field manager of the annotations. It differs from the manager that applies the StatefulSet, whose applies would remove them.
 const MANAGER: &str = "consul-operator-records";
 
 /// Annotation of the servers' StatefulSet: UID of the `ConsulRestore` that ended last.
@@ -80,8 +80,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Makes the cluster's controller, which watches the StatefulSet, repair the tokens that a restore has replaced. If
-    /// that is refused, its next quick check misses them.
+    /// Annotates the StatefulSet so that the cluster's controller, which watches it, repairs the tokens that a restore has
+    /// replaced. If the write is refused, that controller's next quick check notices the missing tokens.
     pub(super) async fn announce_restore(
         &self,
         restore: &ConsulRestore,
@@ -96,8 +96,8 @@ impl Worker {
         }
     }
 
-    /// Records the status of a finished snapshot. If that is refused, a copy of the resource takes a new snapshot
-    /// under a new file name, which loses nothing.
+    /// Records the status of a finished snapshot in an annotation. A refusal is only logged: a recreated resource then takes a
+    /// new snapshot under a new file name, so no data is lost.
     pub(super) async fn record_result(&self, snapshot: &ConsulSnapshot) -> Result<(), Error> {
         let Some(result) = once::missing_result(snapshot) else {
             return Ok(());
