@@ -457,7 +457,7 @@ impl Worker {
         let read = |object: DynamicObject| {
             let name = object.name_any();
             let parsed = object.try_parse::<K>().inspect_err(|error| {
-                tracing::warn!(namespace, kind = resource.kind, name, %error, "cannot be read, ignored");
+                tracing::warn!(namespace, kind = resource.kind, name, %error, "ignoring a resource that cannot be parsed");
             });
             parsed.ok()
         };
