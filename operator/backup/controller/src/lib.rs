@@ -155,7 +155,11 @@ impl Worker {
         let job_owner = snapshot::job_owner(&found);
         let (_, job) = self.job(namespace, &job_owner, &before.conditions).await?;
         let expired = self.expired(namespace, &found, &job).await?;
-        let target = cluster.as_ref().filter(|_| !before.phase.is_final());
+        let target = if before.phase.is_final() {
+            None
+        } else {
+            cluster.as_ref()
+        };
 
         let mut input = snapshot::Input {
             snapshot: &found,
@@ -416,7 +420,10 @@ impl Worker {
             None => Vec::new(),
         };
         let mut status = job_status::read(found.as_ref(), &pods, job_owner.uid);
-        let Some(job) = found.as_ref().filter(|_| pods.is_empty()) else {
+        if !pods.is_empty() {
+            return Ok((found, status));
+        }
+        let Some(job) = &found else {
             return Ok((found, status));
         };
         if let JobStatus::Running { problem, .. } = &mut status {

@@ -71,7 +71,8 @@ impl Worker {
                     .await?;
             }
         }
-        if let Some(set) = records.set.as_ref().filter(|_| records.claims.is_empty())
+        if records.claims.is_empty()
+            && let Some(set) = &records.set
             && let Some(value) = once::missing_entries(set, &all)
         {
             self.annotate::<StatefulSet>(set, once::RESTORES, &value)
