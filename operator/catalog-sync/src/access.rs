@@ -1,9 +1,9 @@
-//! What a sync may do in Kubernetes and in Consul, and how it marks what it owns.
+//! A sync's permissions in Kubernetes and in Consul, and the marks on the objects that it owns.
 
 use super::{Blocker, Key, sha1_hex};
 use operator_api::crd::{ConsulCatalogSyncSpec, SyncedServiceType, ToConsul, ToKubernetes};
 
-/// What the administrator of the operator allows.
+/// The limits that the operator's administrator sets for syncs.
 ///
 /// A sync acts with the operator's permissions, and everybody who may edit a namespace can create
 /// one. So by default it does only what such a user could do anyway.
@@ -11,7 +11,7 @@ use operator_api::crd::{ConsulCatalogSyncSpec, SyncedServiceType, ToConsul, ToKu
 pub struct Policy {
     /// Whether syncs run at all.
     pub is_enabled: bool,
-    /// Namespaces whose syncs may do more.
+    /// Namespaces whose syncs may use privileged features, such as access to other namespaces.
     pub trusted_namespaces: Vec<String>,
     /// The only namespace that the operator has permissions in, if it is restricted to one.
     pub watched_namespace: Option<String>,
@@ -29,6 +29,7 @@ impl Policy {
                 "catalog sync is turned off in the operator: set catalogSync.enabled=true in its Helm chart, or run it with --catalog-sync and the roles of `operator rbac --catalog-sync`",
             ));
         }
+
         let export = spec.to_consul.as_ref();
         let import = spec.to_kubernetes.as_ref();
         let reads_others =
@@ -48,12 +49,13 @@ impl Policy {
             );
             return Err(Blocker::stalled("NamespaceNotWatched", message));
         }
+
         let privileged = [
             (
                 spec.external.is_some(),
                 "external makes the operator connect to an address of your choice",
             ),
-            // Kubernetes withholds this from the role `edit` (CVE-2021-25740).
+            // Kubernetes' role `edit` may not write EndpointSlices either (CVE-2021-25740).
             (
                 import.is_some_and(|to| to.service_type == SyncedServiceType::ClusterIP),
                 "toKubernetes.serviceType: ClusterIP writes EndpointSlices with any address",
@@ -96,14 +98,14 @@ pub fn target_namespace<'a>(settings: &'a ToKubernetes, own: &'a str) -> &'a str
     settings.namespace.as_deref().unwrap_or(own)
 }
 
-/// Identity of a sync among all that share a catalog. It has no UID of the resource, so that one that
-/// is created again finds its instances.
+/// Identity of a sync among all syncs that share a catalog. It omits the resource's UID, so that a recreated resource finds its
+/// instances.
 pub fn owner(kubernetes_uid: &str, sync: &Key) -> String {
     format!("{kubernetes_uid}/{sync}")
 }
 
-/// Value of the label on the Services and EndpointSlices of a sync. Namespace and name can be too long
-/// for one.
+/// Value of the owner label on a sync's Services and EndpointSlices. It is a hash, because namespace and name can be too long for
+/// a label value.
 pub fn label_value(sync: &Key) -> String {
     sha1_hex(&sync.to_string())[..16].to_owned()
 }
@@ -113,12 +115,12 @@ pub fn label_value(sync: &Key) -> String {
 pub struct AclNames {
     /// Name of the policy.
     pub policy: String,
-    /// Accessor ID of the token. It is no secret; Consul chooses the secret ID.
+    /// Accessor ID of the token. It is not secret; Consul chooses the secret ID.
     pub accessor_id: String,
 }
 
 impl AclNames {
-    /// The names follow from the [`owner`], so a crash leaves no token that nobody knows.
+    /// Derives the names from the [`owner`], so that a crash cannot leave an untracked token behind.
     pub fn of(owner: &str) -> Self {
         let hex = sha1_hex(owner);
         let parts = [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &hex[range]);
@@ -129,7 +131,7 @@ impl AclNames {
     }
 }
 
-/// The least ACL rules that a sync needs.
+/// The minimal ACL rules that a sync needs.
 pub fn acl_rules(spec: &ConsulCatalogSyncSpec) -> String {
     let mut rules = Vec::new();
     let services = match &spec.to_consul {

@@ -1,7 +1,7 @@
 //! The annotations of consul-k8s on a Service.
 //!
-//! A bad value is reported and has no effect, so a typo takes no service out of the catalog. Only
-//! without a usable name is there nothing to register.
+//! An invalid value is reported and ignored, so a typo does not remove a service from the catalog. Only an unusable name prevents
+//! the registration.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::sources::Service;
 use super::{Key, excerpt};
 use operator_api::crd::ToConsul;
 
-/// Common beginning of the annotations.
+/// Common prefix of the annotations.
 pub(super) const PREFIX: &str = "consul.hashicorp.com/";
 /// Annotation that opts a Service in or out.
 pub(super) const SYNC: &str = "service-sync";
@@ -20,10 +20,10 @@ const SOURCE_META: &str = "external-source";
 const NAME_BYTES_MAX: usize = 255;
 /// Limit for tags and meta together, so that several instances always fit into one transaction.
 const TAGS_AND_META_BYTES_MAX: usize = 16 << 10;
-/// Consul takes 64 keys, of which the sync needs up to 6 for the origin of an instance.
+/// Consul accepts 64 meta keys, of which the sync needs up to 6 for the origin of an instance.
 const STRICT_META_KEYS_MAX: usize = 58;
 
-/// What all instances of a Service have in common.
+/// The fields that all instances of a Service share.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Template {
     pub(super) namespace: String,
@@ -42,7 +42,7 @@ pub(super) enum DefaultPort {
 }
 
 impl Template {
-    /// Removes the meta that Consul forbids and our agents accept. Returns the failure, if there is any.
+    /// Removes the meta that Consul rejects, although our agents accept it. Returns a failure message if any was removed.
     pub(super) fn drop_forbidden_meta(&mut self) -> Option<String> {
         let mut kept = 0;
         let mut dropped = Vec::new();
@@ -71,7 +71,8 @@ excerpt(&dropped.join(", "))
     }
 }
 
-/// None if the Service is not to be registered, or cannot be. Adds what is wrong to `failures`.
+/// Builds the template of a Service's instances. `None` if the Service should not or cannot be registered. Appends problems to
+/// `failures`.
 pub(super) fn template(
     settings: &ToConsul,
     key: &Key,
@@ -83,6 +84,7 @@ pub(super) fn template(
         let value = excerpt(get(name).unwrap_or_default());
         failures.push(format!("annotation {PREFIX}{name} is {value:?}: {remedy}"));
     };
+
     let is_synced = match get(SYNC) {
         Some("1" | "t" | "T" | "true" | "True" | "TRUE") => true,
         Some("0" | "f" | "F" | "false" | "False" | "FALSE") => false,
@@ -98,6 +100,7 @@ pub(super) fn template(
     if !is_synced {
         return None;
     }
+
     let name = match get("service-name").map(str::trim) {
         Some(name) if is_usable_name(name) => name.to_owned(),
         Some(_) => {
@@ -107,6 +110,7 @@ pub(super) fn template(
         }
         None => default_name(settings, key),
     };
+
     let weight = match get("service-weight").map(|text| text.trim().parse()) {
         None => 1,
         Some(Ok(weight @ 1..)) => weight,
@@ -118,6 +122,7 @@ pub(super) fn template(
             1
         }
     };
+
     let default_port = match get("service-port").map(|text| (text.trim(), text.trim().parse())) {
         None => DefaultPort::First,
         Some((_, Ok(number @ 1..))) => DefaultPort::Number(number),
@@ -130,12 +135,14 @@ pub(super) fn template(
             DefaultPort::First
         }
     };
+
     if name.eq_ignore_ascii_case("consul") {
         failures.push(format!(
             "not registered, because the name \"consul\" belongs to the servers: choose another one with the annotation {PREFIX}service-name"
         ));
         return None;
     }
+
     let mut tags = vec![settings.tag.clone()];
     tags.extend(split_tags(get("service-tags").unwrap_or_default()));
     let mut meta = meta(key, service);
@@ -144,8 +151,9 @@ pub(super) fn template(
             meta.insert(key.to_owned(), value.clone());
         }
     }
+
     let texts = tags.iter().chain(meta.keys()).chain(meta.values());
-    // With quotes and separator.
+    // Add 3 bytes per string for the quotes and the separator.
     let bytes: usize = texts.map(|text| text.len() + 3).sum();
     if bytes > TAGS_AND_META_BYTES_MAX {
         failures.push(format!(
@@ -153,6 +161,7 @@ pub(super) fn template(
         tags.truncate(1);
         meta = self::meta(key, service);
     }
+
     Some(Template {
         namespace: key.namespace.clone(),
         name,

@@ -1,4 +1,4 @@
-//! What the catalog has on the node of a sync, and the transactions that change it.
+//! The registered state of a sync's catalog node, and the transactions that change it.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -12,17 +12,18 @@ use super::instances::{Instance, Port};
 
 /// Meta key of the node: identity of the sync that owns it.
 const OWNER_META: &str = "external-k8s-sync-owner";
-/// ID of the node's check that fails with the session of the sync.
+/// ID of the node check that turns critical when the sync's session ends.
 pub(super) const HEARTBEAT_CHECK: &str = "catalog-sync";
 const READINESS_CHECK: &str = "Kubernetes Readiness Check";
-/// Operations in a transaction after that of the node. Older Consul takes 64 in all.
+/// Maximum number of operations in a transaction, besides the node operation. Older Consul accepts 64 in total.
 pub(super) const OPERATIONS_MAX: usize = 63;
-/// Size of a transaction after which no instance is added. Consul takes 512 KiB by default.
+/// Transaction size after which no further instance is added. Consul accepts 512 KiB by default.
 const FULL_BYTES: usize = 256 << 10;
-/// Beginning of the response to a write that the state quota refuses. Its status, 500, also means an unknown outcome.
+/// Prefix of the response to a write that the state quota refuses. The status, 500, is not enough, because it also means an
+/// unknown outcome.
 const QUOTA_EXCEEDED: &str = "state quota exceeded: ";
 
-/// The node of a sync with everything on it.
+/// A sync's catalog node with its instances and checks.
 #[derive(Debug, Clone, Default)]
 pub struct Registered {
     pub(super) node: Option<Node>,
@@ -46,13 +47,13 @@ pub struct Node {
     modify_index: u64,
 }
 
-/// A registered instance. Its content is only compared, so hashes stand for it.
+/// A registered instance. Its content is only compared, so only hashes are stored.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "ServiceRow")]
 pub(super) struct Entry {
     /// Name of its service.
     pub(super) service: Box<str>,
-    /// Whether a sync registered it. Others may use the node, too.
+    /// Whether a sync registered this instance. Other tools may use the node too.
     pub(super) is_synced: bool,
     /// Namespace and first tag. Only kept while the node has no owner.
     pub(super) origin: Option<Box<(String, String)>>,
@@ -133,7 +134,7 @@ impl From<ServiceRow> for Entry {
 }
 
 impl Entry {
-    /// The entry that a registration leaves, without checks.
+    /// The entry that results from registering this instance, without checks.
     pub(super) fn of(instance: &Instance) -> Self {
         let template = &instance.template;
         let name = &template.name;
@@ -160,7 +161,7 @@ impl Registered {
     /// Reads the response of `/v1/catalog/node/NAME`.
     ///
     /// # Errors
-    /// It has another form.
+    /// The response has an unexpected format.
     pub fn read(body: &[u8]) -> Result<Self, serde_json::Error> {
         let rows = serde_json::from_slice::<Option<NodeRows>>(body)?.unwrap_or_default();
         let mut instances = rows.services.unwrap_or_default();
@@ -177,7 +178,7 @@ impl Registered {
     /// Adds the response of `/v1/health/node/NAME`.
     ///
     /// # Errors
-    /// It has another form.
+    /// The response has an unexpected format.
     pub fn with_checks(mut self, body: &[u8]) -> Result<Self, serde_json::Error> {
         for check in serde_json::from_slice::<Option<Vec<CheckRow>>>(body)?.unwrap_or_default() {
             let passes = check.status == "passing";
@@ -195,7 +196,7 @@ impl Registered {
 }
 
 impl Node {
-    /// A node that does not exist yet. No agent runs there, so the address means nothing.
+    /// A node that does not exist yet. No agent runs there, so the address is a placeholder.
     pub(super) fn new(name: &str) -> Self {
         Self {
             node: name.to_owned(),
@@ -224,7 +225,7 @@ impl Node {
     }
 }
 
-/// How a registration gives the ports.
+/// The format of the ports in a registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PortForm {
     Named,
@@ -235,14 +236,14 @@ pub(super) enum PortForm {
 /// One change of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Operation {
-    /// With its named ports, or with the default port alone.
+    /// Registers an instance, with its named ports or only its default port.
     Register(Arc<Instance>, PortForm),
     SetCheck(Arc<Instance>),
-    /// With the IDs of the instance and of the check.
+    /// Deletes a check, given the IDs of the instance and of the check.
     DeleteCheck(Arc<str>, String),
-    /// With the instance's ID, and the name of its service, which Consul requires. Also deletes its checks.
+    /// Deregisters an instance and its checks, given its ID and the service name, which Consul requires.
     Deregister(Arc<str>, Box<str>),
-    /// With the name of the session.
+    /// Sets the heartbeat check, given the name of the session.
     SetHeartbeat(String),
     DeleteHeartbeat,
     DeleteNode,
@@ -343,13 +344,14 @@ impl Transaction {
     }
 }
 
-/// A change of one instance's health, as a request for `/v1/catalog/`. Rate limits admit bad news in this form.
+/// A change of one instance's health, as a request for `/v1/catalog/`. In this form, rate limits let failed checks and
+/// deregistrations through.
 #[derive(Debug)]
 pub struct HealthUpdate {
     pub(super) operation: Operation,
     /// Path of the PUT request.
     pub path: &'static str,
-    /// Its body.
+    /// Body of the PUT request.
     pub body: Value,
 }
 
@@ -415,7 +417,8 @@ pub enum OptionalField {
 }
 
 impl Outcome {
-    /// The outcome for a request that was refused as a whole, if the sync can leave out the cause.
+    /// The outcome of a request that was refused as a whole. `None` unless the sync can retry without the cause: an optional
+    /// field, or additions that exceed the quota.
     pub fn of_refusal(response: &str) -> Option<Self> {
         if response.starts_with(QUOTA_EXCEEDED) {
             return Some(Self {

@@ -1,7 +1,7 @@
 //! The planner from Kubernetes to the catalog.
 //!
-//! It knows the instances that Kubernetes asks for and those that are registered, and keeps the
-//! difference up to date. So an event costs as much as its Service, whatever the size of the cluster.
+//! It tracks the desired and the registered instances, and updates their difference incrementally. So the cost of an event
+//! depends only on its Service, not on the size of the cluster.
 
 mod health;
 mod objects;
@@ -25,7 +25,7 @@ type Id = Arc<str>;
 /// Why a transaction failed as a whole.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Consul rejected a field that was left out already.
+    /// Consul rejected a field that the sync had already stopped sending.
     #[error("unknown field {0:?}")]
     UnknownField(OptionalField),
     /// Consul refused an operation that is not about an instance, for this reason.
@@ -36,20 +36,20 @@ pub enum Error {
     NoNode,
 }
 
-/// Limits for the instances of one Service and of one sync, which the operator reads back whole.
+/// Size limits for the instances of one Service and of one sync, because the operator reads them back in one response.
 const SERVICE_BYTES_MAX: usize = 4 << 20;
 const SYNC_BYTES_MAX: usize = 32 << 20;
 
-/// What to do next.
+/// The next action of the export.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Wait: a list of Kubernetes objects is incomplete, so anything may still be alive.
+    /// Wait, because a list of Kubernetes objects is incomplete and any registered instance may still be needed.
     AwaitLists,
     /// Read the node and pass it to [`Planner::observe`].
     ReadCatalog,
-    /// The node belongs to somebody else.
+    /// The node has another owner.
     Blocked(Blocker),
-    /// Send this, and pass the response to [`Planner::record`].
+    /// Send this transaction, and pass the response to [`Planner::record`].
     Write(Transaction),
     /// The catalog matches Kubernetes, apart from the [failures](Planner::failures).
     Done,
@@ -59,27 +59,27 @@ pub enum Step {
 #[derive(Debug)]
 struct Refusal {
     reason: String,
-    /// Whether its existing check still follows the pod.
+    /// Whether the status of the instance's existing check is still updated.
     allows_status: bool,
 }
 
 /// The state of one sync from Kubernetes to the catalog.
 #[derive(Debug)]
 pub struct Planner {
-    /// The watches write here.
+    /// The watched Kubernetes objects, which the watches update.
     pub objects: Objects,
     settings: ToConsul,
     owner: String,
     adopts: bool,
-    /// What this Consul has turned out not to know.
+    /// Optional fields that the server rejected.
     unknown: Vec<OptionalField>,
     /// The instances of each Service, and their size.
     ids_of: BTreeMap<Key, (Vec<Id>, usize)>,
     /// The sum of these sizes.
     bytes: usize,
-    /// Services with one name in the catalog can ask for the same ID. The first by key gets it.
+    /// The desired instances by ID. Services with the same catalog name can claim the same ID; the first by key wins.
     wanted: BTreeMap<Id, Vec<(Key, Arc<Instance>)>>,
-    /// None while it is not known.
+    /// The registered state. `None` while it is unknown.
     registered: Option<Registered>,
     to_write: BTreeSet<Id>,
     to_remove: BTreeSet<Id>,
@@ -93,7 +93,7 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// A planner that knows nothing yet. With `adopts` it takes over a node of consul-k8s.
+    /// Creates a planner with no state. If `adopts` is set, it takes over a node of consul-k8s.
     pub fn new(settings: ToConsul, owner: String, adopts: bool) -> Self {
         Self {
             objects: Objects::default(),
@@ -114,7 +114,7 @@ impl Planner {
         }
     }
 
-    /// Takes in what the catalog has.
+    /// Records the state that was read from the catalog.
     pub fn observe(&mut self, registered: Registered) {
         let ids = registered.instances.keys().chain(self.wanted.keys());
         let ids: BTreeSet<Id> = ids.cloned().collect();
@@ -125,14 +125,14 @@ impl Planner {
         ids.iter().for_each(|id| self.compare(id));
     }
 
-    /// Notes that the catalog may differ from what is known, for example after a write without a response.
+    /// Discards the known catalog state, for example after a write without a response.
     pub fn forget_catalog(&mut self) {
         self.registered = None;
     }
 
-    /// Lets the next transactions try again what Consul refused.
+    /// Makes the next transactions retry the changes that Consul refused.
     pub fn retry_refused(&mut self) {
-        // Other Services may have made room.
+        // Recompute Services with failures, because others may have freed space under the size limit.
         self.objects.changed.extend(self.invalid.keys().cloned());
         self.strict_meta.clear();
         let refused = std::mem::take(&mut self.refused);
@@ -148,6 +148,7 @@ impl Planner {
         while let Some(key) = self.objects.changed.pop_first() {
             self.compute(key);
         }
+
         let Some(registered) = &self.registered else {
             return Step::ReadCatalog;
         };
@@ -155,6 +156,7 @@ impl Planner {
             Ok(node) => node,
             Err(blocker) => return Step::Blocked(blocker),
         };
+
         let mut transaction = Transaction::on(&node);
         if registered.heartbeat.is_some() && self.settings.fail_after_seconds.is_none() {
             transaction.push(Operation::DeleteHeartbeat);
@@ -166,6 +168,7 @@ impl Planner {
             }
             operations.into_iter().for_each(|one| transaction.push(one));
         }
+
         if transaction.operations.is_empty() && registered.node.as_ref() == Some(&node) {
             Step::Done
         } else {
@@ -186,10 +189,10 @@ impl Planner {
         Some(transaction)
     }
 
-    /// Takes in the response to a transaction.
+    /// Records the response to a transaction.
     ///
     /// # Errors
-    /// Consul's reason, if it refused more than single instances.
+    /// Consul refused the transaction as a whole, not only single instances.
     pub fn record(&mut self, transaction: Transaction, outcome: Outcome) -> Result<(), Error> {
         if let Some(field) = outcome.unknown {
             if self.unknown.contains(&field) {
@@ -201,10 +204,11 @@ impl Planner {
         if let Some(reason) = &outcome.over_quota {
             return self.refuse_additions(&transaction, reason);
         }
+
         let mut errors = outcome.errors.unwrap_or_default();
         errors.sort_by_key(|error| error.op_index);
         for error in &errors {
-            // The first operation is that of the node.
+            // The first operation is the check-and-set of the node.
             let position = error.op_index.checked_sub(1);
             let operation = position.and_then(|position| transaction.operations.get(position));
             let Some(id) = operation.and_then(Operation::instance_id) else {
@@ -228,6 +232,7 @@ impl Planner {
             self.forget_catalog();
             return Err(Error::NoNode);
         };
+
         registered.node = Some(node);
         let operations = &transaction.operations;
         operations.iter().for_each(|one| apply(registered, one));
@@ -236,7 +241,7 @@ impl Planner {
         Ok(())
     }
 
-    /// Leaves out the operations that need room in the state, so that the quota holds up no others.
+    /// Marks the operations that add data as refused, so that the state quota does not block the others.
     fn refuse_additions(&mut self, transaction: &Transaction, reason: &str) -> Result<(), Error> {
         let additions = transaction.operations.iter().filter(|one| match one {
             Operation::Register(..) => true,
@@ -274,7 +279,7 @@ impl Planner {
             .saturating_sub(self.to_write.len() + refused.count())
     }
 
-    /// What is not synced as it asks for.
+    /// The Services and instances that are not fully synced.
     pub fn failures(&self) -> BTreeSet<Failure> {
         let about = |key: &Key, message: String| Failure {
             subject: Subject::Service(key.clone(), self.objects.uid(key)),
@@ -284,6 +289,7 @@ impl Planner {
         for (key, messages) in &self.invalid {
             all.extend(messages.iter().map(|message| about(key, message.clone())));
         }
+
         for claims in self.contested.iter().filter_map(|id| self.wanted.get(id)) {
             let message = format!(
                 "Service {} has the same name in the catalog and the same addresses, so only its ports are registered: give this one another name with the annotation consul.hashicorp.com/service-name",
@@ -293,6 +299,7 @@ impl Planner {
                 all.insert(about(key, message.clone()));
             }
         }
+
         let mut reported = BTreeSet::new();
         for (id, Refusal { reason, .. }) in &self.refused {
             let message = format!("Consul refused the change: {reason}");
@@ -305,6 +312,7 @@ impl Planner {
                 }),
             };
         }
+
         if self.lacks_session_checks() {
             all.insert(Failure {
                 subject: Subject::Catalog(format!("node {:?}", self.settings.node_name)),
@@ -327,7 +335,7 @@ impl Planner {
     /// Checks that this sync may write to a node.
     ///
     /// # Errors
-    /// Whom the node belongs to.
+    /// The node has another owner.
     pub fn check_node(&self, registered: &Registered) -> Result<(), Blocker> {
         self.node(registered).map(drop)
     }
@@ -338,6 +346,7 @@ impl Planner {
         let Some(node) = &registered.node else {
             return Ok(Node::new(name).owned_by(&self.owner));
         };
+
         let other = "choose another toConsul.nodeName";
         let why = match node.owner() {
             Some(owner) if owner == self.owner => return Ok(node.clone()),
@@ -359,7 +368,7 @@ impl Planner {
                     excerpt(tag)
                 )
             }
-            // A sync that is being deleted gives up its node.
+            // Not stalled yet: the other sync may be being deleted, which frees its node.
             Some(owner) => {
                 let message = format!(
                     "the node {name:?} in the catalog belongs to the sync {}: {other}, or deregister the node if that sync is permanently gone",
@@ -382,6 +391,7 @@ impl Planner {
         let has_strict_meta = self.strict_meta.contains(&key);
         let computed = inputs.map(|inputs| instances(&inputs, has_strict_meta));
         let (mut all, mut failures) = computed.unwrap_or_default();
+
         let (before, bytes_before) = self.ids_of.remove(&key).unwrap_or_default();
         self.bytes -= bytes_before;
         let room = SERVICE_BYTES_MAX.min(SYNC_BYTES_MAX - self.bytes);
@@ -399,11 +409,13 @@ impl Planner {
             failures.push("some instances are left out, because those of one Service may take 4 MiB in the catalog, and those of one sync 32 MiB: use fewer tags and less meta, or several syncs".to_owned());
         }
         self.bytes += bytes;
+
         if failures.is_empty() {
             self.invalid.remove(&key)
         } else {
             self.invalid.insert(key.clone(), failures)
         };
+
         for id in &before {
             if let Some(claims) = self.wanted.get_mut(id) {
                 claims.retain(|(other, _)| *other != key);
@@ -412,6 +424,7 @@ impl Planner {
                 }
             }
         }
+
         let mut ids = Vec::with_capacity(all.len());
         for instance in all {
             ids.push(Arc::clone(&instance.id));
@@ -420,6 +433,7 @@ impl Planner {
             claims.push((key.clone(), Arc::new(instance)));
             claims.sort_by(|a, b| a.0.cmp(&b.0));
         }
+
         for id in before.iter().chain(&ids).collect::<BTreeSet<_>>() {
             let claims = self.wanted.get(id).map_or(&[][..], Vec::as_slice);
             if claims
@@ -438,13 +452,14 @@ impl Planner {
         }
     }
 
-    /// Notes whether an instance has to be written or removed.
+    /// Records whether an instance has to be written or removed.
     fn compare(&mut self, id: &Id) {
         self.to_write.remove(id);
         self.to_remove.remove(id);
         if self.registered.is_none() {
             return;
         }
+
         let is_wanted = self.wanted.contains_key(id);
         if is_wanted && self.entry(id).is_some_and(|entry| !entry.is_synced) {
             let reason = format!("somebody else has registered {id:?} on this node; deregister it");
@@ -454,6 +469,7 @@ impl Planner {
             };
             self.refused.insert(Arc::clone(id), refusal);
         }
+
         if !self.operations(id).is_empty() {
             let set = if is_wanted {
                 &mut self.to_write
@@ -484,6 +500,7 @@ impl Planner {
         if let Some(refusal) = self.refused.get(id) {
             return Vec::from_iter(self.status_change(id).filter(|_| refusal.allows_status));
         }
+
         let entry = self.entry(id);
         let Some((_, instance)) = self.wanted.get(id).and_then(|claims| claims.first()) else {
             let stale = entry.filter(|entry| entry.is_synced);
@@ -491,6 +508,7 @@ impl Planner {
                 stale.map(|entry| Operation::Deregister(Arc::clone(id), entry.service.clone())),
             );
         };
+
         let mut all = Vec::new();
         let differs = !entry.is_some_and(|entry| entry.matches(instance));
         if differs {
@@ -501,11 +519,12 @@ impl Planner {
             };
             all.push(Operation::Register(Arc::clone(instance), form));
         }
+
         let checks = entry.map_or(&[][..], |entry| &entry.checks);
         let check = instance
             .is_ready
             .map(|is_ready| (instance.check_id(), is_ready));
-        // A check has a copy of its instance's tags.
+        // A check stores a copy of its instance's tags, so it is also rewritten when the instance changes.
         if check
             .as_ref()
             .is_some_and(|check| differs || !checks.contains(check))
@@ -519,7 +538,7 @@ impl Planner {
     }
 }
 
-/// Changes what is known of the catalog as Consul does for an operation.
+/// Applies an operation to the known catalog state, as Consul does.
 fn apply(registered: &mut Registered, operation: &Operation) {
     let instances = &mut registered.instances;
     match operation {

@@ -14,11 +14,11 @@ pub use objects::{Identity, LiveService, LiveSlice, OWNER_LABEL};
 use objects::{ServiceContent, SliceContent};
 use operator_api::crd::{ConsulCatalogSyncSpec, SyncedServiceType, ToKubernetes};
 
-/// Most Services of one sync, so that registrations cannot use up the range of cluster IPs.
+/// Maximum number of Services of one sync, so that registrations cannot exhaust the range of cluster IPs.
 const SERVICES_MAX: usize = 2000;
-/// Most endpoints that the API server takes in one slice.
+/// Maximum number of endpoints that the API server accepts in one slice.
 const SLICE_ENDPOINTS_MAX: usize = 1000;
-/// Limit for the annotation with the tags. Instances often have a tag of their own each.
+/// Size limit of the annotation with the tags. Often each instance has a unique tag.
 const TAGS_BYTES_MAX: usize = 4096;
 
 /// A service of the catalog.
@@ -28,19 +28,19 @@ pub struct CatalogService {
     pub tags: Vec<String>,
     /// Its instances. Only ClusterIP Services need them.
     pub backends: Vec<Backend>,
-    /// How much of it the token may read.
+    /// How much of the service the token may read.
     pub visibility: Visibility,
 }
 
 /// How much of a service the ACLs show.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Visibility {
-    /// All of it.
+    /// The whole service is visible.
     #[default]
     Full,
     /// Instances on some nodes are hidden.
     Partial,
-    /// It exists, but its tags and instances are unknown.
+    /// The service exists, but its tags and instances are hidden.
     Hidden,
 }
 
@@ -103,17 +103,17 @@ pub enum ObjectKind {
 /// One request to the API server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Write {
-    /// Name of the Service that it is for.
+    /// Name of the Service that the write belongs to.
     pub service: String,
     /// Kind of the object.
     pub kind: ObjectKind,
     /// Name of the object.
     pub name: String,
-    /// What happens to it.
+    /// The operation on the object.
     pub verb: Verb,
 }
 
-/// What happens to an object. Changes name the version that they are based on.
+/// The operation on an object. Patches and deletions are conditional on the version that was read.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Verb {
     /// Create this object.
@@ -127,15 +127,16 @@ pub enum Verb {
 /// The difference between the catalog and the Services of the namespace.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Plan {
-    /// New Services wait for the changes of existing ones, and deleted Services come last. Slices are planned once their Service exists.
+    /// The writes in order: changes of existing objects, then new Services, then deleted Services. Slices are planned once their
+    /// Service exists.
     pub writes: Vec<Write>,
-    /// What is not synced, or not whole.
+    /// The services that are not synced, or only partly.
     pub failures: BTreeSet<Failure>,
     /// Number of Services of this sync that exist and are wanted.
     pub services: usize,
 }
 
-/// What one sync creates in Kubernetes.
+/// Plans the Services and EndpointSlices that one sync creates in Kubernetes.
 #[derive(Debug, Clone)]
 pub struct Planner {
     settings: ToKubernetes,
@@ -245,10 +246,11 @@ impl Planner {
             it.visibility == Visibility::Hidden || self.selects(name, &it.tags)
         }) {
             let name = self.name(source);
-            // Consul does not tell names apart by case.
+            // Service names in Consul are case-insensitive.
             if kept_services.contains(&name) {
                 continue;
             }
+
             let mut fail = |message: String| {
                 let subject = Subject::Catalog(format!("service {:?}", excerpt(source)));
                 plan.failures.insert(Failure { subject, message });
@@ -276,6 +278,7 @@ impl Planner {
                 kept_services.insert(name);
                 continue;
             }
+
             if entry.visibility == Visibility::Partial {
                 fail("instances on nodes that the token may not read are left out: give it node_prefix \"\" { policy = \"read\" }".to_owned());
             }
@@ -295,6 +298,7 @@ impl Planner {
                 }
                 own += 1;
             }
+
             let wanted_slices = self.slices(&name, entry, &mut fail);
             kept_services.insert(name.clone());
             let mut write = |kind: ObjectKind, object: &str, verb: Option<Verb>| {
@@ -310,6 +314,7 @@ impl Planner {
                 &name,
                 content.verb(&name, &self.owner, live),
             );
+
             let Some(live) = live else { continue };
             plan.services += 1;
             for (slice, content) in wanted_slices {
@@ -319,6 +324,7 @@ impl Planner {
                 kept_slices.insert(slice);
             }
         }
+
         let delete = |service: &str, kind: ObjectKind, key: &Key, identity: &Identity| Write {
             service: service.to_owned(),
             kind,
@@ -339,6 +345,7 @@ impl Planner {
                     .push(delete(&key.name, ObjectKind::Service, key, &live.identity));
             }
         }
+
         plan.writes
             .sort_by_key(|write| match (write.kind, &write.verb) {
                 (ObjectKind::EndpointSlice, _) | (ObjectKind::Service, Verb::Patch(_)) => 0,
@@ -377,6 +384,7 @@ impl Planner {
             };
             return Err(format!("Service {}/{name} {remedy}", self.namespace));
         }
+
         let rest = self
             .cluster
             .as_ref()
@@ -393,11 +401,13 @@ impl Planner {
                 "the operator needs the name {name} for a Service of the cluster: set toKubernetes.prefix or namespace"
             ));
         }
+
         let tags = tags_annotation(&entry.tags);
         if !self.needs_backends() {
             let target = format!("{}.service.{}", source.to_ascii_lowercase(), self.domain);
             return Ok(ServiceContent::external_name(target, tags));
         }
+
         let ports = entry.backends.iter().map(|backend| backend.port);
         let ports: BTreeSet<u16> = ports.filter(|port| *port != 0).collect();
         let Some(lowest) = ports.first() else {
@@ -409,8 +419,8 @@ impl Planner {
             .filter(|port| ports.contains(port));
         let fixed = self.settings.port.and_then(|port| u16::try_from(port).ok());
         let port = fixed.or(current).unwrap_or(*lowest);
-        // Only on demand, because a cluster IP without endpoints refuses connections. The first
-        // address family of the Kubernetes cluster is known once the Service exists.
+        // Use dual stack only when needed, because a cluster IP without endpoints refuses connections. The Kubernetes cluster's
+        // primary address family is only known once the Service exists.
         let backends = entry.backends.iter();
         let families =
             backends.filter_map(|backend| endpoint_address(&backend.address).map(family));
@@ -418,7 +428,7 @@ impl Planner {
         Ok(ServiceContent::cluster_ip(port, is_dual_stack, tags))
     }
 
-    /// The slices of a Service by name. All endpoints of one have the same address family and port.
+    /// The slices of a Service by name. All endpoints of a slice have the same address family and port.
     fn slices(
         &self,
         service: &str,
@@ -445,6 +455,7 @@ impl Planner {
                 excerpt(address)
             ));
         }
+
         let mut all = Vec::new();
         for ((family, port), addresses) in groups {
             let addresses: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
@@ -462,7 +473,7 @@ fn family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "IPv4" } else { "IPv6" }
 }
 
-/// The address, if the API server takes it for an endpoint.
+/// Parses an address. `None` if the API server would reject it for an endpoint.
 fn endpoint_address(text: &str) -> Option<IpAddr> {
     let address = text.parse::<IpAddr>().ok()?.to_canonical();
     let is_link_local = match address {

@@ -34,7 +34,7 @@ pub(super) struct Port {
     default: bool,
 }
 
-/// The objects that decide about the instances of one Service.
+/// The objects that determine the instances of one Service.
 pub(super) struct Inputs<'a> {
     pub(super) settings: &'a ToConsul,
     pub(super) key: &'a Key,
@@ -46,7 +46,7 @@ pub(super) struct Inputs<'a> {
 }
 
 impl Port {
-    /// The default port, where only its number is given.
+    /// A default port for which only the number is known.
     fn numbered(port: u16) -> Self {
         Self {
             name: "default".to_owned(),
@@ -57,7 +57,7 @@ impl Port {
 }
 
 impl Instance {
-    /// The ID is made of the name and of `identity`, which mostly is the address.
+    /// Creates an instance. Its ID is derived from the service name and `identity`, which is usually the address.
     fn new(template: &Arc<Template>, identity: &str, ports: &Arc<[Port]>) -> Self {
         let name = &template.name;
         let hash = sha1_hex(&format!("{name}-{identity}"));
@@ -82,7 +82,7 @@ impl Instance {
         shared.chain(own).collect()
     }
 
-    /// About its size in a response of the catalog.
+    /// The instance's approximate size in a catalog response.
     pub(super) fn bytes(&self) -> usize {
         let meta = self
             .meta()
@@ -98,7 +98,7 @@ impl Instance {
     }
 }
 
-/// The instances, each ID once, and what is wrong with the Service.
+/// The instances of a Service, deduplicated by ID, and its failure messages.
 pub(super) fn instances(
     inputs: &Inputs<'_>,
     has_strict_meta: bool,
@@ -113,6 +113,7 @@ pub(super) fn instances(
     if has_strict_meta {
         failures.extend(template.drop_forbidden_meta());
     }
+
     let template = &Arc::new(template);
     let number = |port: &ServicePort| match service.kind {
         Kind::NodePort => port.node_port,
@@ -129,9 +130,10 @@ pub(super) fn instances(
             .map(|address| Instance::new(template, address, &declared))
             .collect()
     };
+
     let mut all = match &service.kind {
         _ if !service.external_ips.is_empty() => at(&service.external_ips),
-        // An alias of a service of the catalog would become an instance of that service.
+        // Skip an alias of a catalog service, which would otherwise become an instance of that same service.
         Kind::ExternalName(host)
             if host.ends_with(".consul")
                 || host.starts_with(&format!("{}.service.", template.name)) =>
@@ -145,7 +147,8 @@ pub(super) fn instances(
             ingress(inputs, template).unwrap_or_else(|| pods(inputs, template))
         }
     };
-    // An endpoint that moves between slices is in both for a moment. As for kube-proxy, ready wins.
+
+    // An endpoint that moves between slices is briefly in both. As in kube-proxy, the ready copy wins.
     all.sort_by(|a, b| a.id.cmp(&b.id).then(b.is_ready.cmp(&a.is_ready)));
     all.dedup_by(|a, b| a.id == b.id);
     (all, failures)
@@ -211,7 +214,8 @@ fn node_ports(
     all
 }
 
-/// None if no Ingress stands for the Service. Of several rules the last one wins.
+/// The instances for an Ingress that routes to the Service, or `None` if there is no such Ingress. If several rules match, the
+/// last one wins.
 fn ingress(inputs: &Inputs<'_>, template: &Arc<Template>) -> Option<Vec<Instance>> {
     let by_host = inputs.settings.ingress == IngressAddress::Host;
     let ingresses = inputs.ingresses.iter();

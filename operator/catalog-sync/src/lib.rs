@@ -1,13 +1,13 @@
 //! The decisions of the catalog sync. Pure: `controller::catalog_sync` feeds them with watches and
 //! carries them out.
 //!
-//! - `access`: what a sync may do in Kubernetes and in Consul, and how it marks what it owns
-//! - `sources`: the parts of Services, EndpointSlices, Ingresses and Nodes that matter
-//! - `annotations`, `instances`: the instances of one Service, as consul-k8s names them
-//! - `catalog`: what is registered, and the transactions that change it
+//! - `access`: a sync's permissions in Kubernetes and in Consul, and its ownership marks
+//! - `sources`: the relevant fields of Services, EndpointSlices, Ingresses and Nodes
+//! - `annotations`, `instances`: the instances of one Service, named as in consul-k8s
+//! - `catalog`: the registered state, and the transactions that change it
 //! - `export`: the planner from Kubernetes to the catalog
 //! - `import`: the planner from the catalog to Kubernetes
-//! - `status`: progress to status
+//! - `status`: builds the status from the progress
 
 pub mod access;
 mod annotations;
@@ -57,12 +57,12 @@ impl fmt::Display for Key {
     }
 }
 
-/// What a watch reports.
+/// A change that a watch reports.
 #[derive(Debug, Clone)]
 pub enum Change<T> {
     /// All objects.
     Listed(BTreeMap<Key, T>),
-    /// One object, or None if it is gone or no longer matters.
+    /// One object, or `None` if it was deleted or is no longer relevant.
     Set(Key, Option<T>),
     /// Changes may be missed until the next list.
     Lost,
@@ -75,14 +75,14 @@ pub struct Blocker {
     pub reason: &'static str,
     /// What happened, and the remedy.
     pub message: String,
-    /// Whether it passes by itself, may do so, or needs an administrator.
+    /// Whether the blocker is transient, possibly transient, or needs an administrator.
     pub readiness: Readiness,
-    /// Whether a rate limit refused a request, which has then changed nothing.
+    /// Whether a rate limit refused the request, in which case nothing was changed.
     pub is_rate_limited: bool,
 }
 
 impl Blocker {
-    /// One that passes by itself.
+    /// A blocker that resolves by itself.
     pub fn waiting(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             reason,
@@ -92,7 +92,7 @@ impl Blocker {
         }
     }
 
-    /// One that may pass by itself, and stalls the sync at the deadline.
+    /// A blocker that may resolve by itself. The sync stalls if it lasts until the deadline.
     pub fn blocked(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             readiness: Readiness::Blocked,
@@ -100,7 +100,7 @@ impl Blocker {
         }
     }
 
-    /// One that needs an administrator.
+    /// A blocker that needs an administrator.
     pub fn stalled(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             readiness: Readiness::Stalled,
@@ -109,16 +109,16 @@ impl Blocker {
     }
 }
 
-/// Why one service is not synced as it asks for. It holds up no other.
+/// Why one service is not fully synced. It does not block other services.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Failure {
-    /// What the failure is about.
+    /// The object that the failure concerns.
     pub subject: Subject,
     /// What happened, and the remedy.
     pub message: String,
 }
 
-/// What a [`Failure`] is about.
+/// The object that a [`Failure`] concerns.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// A Service of Kubernetes, with its UID.
@@ -136,14 +136,14 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The beginning of somebody else's text, on one line, for a message.
+/// Shortens external text and puts it on one line, for use in a message.
 pub fn excerpt(text: &str) -> String {
     const CHARS_MAX: usize = 300;
     let text = text.trim().chars().take(CHARS_MAX);
     text.map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// SHA-1 in hexadecimal digits. It names things, as in consul-k8s, and protects nothing.
+/// SHA-1 in hexadecimal. Used only to derive names, as in consul-k8s, and not for security.
 fn sha1_hex(text: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes());
     let bytes = digest.as_ref().iter();

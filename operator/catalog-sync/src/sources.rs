@@ -1,5 +1,5 @@
-//! The parts of Kubernetes objects that instances are made of. Whole objects would take ten times the
-//! memory, and every change of an unrelated field would look like work.
+//! The fields of Kubernetes objects from which instances are built. Whole objects would take ten times the memory, and changes of
+//! unrelated fields would trigger work.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct Service {
     pub(super) kind: Kind,
     pub(super) external_ips: Vec<String>,
     pub(super) ports: Vec<ServicePort>,
-    /// Those of consul-k8s, without their common beginning.
+    /// The annotations of consul-k8s, without their common prefix.
     pub(super) annotations: BTreeMap<String, String>,
 }
 
@@ -31,7 +31,7 @@ pub struct Service {
 pub(super) enum Kind {
     ClusterIp,
     NodePort,
-    /// With the addresses of the load balancer.
+    /// Holds the addresses of the load balancer.
     LoadBalancer(Vec<String>),
     ExternalName(String),
 }
@@ -93,7 +93,7 @@ fn ip_or_host(ip: Option<String>, host: Option<String>) -> Option<String> {
 }
 
 impl Service {
-    /// None if labels or type leave the Service out.
+    /// Extracts the relevant fields. `None` if the Service is excluded by its labels or type.
     pub fn read(settings: &ToConsul, object: core::Service) -> Option<Self> {
         let labels = object.labels();
         let selector = settings.selector.as_ref();
@@ -136,7 +136,7 @@ impl Service {
 }
 
 impl Slice {
-    /// None if the slice belongs to no Service.
+    /// Extracts the relevant fields. `None` if the slice belongs to no Service.
     pub fn read(object: EndpointSlice) -> Option<Self> {
         let service = object.labels().get(SERVICE_NAME_LABEL)?.clone();
         let ports = object.ports.into_iter().flatten();
@@ -164,7 +164,7 @@ impl Slice {
 }
 
 impl Routes {
-    /// None if the Ingress has no such rule.
+    /// Extracts the routes. `None` if no rule of the Ingress sends `/` to a Service.
     pub fn read(object: Ingress) -> Option<Self> {
         let spec = object.spec?;
         let tls = spec.tls.into_iter().flatten();

@@ -10,26 +10,26 @@ use super::{Blocker, Failure};
 use operator_api::crd::{CatalogSyncSummary, ConsulCatalogSyncStatus, condition};
 use operator_api::readiness::Readiness;
 
-/// Lag that changes no condition. It covers a restart of the operator or of a Consul server.
+/// Maximum lag that does not change any condition. It covers a restart of the operator or of a Consul server.
 const LAG_SECONDS_TOLERATED: f64 = 10.0;
-/// Most failures that the status lists.
+/// Maximum number of failures that the status lists.
 const FAILURES_LISTED: usize = 10;
 
-/// How far one direction is.
+/// The progress of one sync direction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Why it does not work.
+    /// Why this direction cannot work.
     pub blocker: Option<Blocker>,
-    /// Since when it has not been up to date.
+    /// When this direction fell behind.
     pub behind_since: Option<Timestamp>,
-    /// Its instances or Services. None before it was up to date for the first time.
+    /// Number of synced instances or Services. `None` until the direction has caught up for the first time.
     pub count: Option<usize>,
-    /// What is not synced as it asks for.
+    /// The services that are not fully synced.
     pub failures: BTreeSet<Failure>,
 }
 
 impl Progress {
-    /// For how long it has not been up to date.
+    /// Seconds since this direction fell behind.
     pub fn lag_seconds(&self, now: Timestamp) -> f64 {
         let lag = self
             .behind_since
@@ -38,7 +38,7 @@ impl Progress {
     }
 }
 
-/// The status. A direction that is off has no progress.
+/// Builds the status. The progress of a disabled direction is `None`.
 pub fn status(
     before: &ConsulCatalogSyncStatus,
     generation: Option<i64>,
@@ -57,6 +57,7 @@ pub fn status(
     if is_described && is_unsettled && !is_stalled && behind_since.is_none() {
         return before.clone();
     }
+
     let catching_up = (is_starting || behind_since.is_some()).then(|| {
         Blocker::waiting(
             "Syncing",
@@ -77,6 +78,7 @@ pub fn status(
             "Kubernetes and the catalog are in sync".to_owned(),
         ),
     };
+
     let readiness = blocker.map_or(Readiness::Ready, |blocker| blocker.readiness);
     let old = &before.conditions;
     let time = whole_seconds(now);
@@ -104,7 +106,7 @@ pub fn status(
     }
 }
 
-/// What the status of a `ConsulCluster` shows of that of its sync.
+/// The summary of a sync's status that its `ConsulCluster` shows.
 pub fn summary(status: &ConsulCatalogSyncStatus) -> Option<CatalogSyncSummary> {
     let mut conditions = status.conditions.iter();
     let synced = conditions.find(|found| found.type_ == condition::SYNCED)?;
@@ -114,7 +116,7 @@ pub fn summary(status: &ConsulCatalogSyncStatus) -> Option<CatalogSyncSummary> {
     })
 }
 
-/// As the API server stores a time, so that a status equals the one that was written.
+/// Truncates a time to seconds, as the API server does, so that a stored status equals the written one.
 fn whole_seconds(time: Timestamp) -> Timestamp {
     Timestamp::from_second(time.as_second()).unwrap_or(time)
 }

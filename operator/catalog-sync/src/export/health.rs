@@ -4,7 +4,7 @@ use super::{Planner, apply};
 use crate::catalog::{HealthUpdate, Node, OPERATIONS_MAX, Operation};
 
 impl Planner {
-    /// The next failed checks and removals, and then recoveries, which a limit may refuse.
+    /// The next health updates: failed checks and removals first, then recoveries, which a rate limit may refuse.
     pub fn health_updates(&self) -> Vec<HealthUpdate> {
         let node = self.registered.as_ref().and_then(|it| it.node.as_ref());
         if node.and_then(Node::owner) != Some(self.owner.as_str()) {

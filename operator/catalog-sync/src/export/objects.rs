@@ -64,14 +64,14 @@ impl<T: PartialEq> Table<T> {
 }
 
 impl Objects {
-    /// Takes in a change of Services.
+    /// Records a change of Services.
     pub fn services(&mut self, change: Change<Service>) {
         self.services.apply(change, |key, _, _| {
             self.changed.insert(key.clone());
         });
     }
 
-    /// Takes in a change of EndpointSlices.
+    /// Records a change of EndpointSlices.
     pub fn slices(&mut self, change: Change<Slice>) {
         self.slices.apply(change, |key, old, new| {
             if let Some(old) = old {
@@ -92,7 +92,7 @@ impl Objects {
         });
     }
 
-    /// Takes in a change of Ingresses.
+    /// Records a change of Ingresses.
     pub fn ingresses(&mut self, change: Change<Routes>) {
         self.ingresses.apply(change, |key, old, new| {
             let routes = old.into_iter().chain(new).flat_map(|it| &it.routes);
@@ -101,7 +101,7 @@ impl Objects {
         });
     }
 
-    /// Takes in a change of Nodes.
+    /// Records a change of Nodes.
     pub fn nodes(&mut self, change: Change<Node>) {
         let mut differs = false;
         self.nodes.apply(change, |_, _, _| differs = true);
@@ -126,7 +126,7 @@ impl Objects {
             .unwrap_or_default()
     }
 
-    /// None if there is no such Service.
+    /// The objects that determine a Service's instances. `None` if the Service does not exist.
     pub(super) fn inputs<'a>(&'a self, settings: &'a ToConsul, key: &'a Key) -> Option<Inputs<'a>> {
         let service = self.services.rows.get(key)?;
         let names = self.slices_of.get(key).into_iter().flatten();

@@ -1,4 +1,4 @@
-//! What is left to do when a sync no longer uses a node.
+//! Cleanup of a catalog node that a sync no longer uses.
 
 use std::sync::Arc;
 

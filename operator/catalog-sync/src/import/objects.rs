@@ -1,4 +1,4 @@
-//! The Services and EndpointSlices of a sync: what is compared, and what is written.
+//! Compares and builds the Services and EndpointSlices of a sync.
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -38,7 +38,7 @@ pub struct LiveService {
     pub(super) owner: Option<String>,
     pub(super) is_of_consul_k8s: bool,
     pub(super) is_terminating: bool,
-    /// None if it has a form that no sync gives it.
+    /// `None` if the Service has a shape that a sync never writes.
     content: Option<ServiceContent>,
     /// The address families of its cluster IPs.
     families: Vec<String>,
@@ -52,11 +52,11 @@ pub struct LiveSlice {
     pub(super) service: String,
     pub(super) is_terminating: bool,
     service_uid: Option<String>,
-    /// None if it has a form that no sync gives it.
+    /// `None` if the slice has a shape that a sync never writes.
     content: Option<SliceContent>,
 }
 
-/// Either `external_name` or `port` is set.
+/// The fields of a Service that a sync manages. Either `external_name` or `port` is set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ServiceContent {
     external_name: Option<String>,
@@ -90,7 +90,7 @@ impl Identity {
 }
 
 impl LiveService {
-    /// Reads what matters.
+    /// Extracts the fields that the sync compares.
     pub fn read(object: &Service) -> Self {
         let content = || {
             let spec = object.spec.as_ref()?;
@@ -136,7 +136,8 @@ impl LiveService {
         self.content.as_ref()?.port
     }
 
-    /// Whether it needs both address families for endpoints of these. It never loses a cluster IP, which clients may know.
+    /// Whether the Service must be dual-stack to serve endpoints of these families. A dual-stack Service stays so, because
+    /// clients may use both cluster IPs.
     pub(super) fn needs_dual_stack(
         &self,
         mut families: impl Iterator<Item = &'static str>,
@@ -148,7 +149,7 @@ impl LiveService {
 }
 
 impl LiveSlice {
-    /// Reads what matters.
+    /// Extracts the fields that the sync compares.
     pub fn read(object: &EndpointSlice) -> Self {
         let content = || {
             let [port] = object.ports.as_deref()? else {
@@ -196,7 +197,7 @@ impl ServiceContent {
         }
     }
 
-    /// What makes the Service have this content.
+    /// The write that gives the Service this content. `None` if it is up to date.
     pub(super) fn verb(&self, name: &str, owner: &str, live: Option<&LiveService>) -> Option<Verb> {
         let is_current =
             |live: &LiveService| live.owner.is_some() && live.content.as_ref() == Some(self);
@@ -245,7 +246,7 @@ impl SliceContent {
         }
     }
 
-    /// What makes the slice have this content, for the Service with that name and UID.
+    /// The write that gives the slice this content, for the Service with that name and UID. `None` if it is up to date.
     pub(super) fn verb(
         &self,
         name: &str,
