@@ -292,7 +292,7 @@ impl Planner {
 
         for claims in self.contested.iter().filter_map(|id| self.wanted.get(id)) {
             let message = format!(
-                "Service {} has the same name in the catalog and the same addresses, so only its ports are registered: give this one another name with the annotation consul.hashicorp.com/service-name",
+                "Service {} has the same name in the catalog and the same addresses, so only its ports are registered: give this Service another name with the annotation consul.hashicorp.com/service-name",
                 claims[0].0
             );
             for (key, _) in &claims[1..] {
@@ -462,7 +462,8 @@ impl Planner {
 
         let is_wanted = self.wanted.contains_key(id);
         if is_wanted && self.entry(id).is_some_and(|entry| !entry.is_synced) {
-            let reason = format!("somebody else has registered {id:?} on this node; deregister it");
+            let reason =
+                format!("another client has registered {id:?} on this node; deregister it");
             let refusal = Refusal {
                 reason,
                 allows_status: false,
