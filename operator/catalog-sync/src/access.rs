@@ -42,7 +42,11 @@ impl Policy {
                 "toKubernetes.namespace names another namespace",
             ),
         ];
-        let first = |all: &[(bool, &'static str)]| all.iter().find(|one| one.0).map(|one| one.1);
+        let first = |all: &[(bool, &'static str)]| {
+            all.iter()
+                .find(|(applies, _)| *applies)
+                .map(|(_, what)| *what)
+        };
         if let (Some(what), Some(watched)) = (first(&elsewhere), &self.watched_namespace) {
             let message = format!(
                 "{what}, but the operator only watches {watched}: remove the field, or watchNamespace from the operator's Helm chart"
@@ -61,7 +65,10 @@ impl Policy {
                 "toKubernetes.serviceType: ClusterIP writes EndpointSlices with any address",
             ),
         ];
-        let is_trusted = self.trusted_namespaces.iter().any(|one| one == namespace);
+        let is_trusted = self
+            .trusted_namespaces
+            .iter()
+            .any(|trusted| trusted == namespace);
         match first(&elsewhere).or(first(&privileged)) {
             Some(what) if !is_trusted => {
                 let message = format!(
@@ -78,14 +85,14 @@ impl Policy {
 pub fn only_namespace<'a>(settings: &'a ToConsul, own: &'a str) -> Option<&'a str> {
     match settings.namespaces.as_slice() {
         [] => Some(own),
-        [one] if one != "*" => Some(one),
+        [only] if only != "*" => Some(only),
         _ => None,
     }
 }
 
 /// Whether a sync in `own` registers the Services of a namespace.
 pub fn reads_namespace(settings: &ToConsul, own: &str, namespace: &str) -> bool {
-    let has = |list: &[String], name: &str| list.iter().any(|one| one == name);
+    let has = |list: &[String], name: &str| list.iter().any(|listed| listed == name);
     match settings.namespaces.as_slice() {
         [] => namespace == own,
         list if has(list, "*") => !has(&settings.exclude_namespaces, namespace),

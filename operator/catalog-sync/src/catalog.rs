@@ -335,7 +335,9 @@ impl Transaction {
 
     pub(super) fn registers(&self, id: &Arc<str>) -> bool {
         let mut all = self.operations.iter();
-        all.any(|one| matches!(one, Operation::Register(instance, _) if instance.id == *id))
+        all.any(
+            |operation| matches!(operation, Operation::Register(instance, _) if instance.id == *id),
+        )
     }
 
     /// The body of the request.

@@ -166,7 +166,9 @@ impl Planner {
             if !transaction.has_room(&operations) {
                 break;
             }
-            operations.into_iter().for_each(|one| transaction.push(one));
+            operations
+                .into_iter()
+                .for_each(|operation| transaction.push(operation));
         }
 
         if transaction.operations.is_empty() && registered.node.as_ref() == Some(&node) {
@@ -224,7 +226,11 @@ impl Planner {
                 self.objects.changed.insert(key.clone());
             }
         }
-        let Some(registered) = self.registered.as_mut().filter(|_| errors.is_empty()) else {
+        if !errors.is_empty() {
+            return Ok(());
+        }
+
+        let Some(registered) = &mut self.registered else {
             return Ok(());
         };
         let mut results = outcome.results.into_iter().flatten();
@@ -235,7 +241,9 @@ impl Planner {
 
         registered.node = Some(node);
         let operations = &transaction.operations;
-        operations.iter().for_each(|one| apply(registered, one));
+        operations
+            .iter()
+            .for_each(|operation| apply(registered, operation));
         let ids = operations.iter().filter_map(Operation::instance_id);
         ids.for_each(|id| self.compare(id));
         Ok(())
@@ -243,11 +251,14 @@ impl Planner {
 
     /// Marks the operations that add data as refused, so that the state quota does not block the others.
     fn refuse_additions(&mut self, transaction: &Transaction, reason: &str) -> Result<(), Error> {
-        let additions = transaction.operations.iter().filter(|one| match one {
-            Operation::Register(..) => true,
-            Operation::SetCheck(instance) => self.status_change(&instance.id).is_none(),
-            _ => false,
-        });
+        let additions = transaction
+            .operations
+            .iter()
+            .filter(|operation| match operation {
+                Operation::Register(..) => true,
+                Operation::SetCheck(instance) => self.status_change(&instance.id).is_none(),
+                _ => false,
+            });
         let ids: Vec<&Id> = additions.filter_map(Operation::instance_id).collect();
         if ids.is_empty() {
             return Err(Error::Refused(excerpt(reason)));
@@ -499,7 +510,10 @@ impl Planner {
     /// The difference for one instance, without the changes that were refused.
     fn operations(&self, id: &Id) -> Vec<Operation> {
         if let Some(refusal) = self.refused.get(id) {
-            return Vec::from_iter(self.status_change(id).filter(|_| refusal.allows_status));
+            if !refusal.allows_status {
+                return Vec::new();
+            }
+            return Vec::from_iter(self.status_change(id));
         }
 
         let entry = self.entry(id);

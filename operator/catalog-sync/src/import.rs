@@ -171,7 +171,7 @@ impl Planner {
         let settings = spec.to_kubernetes.clone()?;
         let is_own = target_namespace(&settings, &sync.namespace) == sync.namespace;
         Some(Self {
-            cluster: spec.cluster.clone().filter(|_| is_own),
+            cluster: if is_own { spec.cluster.clone() } else { None },
             namespace: target_namespace(&settings, &sync.namespace).to_owned(),
             settings,
             owner: label_value(sync),
@@ -200,7 +200,10 @@ impl Planner {
 
     fn selects_name(&self, name: &str) -> bool {
         let services = &self.settings.services;
-        services.is_empty() || services.iter().any(|one| one.eq_ignore_ascii_case(name))
+        services.is_empty()
+            || services
+                .iter()
+                .any(|selected| selected.eq_ignore_ascii_case(name))
     }
 
     /// The selected names, in lower case, for which this sync has a Service.
@@ -435,10 +438,19 @@ impl Planner {
         entry: &CatalogService,
         fail: &mut impl FnMut(String),
     ) -> Vec<(String, SliceContent)> {
+        if !self.needs_backends() {
+            return Vec::new();
+        }
+
         let mut groups: BTreeMap<(&'static str, u16), BTreeSet<IpAddr>> = BTreeMap::new();
         let mut unusable = BTreeSet::new();
-        for backend in entry.backends.iter().filter(|_| self.needs_backends()) {
-            match endpoint_address(&backend.address).filter(|_| backend.port != 0) {
+        for backend in &entry.backends {
+            let address = if backend.port == 0 {
+                None
+            } else {
+                endpoint_address(&backend.address)
+            };
+            match address {
                 None => drop(unusable.insert((&backend.address, backend.port))),
                 Some(address) if backend.is_healthy => {
                     groups

@@ -14,7 +14,7 @@ impl Planner {
             .to_write
             .iter()
             .filter_map(|id| self.status_change(id))
-            .partition(|one| matches!(one, Operation::SetCheck(it) if it.is_ready == Some(false)));
+            .partition(|operation| matches!(operation, Operation::SetCheck(it) if it.is_ready == Some(false)));
         let removals = self.to_remove.iter().flat_map(|id| self.operations(id));
         failures
             .into_iter()

@@ -23,7 +23,9 @@ pub fn removal(registered: &Registered, owner: &str) -> Vec<Transaction> {
     };
     let transaction = |chunk: &[Operation]| {
         let mut transaction = Transaction::on(node);
-        chunk.iter().for_each(|one| transaction.push(one.clone()));
+        chunk
+            .iter()
+            .for_each(|operation| transaction.push(operation.clone()));
         transaction
     };
     operations.chunks(OPERATIONS_MAX).map(transaction).collect()
