@@ -1,4 +1,4 @@
-//! What the APIs of the clouds have in common: requests with retries, refusals, OAuth tokens and URLs.
+//! Helpers for all cloud APIs: requests with retries, error responses, OAuth tokens and URLs.
 
 use std::time::Duration;
 
@@ -16,15 +16,15 @@ use agent_env::{Clock, text_file};
 
 /// Time limit of one request to an API.
 pub(crate) const TIME_MAX: Duration = Duration::from_secs(20);
-/// Largest page of a list.
+/// Maximum size of one page of a listing.
 pub(crate) const PAGE_BYTES_MAX: usize = 32 << 20;
-/// Most pages of one list.
+/// Maximum number of pages in a listing.
 pub(crate) const PAGES_MAX: usize = 1000;
-/// Time limit of one request to the metadata service of an instance. Elsewhere, its address is usually silent.
+/// Time limit of one request to an instance metadata service. Outside the cloud, such requests usually get no response.
 const METADATA_TIME_MAX: Duration = Duration::from_secs(5);
-/// Largest response of a metadata service.
+/// Maximum size of a response from a metadata service.
 const METADATA_BYTES_MAX: usize = 1 << 20;
-/// Longest part of somebody else's message in an error, in characters.
+/// Maximum number of characters of a server's message that an error quotes.
 const MESSAGE_CHARS_MAX: usize = 500;
 
 pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
@@ -55,7 +55,7 @@ pub enum Error {
     PlainText { name: String, server: String },
 }
 
-/// What one search uses.
+/// The transport, retry policy, clock and environment of one search.
 #[derive(Clone)]
 pub(crate) struct Context<'a> {
     pub(crate) transport: Transport,
@@ -78,7 +78,8 @@ impl Context<'_> {
         }
     }
 
-    /// Sends a request until it has a final answer, which must be a success. `secret` is the one in the request.
+    /// Sends a request with retries, and requires a successful response. `secret` is a secret in the request, which is redacted
+    /// from errors.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -133,14 +134,14 @@ impl Context<'_> {
     }
 }
 
-/// The transport to a metadata service, which no proxy could reach.
+/// The transport for a metadata service. It bypasses proxies, which could not reach the service.
 pub(crate) fn for_metadata(transport: &Transport) -> Transport {
     transport
         .direct()
         .limited(METADATA_TIME_MAX, METADATA_BYTES_MAX)
 }
 
-/// Sends a request once. `token` is the secret in it.
+/// Sends a request once. `token` is a secret in the request, which is redacted from error responses.
 pub(crate) async fn ask(
     transport: &Transport,
     method: Method,
@@ -155,7 +156,7 @@ pub(crate) async fn ask(
     if let Some(token) = token
         && !answer.status.is_success()
     {
-        // A refusal may repeat what it refuses, and is shown.
+        // An error response may echo the token, and is shown to users, so redact the token.
         let encoded: String = form_urlencoded::byte_serialize(token.as_bytes()).collect();
         let text = String::from_utf8_lossy(&answer.body).replace(token, "...");
         answer.body = text.replace(&encoded, "...").into();
@@ -163,7 +164,7 @@ pub(crate) async fn ask(
     Ok(answer)
 }
 
-/// Turns an answer that is no success into an error.
+/// Turns an unsuccessful response into an error.
 pub(crate) fn successful(url: &Url, answer: Answer) -> Result<Answer, Error> {
     if answer.status.is_success() {
         return Ok(answer);
@@ -181,7 +182,7 @@ pub(crate) fn successful(url: &Url, answer: Answer) -> Result<Answer, Error> {
     Err(refusal(url, &answer, code.as_deref(), message.as_deref()))
 }
 
-/// The error for a server that refused, in its own words.
+/// Builds the error for an unsuccessful response, quoting the server's code and message.
 pub(crate) fn refusal(
     url: &Url,
     answer: &Answer,
@@ -190,7 +191,7 @@ pub(crate) fn refusal(
 ) -> Error {
     let mut details = String::new();
     for (separator, part) in [(" ", code), (": ", message)] {
-        // The operator shows the last line of the output.
+        // Collapse the text into one line, because the operator shows only the last line of the output.
         let words: Vec<&str> = part.unwrap_or_default().split_whitespace().collect();
         if !words.is_empty() {
             details.push_str(separator);
@@ -205,7 +206,7 @@ pub(crate) fn refusal(
     }
 }
 
-/// Parses a JSON body. The parser's own message could quote a secret.
+/// Parses a JSON body. The parser's error is dropped, because it could quote a secret.
 pub(crate) fn json<T: DeserializeOwned>(url: &Url, answer: &Answer) -> Result<T, Error> {
     serde_json::from_slice(&answer.body).map_err(|_| unexpected(url))
 }
@@ -274,7 +275,7 @@ pub(crate) fn confidential(name: &str, url: Url) -> Result<Url, Error> {
     }
 }
 
-/// A URL below another one. Segments and parameters are escaped.
+/// Appends path segments and query parameters to a URL, and escapes them.
 pub(crate) fn below(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Url {
     let mut url = base.clone();
     // Only URLs without a host have no segments.

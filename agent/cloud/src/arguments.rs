@@ -9,7 +9,7 @@ use crate::api::{self, http_url};
 /// Arguments whose values are never shown.
 const SECRETS: [&str; 3] = ["access_key_id", "secret_access_key", "session_token"];
 
-/// What is wrong with the arguments. It has no values, which may be secrets.
+/// An error in the arguments. It never contains argument values, which may be secrets.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A word has no `=`.
@@ -29,13 +29,13 @@ pub enum Error {
     /// Only one of these two is set.
     #[error("set both {0} and {1}, or neither")]
     HalfPair(&'static str, &'static str),
-    /// `endpoint` is no URL.
+    /// `endpoint` is not a URL.
     #[error(transparent)]
     ParseEndpoint(#[from] api::Error),
     /// `endpoint` has a part that may be secret.
     #[error("endpoint cannot have a user, a password or a query: remove it")]
     EndpointWithSecret,
-    /// The provider does not have this argument, but those.
+    /// The provider does not have this argument. The list contains the arguments that it has.
     #[error("unknown setting {0:?}: the settings are {known}", known = .1.join(", "))]
     Unknown(String, Vec<&'static str>),
 }
@@ -44,7 +44,7 @@ pub enum Error {
 #[derive(Clone)]
 pub struct Arguments {
     given: BTreeMap<String, String>,
-    /// The names that have been asked for.
+    /// The argument names that the provider has looked up.
     known: Vec<&'static str>,
 }
 
@@ -52,14 +52,14 @@ impl Arguments {
     /// Splits `key=value key="value with spaces"`.
     ///
     /// # Errors
-    /// What is wrong with the syntax.
+    /// When the syntax is invalid.
     pub fn parse(entry: &str) -> Result<Self, Error> {
         let mut given = BTreeMap::new();
         let mut rest = entry.trim();
         while !rest.is_empty() {
             let (key, after) = rest.split_once('=').ok_or(Error::NoValue)?;
             let key = key.trim();
-            // It may be the rest of a secret that lacks its quotes.
+            // Do not quote an invalid name in the error: it may be the rest of an unquoted secret.
             if !(1..=32).contains(&key.len())
                 || !key.bytes().all(|b| b.is_ascii_lowercase() || b == b'_')
             {

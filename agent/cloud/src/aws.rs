@@ -89,7 +89,8 @@ impl Search {
         let keys = arguments.take_pair("access_key_id", "secret_access_key");
         let token = arguments.take("session_token");
         let endpoint = arguments.take_endpoint()?;
-        // First, because a misspelled name also leaves an argument missing.
+
+        // Check for unknown arguments first, because a misspelled name also makes an argument appear missing.
         arguments.finish()?;
         let service = if service.as_deref() == Some("ecs") {
             if address_type != Some(ec2::AddressType::PrivateV4) {
@@ -108,6 +109,7 @@ impl Search {
             }
             Service::Ec2(address_type.unwrap_or(ec2::AddressType::PrivateV4))
         };
+
         let keys = match (keys, token) {
             (Ok(Some((key, secret))), token) => Some(credentials::credentials(key, secret, token)),
             (Ok(None), None) => None,
@@ -116,6 +118,7 @@ impl Search {
                 None
             }
         };
+
         let key = key.ok_or(Error::NoTag)?;
         let tag = Tag {
             key,
@@ -139,6 +142,7 @@ impl Search {
             Some(keys) => Provider::fixed(keys.clone(), &context.transport),
             None => Provider::new(context.env, &region, &context.transport, Purpose::Discovery)?,
         };
+
         let service = match self.service {
             Service::Ec2(_) => "ec2",
             Service::Ecs { .. } => "ecs",
@@ -154,6 +158,7 @@ impl Search {
             service,
             region,
         };
+
         match &self.service {
             Service::Ec2(address_type) => ec2::addresses(&client, &self.tag, *address_type).await,
             Service::Ecs { cluster, family } => {
@@ -203,7 +208,7 @@ impl Client<'_> {
     }
 }
 
-/// The region of this task or instance, as in go-discover; without metadata, that of the environment.
+/// The region of this task or instance, as in go-discover. Falls back to the environment if there is no metadata.
 async fn own_region(context: &Context<'_>) -> Result<String, Error> {
     let found = match (context.env)("ECS_CONTAINER_METADATA_URI_V4") {
         Some(url) => region_of_task(context, &url).await.map_err(Error::Request),
@@ -256,7 +261,7 @@ fn region(name: &'static str, text: &str) -> Result<String, Error> {
     }
 }
 
-/// URL of a service, by the variables of Amazon's SDKs.
+/// The URL of a service, honouring the environment variables of Amazon's SDKs.
 fn endpoint(env: crate::Variables<'_>, service: &str, region: &str) -> Result<Url, api::Error> {
     let own = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
     for name in [own.as_str(), "AWS_ENDPOINT_URL"] {

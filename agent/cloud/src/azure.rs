@@ -95,6 +95,7 @@ impl Search {
         let telemetry = arguments.take("msft_telemetry_opt_in");
         let endpoint = arguments.take_endpoint()?;
         arguments.finish()?;
+
         if telemetry.is_some_and(|text| !text.eq_ignore_ascii_case("false")) {
             warnings.push("msft_telemetry_opt_in is ignored: this agent sends no telemetry");
         }
@@ -123,6 +124,7 @@ impl Search {
             .identity
             .access_token(context, &api::server(&self.endpoint))
             .await?;
+
         let mut url = self.first_page(&subscription);
         let mut addresses = Vec::new();
         for _ in 0..PAGES_MAX {
@@ -141,7 +143,7 @@ impl Search {
             let Some(next) = page.next_link.filter(|next| !next.is_empty()) else {
                 return Ok(addresses);
             };
-            // The token goes with the request.
+            // Follow only links to the same origin, because the request carries the token.
             let next = Url::parse(&next)
                 .ok()
                 .filter(|next| next.origin() == url.origin());
@@ -179,7 +181,7 @@ impl Search {
         let Selection::Tag { name, value } = &self.selection else {
             return true;
         };
-        // Azure ignores the case of the names of tags, not of their values.
+        // In Azure, tag names are case-insensitive, but tag values are not.
         let mut tags = interface.tags.iter().flatten();
         tags.any(|(own, text)| own.eq_ignore_ascii_case(name) && text.as_ref() == Some(value))
     }

@@ -17,7 +17,7 @@ mod tests;
 
 const ENDPOINT: &str = "https://compute.googleapis.com";
 
-/// Zones that are listed at the same time. There are more than a hundred.
+/// Number of zones that are listed concurrently. There are more than a hundred zones.
 const ZONES_AT_ONCE: usize = 8;
 
 /// The parts of a list of instances that are read. A whole instance has several kilobytes.
@@ -99,7 +99,8 @@ impl Search {
         let endpoint = arguments.take_endpoint()?;
         arguments.finish()?;
         let label = label?;
-        // They become part of a filter expression.
+
+        // Validate the label's key and value, because they become part of a filter expression.
         let is_label = |text: &str| {
             text.chars()
                 .all(|c| c.is_alphanumeric() || "-_".contains(c))
@@ -113,6 +114,7 @@ impl Search {
             }
             _ => {}
         }
+
         let endpoint = endpoint.map_or_else(|| api::http_url("endpoint", ENDPOINT), Ok)?;
         let endpoint = api::confidential("endpoint", endpoint)?;
         Ok(Self {
@@ -131,6 +133,7 @@ impl Search {
             None => credentials::own_project(context).await?,
         };
         let token = credentials::access_token(context, self.credentials_file.as_deref()).await?;
+
         let zones_url = api::below(
             &self.endpoint,
             &["compute", "v1", "projects", &project, "zones"],
@@ -152,6 +155,7 @@ impl Search {
         if zones.is_empty() {
             return Err(Error::NoZone);
         }
+
         let in_zones: Vec<_> = zones
             .iter()
             .map(|zone| self.in_zone(context, &token, &zones_url, &zone.name))
@@ -186,7 +190,8 @@ impl Search {
             .collect())
     }
 
-    /// The address of the first interface, if the instance is wanted. A stopped one keeps its address.
+    /// The address of the first interface, if the instance matches. Stopped instances keep their address, so they are filtered
+    /// out by status.
     fn address(&self, instance: &Instance) -> Option<IpAddr> {
         let is_wanted = self
             .tag

@@ -1,6 +1,6 @@
-//! Requests to clouds: the instances that `retry_join` asks for, and the credentials of AWS, which S3 uses too.
+//! Cloud API clients: instance discovery for `retry_join`, and AWS credentials, which S3 uses too.
 //!
-//! The arguments of the providers are those of HashiCorp's go-discover. Errors have no secrets, so they can be logged.
+//! The providers take the same arguments as in HashiCorp's go-discover. Errors contain no secrets, so they can be logged.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub mod aws;
 mod azure;
 mod gce;
 
-// What they share.
+// Code that the providers share.
 mod api;
 pub mod retries;
 #[cfg(test)]
@@ -32,7 +32,8 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(60);
 /// Finds an environment variable.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The value of a variable, unless it is empty. One that comes from a file often has its byte-order mark or last line end.
+/// The trimmed value of a variable, unless it is empty. A value that was read from a file often has a byte-order mark or a
+/// trailing newline.
 pub fn variable(env: Variables<'_>, name: &str) -> Option<String> {
     let value = env(name)?;
     let value = value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
@@ -59,10 +60,10 @@ pub enum Error {
     TimedOut,
 }
 
-/// Which instances of which cloud to join.
+/// A cloud auto-join search: a provider, and the instances to select from it.
 pub struct Search {
     cloud: Cloud,
-    /// Which arguments are ignored, as go-discover ignores them.
+    /// Warnings about arguments that are ignored, as go-discover ignores them.
     pub warnings: Vec<String>,
 }
 
@@ -73,7 +74,8 @@ enum Cloud {
 }
 
 impl Search {
-    /// Checks the arguments of a provider. `None` if it is not `aws`, `azure` or `gce`. Sends nothing.
+    /// Validates the arguments of a provider, without sending any request. Returns `None` if the provider is not `aws`, `azure`
+    /// or `gce`.
     pub fn new(provider: &str, arguments: Arguments) -> Option<Result<Self, Error>> {
         let mut ignored = Vec::new();
         let cloud = match provider {
@@ -97,10 +99,10 @@ impl Search {
         )
     }
 
-    /// Asks the cloud for the addresses.
+    /// Queries the cloud API for the addresses of the matching instances.
     ///
     /// # Errors
-    /// There are no credentials, or the cloud refuses or does not answer.
+    /// There are no credentials, or the API returns an error or does not respond.
     pub async fn addresses(
         &self,
         net: Arc<dyn Net>,

@@ -1,4 +1,4 @@
-//! Which requests are sent again, and when.
+//! The retry policy for cloud requests.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep};
 use super::transport::{Answer, NoAnswer, Stage};
 use agent_env::{OsRandom, Random, doubled, with_jitter};
 
-/// Pause after the first attempt. It doubles with each further one.
+/// Backoff after the first attempt. It doubles with each further attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// Longest pause.
+/// Maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 
-/// Error codes of AWS for problems that pass, whatever the status.
+/// AWS error codes that indicate a transient error, regardless of the HTTP status.
 const TEMPORARY_CODES: [&str; 12] = [
     "ConditionalRequestConflict",
     "EC2ThrottledException",
@@ -29,43 +29,43 @@ const TEMPORARY_CODES: [&str; 12] = [
     "ThrottlingException",
 ];
 
-/// How long requests are repeated. All of them have the same effect when they are carried out twice.
+/// A retry policy. All requests that use it are idempotent.
 #[derive(Debug, Clone, Copy)]
 pub struct Retries {
     /// Pause after the first attempt.
     pub first_pause: Duration,
     /// No attempt starts later than this after the first one.
     pub time_max: Duration,
-    /// Whether a failed connection is repeated too.
+    /// Whether connection failures are retried too.
     pub connects: bool,
     /// Statuses that are transient for this server, besides the usual ones.
     pub more_statuses: &'static [u16],
 }
 
 impl Retries {
-    /// For somebody who waits for the command. The usual cause of a failed connection is a wrong address, which is
-    /// reported at once.
+    /// The policy for interactive commands. Connection failures are reported immediately, because the usual cause is a wrong
+    /// address.
     pub const COMMAND: Self = Self {
         first_pause: FIRST_PAUSE,
         time_max: Duration::from_secs(60),
         connects: false,
         more_statuses: &[],
     };
-    /// For a job, which nobody starts again. The storage may be restarting.
+    /// The policy for unattended jobs. It also retries connection failures, because the storage may be restarting.
     pub const JOB: Self = Self {
         first_pause: FIRST_PAUSE,
         time_max: Duration::from_secs(300),
         connects: true,
         more_statuses: &[],
     };
-    /// For `retry_join`, which begins again after its own interval. A request that times out is sent once more, and both
-    /// fit into the time of a search.
+    /// The policy for `retry_join`, which starts over after its own interval. A request that times out is retried once, and both
+    /// attempts fit into the time limit of a search.
     pub(crate) const DISCOVERY: Self = Self {
         time_max: Duration::from_secs(30),
         ..Self::JOB
     };
 
-    /// For a server that may not exist, and that has an alternative.
+    /// Disables retries of connection failures, for a server that may not exist and has a fallback.
     pub(crate) fn without_connects(self) -> Self {
         Self {
             connects: false,
@@ -73,7 +73,7 @@ impl Retries {
         }
     }
 
-    /// Repeats a request until it has a final answer, or until the time is over.
+    /// Retries a request until the result is not a transient error, or until the time limit is reached.
     ///
     /// # Errors
     /// The last attempt had no answer.
@@ -96,7 +96,7 @@ impl Retries {
             else {
                 return match result {
                     Ok(answer) => Ok(Answer { attempts, ..answer }),
-                    // What failed was not this request. The text has the number of attempts of the other one.
+                    // The request for credentials failed, not this one, and its error already includes its number of attempts.
                     Err(error) if error.stage == Stage::Credentials => Err(error),
                     Err(error) => Err(NoAnswer {
                         text: error.text + &after(attempts),
@@ -109,7 +109,7 @@ impl Retries {
         }
     }
 
-    /// Whether another attempt can have another result.
+    /// Whether the result is a transient error.
     pub(crate) fn is_temporary(&self, result: &Result<Answer, NoAnswer>) -> bool {
         match result {
             Ok(answer) => {
@@ -123,8 +123,8 @@ impl Retries {
         }
     }
 
-    /// Pause after that many attempts, of which the first started `elapsed` ago. `None` when the time is over. Half of
-    /// the pause is random, so that clients that were refused together do not return together.
+    /// The backoff after `attempts` attempts, of which the first started `elapsed` ago. Returns `None` when the time limit is
+    /// reached. Half of the backoff is jitter, so that clients that failed together do not retry together.
     fn pause(&self, attempts: u32, elapsed: Duration, random: &dyn Random) -> Option<Duration> {
         let longest = doubled(self.first_pause, PAUSE_MAX, attempts.saturating_sub(1));
         let pause = with_jitter(longest / 2, random);
@@ -132,7 +132,7 @@ impl Retries {
     }
 }
 
-/// The end of a message about a request that was sent several times.
+/// The suffix for an error message that gives the number of attempts, if there were several.
 pub fn after(attempts: u32) -> String {
     match attempts {
         0 | 1 => String::new(),
@@ -154,13 +154,13 @@ fn is_temporary(answer: &Answer) -> bool {
             | StatusCode::GATEWAY_TIMEOUT
     );
     let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    // ECS has the code in JSON, sometimes after a namespace.
+    // ECS returns the error code in JSON, sometimes prefixed with a namespace.
     let of_ecs = || Some(json["__type"].as_str()?.rsplit('#').next()?.to_owned());
     let code = answer.code().or_else(of_ecs).unwrap_or_default();
     // Compute Engine throttles with 403.
     let reason = json["error"]["errors"][0]["reason"].as_str();
     let is_throttled = matches!(reason, Some("rateLimitExceeded" | "userRateLimitExceeded"));
-    // STS refuses valid tokens, too, while it cannot read the public keys of the cluster.
+    // STS also rejects valid tokens while it cannot fetch the cluster's public keys.
     let lacks_keys = code == "InvalidIdentityToken"
         && answer
             .text("Message")

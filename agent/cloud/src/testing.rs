@@ -1,4 +1,4 @@
-//! Searches in tests. Their network has only loopback, so a missing setting cannot lead to a real service.
+//! Test helpers for searches. Their network allows only loopback, so a missing setting cannot reach a real service.
 
 use std::io;
 use std::net::SocketAddr;

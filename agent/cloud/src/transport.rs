@@ -24,13 +24,13 @@ use agent_client::with_causes;
 use agent_env::bounded_file::snapshot_bytes_max;
 use agent_env::{BoxStream, Net};
 
-/// Longest time for one request, including its body.
+/// Time limit for one request, including its body.
 pub const TIME_MAX: Duration = Duration::from_secs(600);
-/// Longest time to connect.
+/// Time limit for connecting.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
-/// Longest time without a byte in either direction.
+/// Idle timeout: the maximum time without a byte in either direction.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Largest body of an error response.
+/// Maximum size of the body of an error response.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// Headers of a request, which are part of its signature.
@@ -54,7 +54,7 @@ impl Answer {
         self.word("Code")
     }
 
-    /// The region or the host in an error response about a wrong region.
+    /// The correct region or host, from an error response about a wrong region.
     pub fn right_place(&self) -> Option<String> {
         self.word("Region").or_else(|| self.word("Endpoint"))
     }
@@ -73,7 +73,7 @@ impl Answer {
             match reader.read_event().ok()? {
                 Event::Start(start) if start.local_name().as_ref() == element.as_bytes() => {
                     let raw = reader.read_text(start.name()).ok()?.decode().ok()?;
-                    // What is no character reference stays as it is.
+                    // If the text has an invalid character reference, keep it unchanged.
                     let text = unescape(&raw).unwrap_or_else(|_| raw.clone());
                     return (!text.is_empty()).then(|| text.into_owned());
                 }
@@ -84,7 +84,7 @@ impl Answer {
     }
 }
 
-/// How far a request without an answer came.
+/// The stage at which a request failed without a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// There are no credentials to sign the request with.
@@ -101,9 +101,9 @@ pub enum Stage {
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct NoAnswer {
-    /// How far it came.
+    /// The stage at which the request failed.
     pub stage: Stage,
-    /// The sentence for users.
+    /// The error message for users.
     pub text: String,
 }
 
@@ -116,13 +116,13 @@ impl NoAnswer {
     }
 }
 
-/// The way to servers, and the limits of a request. Cloning is cheap.
+/// An HTTP client with proxy settings and request limits. Cloning is cheap.
 #[derive(Clone)]
 pub struct Transport {
     net: Arc<dyn Net>,
     /// The proxy variables of the environment.
     proxies: Arc<[(String, String)]>,
-    /// Loaded for the first request that needs it.
+    /// The TLS configuration, loaded on first use.
     tls: Arc<OnceLock<Arc<ClientConfig>>>,
     time_max: Duration,
     body_bytes_max: usize,
@@ -144,7 +144,7 @@ impl Transport {
         }
     }
 
-    /// The same without proxies.
+    /// A copy of this transport that bypasses proxies.
     pub(crate) fn direct(&self) -> Self {
         Self {
             proxies: Arc::default(),
@@ -152,7 +152,7 @@ impl Transport {
         }
     }
 
-    /// The same with other limits for the time of a request and the body of its response.
+    /// Replaces the limits for the duration of a request and the size of its response body.
     pub(crate) fn limited(self, time_max: Duration, body_bytes_max: usize) -> Self {
         Self {
             time_max,
@@ -164,7 +164,7 @@ impl Transport {
     /// Sends a request. `endpoint` names the server in errors.
     ///
     /// # Errors
-    /// There is no whole response.
+    /// No complete response was received.
     pub async fn send(
         &self,
         endpoint: &str,
@@ -178,10 +178,11 @@ impl Transport {
             tls: &|| self.tls(),
             server_name: None,
             proxies: Some(&|name| self.proxy_variable(name)),
-            // Signatures and tokens are for this URL.
+            // Signatures and tokens are valid only for this URL.
             follows_redirects: false,
             user_agent: concat!("consulcluster/", env!("CARGO_PKG_VERSION")),
         };
+
         let mut request = Request::builder().method(method).uri(url.as_str());
         for (name, value) in headers {
             request = request.header(*name, value);
@@ -190,6 +191,7 @@ impl Transport {
             stage: Stage::Settings,
             text: format!("{endpoint}: {error}"),
         })?;
+
         let connected = timeout(
             CONNECT_TIME_MAX.min(self.time_max),
             fetch.connect(request.uri()),
@@ -203,6 +205,7 @@ impl Transport {
             },
             text: format!("cannot connect to {endpoint}: {error}"),
         })?;
+
         let lost = |text: String| NoAnswer {
             stage: Stage::Connected,
             text: format!("{endpoint}: {text}"),
@@ -245,6 +248,7 @@ async fn exchange(
     let stream = SilenceLimit::new(stream, SILENCE_MAX);
     let method = request.method().clone();
     let response = fetch.send_over(Box::new(stream), request).await?;
+
     let status = response.status();
     let seconds = response
         .headers()
@@ -259,6 +263,7 @@ async fn exchange(
         .collect()
         .await?
         .to_bytes();
+
     let mut answer = Answer {
         status,
         body,
@@ -288,7 +293,7 @@ impl SilenceLimit {
         }
     }
 
-    /// Passes on what the connection did, or an error if it does nothing for too long.
+    /// Returns the result of an I/O poll, or a timeout error if the connection has been idle for too long.
     fn limited<T>(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,5 +1,5 @@
-//! The credentials for requests to S3, EC2 and ECS. They come from the first of: keys in the environment, a role for a token
-//! from Kubernetes, an endpoint of the container, keys in a profile, and the role of the EC2 instance.
+//! The credentials for requests to S3, EC2 and ECS. The first available source is used: keys in the environment, a web identity
+//! token from Kubernetes, the container credentials endpoint, keys in a profile, or the role of the EC2 instance.
 //!
 //! Why no library:
 //! - aws-config 1.15 would add only 7 s to a debug build on two cores, but refuses two things that release 0.2.0 accepts
@@ -29,8 +29,8 @@ mod container;
 mod profile;
 mod web_identity;
 
-/// Credentials are replaced this long before they expire. Servers check them when a request begins, so this covers only
-/// the way there, and clocks that differ.
+/// Credentials are renewed this long before they expire. Servers check them when a request begins, so the margin only has to
+/// cover network latency and clock skew.
 const RENEWED_BEFORE: SignedDuration = SignedDuration::from_mins(5);
 
 /// What credentials are needed for.
@@ -44,7 +44,7 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// What needs the credentials, in the words of the user.
+    /// The feature that needs the credentials, as users write it.
     fn user(self) -> &'static str {
         match self {
             Purpose::Snapshots => "s3://",
@@ -59,13 +59,13 @@ pub enum Error {
     /// No source is set up.
     #[error("AWS_ACCESS_KEY_ID is not set, and {} needs credentials: set it and AWS_SECRET_ACCESS_KEY, or on EKS give a role to the pod's ServiceAccount, or on EC2 set AWS_EC2_METADATA_DISABLED=false", .0.user())]
     NoSource(Purpose),
-    /// Of the two variables with keys, this one is missing.
+    /// Only one of the two key variables is set, and this one is missing.
     #[error("{0} is not set, and {user} needs credentials", user = .1.user())]
     HalfKeys(&'static str, Purpose),
-    /// The role for a token from Kubernetes gives none.
+    /// Getting credentials with a web identity token from Kubernetes failed.
     #[error(transparent)]
     WebIdentity(#[from] web_identity::Error),
-    /// The endpoint of the container gives none.
+    /// Getting credentials from the container's endpoint failed.
     #[error(transparent)]
     Container(#[from] container::Error),
     /// The profile cannot be used.
@@ -74,7 +74,7 @@ pub enum Error {
     /// The instance metadata cannot be used.
     #[error(transparent)]
     Metadata(#[from] instance::Error),
-    /// The role of the instance gives none.
+    /// Getting credentials for the instance's role failed.
     #[error(
         "no credentials: give the instance a role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: {0}"
     )]
@@ -85,7 +85,7 @@ pub enum Error {
 pub struct Provider {
     source: Source,
     transport: Transport,
-    /// What the source issued last.
+    /// The most recent temporary credentials from the source.
     issued: Mutex<Option<Temporary>>,
 }
 
@@ -93,15 +93,15 @@ enum Source {
     Keys(Credentials),
     WebIdentity(WebIdentity),
     Container(ContainerEndpoint),
-    /// With its name.
+    /// The name and keys of a profile.
     Profile(String, Credentials),
     Instance(InstanceMetadata),
 }
 
-/// Credentials from a source that issues them for some time.
+/// Temporary credentials with their expiry.
 pub(super) struct Temporary {
     credentials: Credentials,
-    /// `None`: they do not expire.
+    /// `None` if the credentials do not expire.
     expires: Option<Timestamp>,
 }
 
@@ -112,7 +112,7 @@ impl Temporary {
     }
 }
 
-/// Credentials as the endpoint of a container and the metadata of an instance write them.
+/// The JSON credentials that the container endpoint and the instance metadata service return.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Issued {
@@ -143,6 +143,7 @@ impl Source {
             Purpose::Snapshots => "consul-snapshot",
             Purpose::Discovery => "consul-agent",
         };
+
         let missing = |name| Error::HalfKeys(name, purpose);
         match (env("AWS_ACCESS_KEY_ID"), env("AWS_SECRET_ACCESS_KEY")) {
             (Some(key), Some(secret)) => {
@@ -156,16 +157,19 @@ impl Source {
             (None, Some(_)) => return Err(missing("AWS_ACCESS_KEY_ID")),
             (None, None) => {}
         }
+
         if let Some(role) = WebIdentity::new(env, region, session)? {
             return Ok(Self::WebIdentity(role));
         }
-        // Amazon's SDKs read profiles first. Release 0.2.0 read none, and its users keep their identity.
+        // Amazon's SDKs read profiles before this endpoint. Release 0.2.0 read no profiles, and this order keeps the identity of
+        // its users unchanged.
         if let Some(endpoint) = ContainerEndpoint::new(env)? {
             return Ok(Self::Container(endpoint));
         }
         if let Some((name, keys)) = profile::keys(env)? {
             return Ok(Self::Profile(name, keys));
         }
+
         let is_allowed = match env(instance::DISABLED) {
             Some(disabled) => disabled.eq_ignore_ascii_case("false"),
             None => purpose == Purpose::Discovery,
@@ -179,7 +183,7 @@ impl Source {
 }
 
 impl Provider {
-    /// Chooses the source by environment variables, of which `env` must omit empty ones. Sends nothing.
+    /// Chooses the source from environment variables, without sending any request. `env` must omit empty variables.
     ///
     /// # Errors
     /// There is no source, or its settings are wrong.
@@ -210,7 +214,7 @@ impl Provider {
     /// The credentials for a request that is sent now.
     ///
     /// # Errors
-    /// The source issues none.
+    /// The source fails to issue credentials.
     pub async fn current(&self, retries: &Retries) -> Result<Credentials, Error> {
         let mut issued = self.issued.lock().await;
         if let Some(known) = issued.as_ref()

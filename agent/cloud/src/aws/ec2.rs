@@ -56,6 +56,7 @@ pub(super) async fn addresses(
         ("MaxResults", "500"),
     ];
     let headers = [("content-type", FORM.to_owned())];
+
     let mut addresses = Vec::new();
     let mut next = None::<String>;
     for _ in 0..PAGES_MAX {
@@ -82,7 +83,7 @@ struct Page {
     next: Option<String>,
 }
 
-/// `None` if it is no whole response to DescribeInstances.
+/// Parses one page. Returns `None` if the XML is not a complete DescribeInstances response.
 fn parse(xml: &str, address_type: AddressType) -> Option<Page> {
     let mut reader = Reader::from_str(xml);
     let mut path = String::new();

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::{Client, Error, Tag};
 use crate::api::{self, PAGES_MAX};
 
-/// Most tasks that DescribeTasks takes.
+/// Maximum number of tasks in one DescribeTasks call.
 const TASKS_PER_CALL: usize = 100;
 
-/// Without a cluster, all are searched.
+/// Finds the addresses of the tasks with the tag. If no cluster is given, all clusters are searched.
 pub(super) async fn addresses(
     client: &Client<'_>,
     tag: &Tag,

@@ -13,7 +13,7 @@ use crate::transport::{Answer, Stage, Transport};
 
 /// Variable with the URL of the service.
 pub(super) const ENDPOINT: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
-/// Variable that forbids its use.
+/// Variable that disables use of the metadata service.
 pub(super) const DISABLED: &str = "AWS_EC2_METADATA_DISABLED";
 
 /// Why the metadata cannot be read.
@@ -31,7 +31,7 @@ pub enum Error {
 pub(super) struct InstanceMetadata {
     transport: Transport,
     url: Url,
-    /// Whether requests without a session token (IMDSv1) are tried when there is none.
+    /// Whether to fall back to IMDSv1 when no session token can be obtained.
     allows_v1: bool,
 }
 
@@ -80,8 +80,8 @@ impl InstanceMetadata {
         Ok(api::json::<Issued>(&self.url, &answer)?.into())
     }
 
-    /// The token of IMDSv2. As in Amazon's SDKs, there is none if the service knows none, or if its response does not
-    /// arrive, which the hop limit causes in containers.
+    /// Gets the IMDSv2 session token. As in Amazon's SDKs, returns `None` if the service does not support tokens, or if its
+    /// response is lost, which the hop limit causes in containers.
     async fn session_token(&self, retries: &Retries) -> Result<Option<String>, api::Error> {
         let url = api::below(&self.url, &["latest", "api", "token"], &[]);
         let headers = [("x-aws-ec2-metadata-token-ttl-seconds", "300".to_owned())];

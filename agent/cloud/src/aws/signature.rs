@@ -14,7 +14,7 @@ pub(super) struct Scope<'a> {
     pub(super) time: Timestamp,
 }
 
-/// Returns `headers`, whose names must be in lower case, with those of the signature.
+/// Returns `headers` together with the signature headers. Header names must be in lower case.
 pub(super) fn sign_post(
     keys: &Credentials,
     scope: &Scope<'_>,
@@ -35,6 +35,7 @@ pub(super) fn sign_post(
             .map(|token| ("x-amz-security-token", token.to_owned())),
     );
     headers.sort();
+
     let names = headers
         .iter()
         .map(|(name, _)| *name)
@@ -50,6 +51,7 @@ pub(super) fn sign_post(
     let parts = [date.as_str(), scope.region, scope.service, "aws4_request"];
     let scope = parts.join("/");
     let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(&request));
+
     let mac = |key: Vec<u8>, text: &str| {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes())
             .as_ref()

@@ -34,7 +34,7 @@ pub enum Error {
     GetToken { client: String, source: api::Error },
 }
 
-/// The arguments that say who asks.
+/// The arguments that identify the caller.
 #[derive(Clone)]
 pub(super) struct Identity {
     pub(super) tenant: Option<String>,
@@ -43,7 +43,8 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// A token for `resource`. Arguments take precedence over `ARM_*`, and those over the variables of Azure's SDKs.
+    /// Gets an access token for `resource`. Arguments take precedence over `ARM_*` variables, which take precedence over the
+    /// variables of Azure's SDKs.
     pub(super) async fn access_token(
         &self,
         context: &Context<'_>,
@@ -57,6 +58,7 @@ impl Identity {
                 .or_else(|| env(&format!("AZURE_{name}")))
         };
         let client = or_env(&self.client, "CLIENT_ID");
+
         let mut fields = vec![("grant_type", "client_credentials")];
         let (name, secret) = match (or_env(&self.secret, "CLIENT_SECRET"), env(TOKEN_FILE)) {
             (Some(secret), _) => ("client_secret", secret),
@@ -77,6 +79,7 @@ impl Identity {
                 return token.map_err(Error::ManagedIdentity);
             }
         };
+
         let (Some(tenant), Some(client)) = (or_env(&self.tenant, "TENANT_ID"), client) else {
             return Err(Error::NoClient);
         };
@@ -91,7 +94,7 @@ impl Identity {
     }
 }
 
-/// `client` selects one of the identities that users have assigned to the machine.
+/// Gets a token for the machine's managed identity. `client` selects a user-assigned identity.
 async fn managed_identity(
     context: &Context<'_>,
     resource: &str,
@@ -107,7 +110,7 @@ async fn managed_identity(
         &query,
     );
     let mut context = context.for_metadata();
-    // The service answers with these while it is being updated.
+    // The service returns these statuses while it is being updated, so retry them.
     context.retries.more_statuses = &[404, 410];
     let answer = context
         .send(

@@ -117,7 +117,7 @@ async fn next_page_is_followed_only_on_the_same_server() {
         TOKEN.1.to_owned(),
         link(&other.address),
     ];
-    // The script has the server's own address.
+    // A hand-written server, because the responses must contain the server's own address.
     tokio::spawn(async move {
         for body in answers {
             let (mut stream, _) = listener.accept().await.unwrap();

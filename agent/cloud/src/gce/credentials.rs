@@ -54,7 +54,7 @@ enum File {
         private_key_id: Option<String>,
         token_uri: Option<String>,
     },
-    /// What `gcloud auth application-default login` writes.
+    /// The format that `gcloud auth application-default login` writes.
     AuthorizedUser {
         client_id: String,
         client_secret: String,
@@ -92,6 +92,7 @@ pub(super) async fn access_token(
             source: Box::new(error),
         });
     }
+
     let answer = metadata(
         context,
         &["instance", "service-accounts", "default", "token"],
@@ -117,11 +118,12 @@ async fn metadata(context: &Context<'_>, path: &[&str]) -> Result<(Url, Answer),
 
 async fn token_for_file(context: &Context<'_>, path: &str) -> Result<String, Error> {
     let text = text_file::read(path).map_err(|error| Error::ReadFile(Box::new(error)))?;
-    // The parser's own message could quote a secret.
+    // Drop the parser's error, because it could quote a secret.
     let file = serde_json::from_str(&text).map_err(|_| Error::ParseFile)?;
     let (File::ServiceAccount { token_uri, .. } | File::AuthorizedUser { token_uri, .. }) = &file;
     let token_uri = token_uri.as_deref().unwrap_or(TOKEN_URL);
     let url = api::confidential("token_uri", api::http_url("token_uri", token_uri)?)?;
+
     let token = match &file {
         File::ServiceAccount {
             client_email,
@@ -129,7 +131,7 @@ async fn token_for_file(context: &Context<'_>, path: &str) -> Result<String, Err
             private_key_id,
             ..
         } => {
-            // A little earlier, for a clock that is ahead of Google's.
+            // Backdate the assertion, in case the local clock is ahead of Google's.
             let issued = context.now().as_second() - 10;
             let mut header = json!({"alg": "RS256", "typ": "JWT"});
             if let Some(id) = private_key_id {

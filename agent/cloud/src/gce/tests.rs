@@ -85,7 +85,7 @@ async fn label_and_tag_must_both_match() {
     }
 }
 
-/// Searches with a file of credentials, whose `token_uri` is the mock unless it has one.
+/// Searches with a credentials file. Its `token_uri` defaults to the mock server.
 async fn with_file(
     mut file: Value,
     answers: &[ScriptedAnswer],

@@ -16,9 +16,9 @@ use crate::transport::{Answer, NoAnswer, Transport};
 
 /// Variable with the URL of the endpoint.
 const URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
-/// A path on the endpoint of ECS.
+/// Variable with a path on the ECS endpoint.
 const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
-/// Variables with the token for it. The file takes precedence.
+/// Variables with the authorization token for the endpoint. The file takes precedence.
 const TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
 const TOKEN_FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 
@@ -57,7 +57,7 @@ pub enum Error {
 
 /// An endpoint that issues credentials.
 pub(super) struct ContainerEndpoint {
-    /// The environment variable that names it.
+    /// The environment variable that specifies the endpoint.
     pub(super) variable: &'static str,
     url: Url,
     token: Token,
@@ -69,7 +69,7 @@ enum Token {
     File(String),
 }
 
-/// A refusal, if it is JSON.
+/// The body of an error response in JSON.
 #[derive(Deserialize)]
 struct Refused {
     #[serde(alias = "Code")]
@@ -170,7 +170,7 @@ impl ContainerEndpoint {
             let message = message.as_deref();
             return Err(refusal(&self.url, answer, code, message).into());
         }
-        // The parser's own message could quote a secret.
+        // Drop the parser's error, because it could quote a secret.
         let issued: Issued = serde_json::from_slice(&answer.body).map_err(|_| Error::Decode {
             server: server(&self.url),
         })?;
@@ -178,8 +178,8 @@ impl ContainerEndpoint {
     }
 }
 
-/// Whether the token and the credentials may take that way. The rules are those of Amazon's SDKs, except that names
-/// other than `localhost` are not resolved to see where they lead.
+/// Whether the token and the credentials may be exchanged with this URL. The rules are those of Amazon's SDKs, except that host
+/// names other than `localhost` are rejected without being resolved.
 fn is_allowed(url: &Url) -> bool {
     match (url.scheme(), url.host()) {
         ("https", Some(_)) => true,
@@ -207,7 +207,7 @@ mod tests {
             ("https://credentials.example.org/", true),
             ("https://192.0.2.1/", true),
             ("http://192.0.2.1/", false),
-            // The metadata of an instance, which is no endpoint of a container.
+            // The instance metadata service is not a container endpoint.
             ("http://169.254.169.254/latest/", false),
             ("http://169.254.170.24/", false),
             ("http://[fd00:ec2::254]/", false),

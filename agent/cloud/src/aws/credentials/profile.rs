@@ -43,6 +43,7 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
         "default" => ["default".to_owned(), "profile default".to_owned()].to_vec(),
         name => vec![format!("profile {name}")],
     };
+
     let mut profile: Option<BTreeMap<String, String>> = None;
     // The second file takes precedence.
     for (variable, file, sections) in [
@@ -59,7 +60,7 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
         };
         let text = match text_file::read(&path) {
             Ok(text) => text,
-            // The user of a service often has no home directory, or may not enter it.
+            // A service account often has no home directory, or no permission to read it.
             Err(text_file::Error::Read { source, .. })
                 if source.kind() == ErrorKind::NotFound || env(variable).is_none() =>
             {
@@ -76,19 +77,21 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
             profile.get_or_insert_default().extend(settings);
         }
     }
+
     let Some(mut profile) = profile else {
         return match chosen {
             Some(name) => Err(Error::NotFound(name)),
             None => Ok(None),
         };
     };
-    // Going on would use another identity than the user has chosen.
+    // Ignoring these settings would use a different identity than the user has chosen.
     if let Some(setting) = UNSUPPORTED.iter().find(|name| profile.contains_key(**name)) {
         return Err(Error::Unsupported {
             name: name.to_owned(),
             setting,
         });
     }
+
     match (
         profile.remove("aws_access_key_id"),
         profile.remove("aws_secret_access_key"),
@@ -119,7 +122,7 @@ fn section(text: &str, wanted: &str) -> Option<BTreeMap<String, String>> {
         } else if let (true, Some(settings), Some((key, value))) =
             (is_inside, &mut settings, line.split_once('='))
         {
-            // None of the values that are used has a space, so what follows one is a comment.
+            // None of the values that are used contains a space, so anything after a space is a comment.
             if let Some(value) = value.split_whitespace().next() {
                 settings.insert(key.trim().to_ascii_lowercase(), value.to_owned());
             }

@@ -5,14 +5,14 @@ use super::*;
 use agent_testing::{ScriptedAnswer, ScriptedServer};
 use tempfile::TempDir;
 
-/// Retries at once.
+/// A retry policy with almost no delay.
 const RETRIES: Retries = Retries {
     first_pause: Duration::from_millis(1),
     ..Retries::COMMAND
 };
 const ARN: &str = "arn:aws:iam::123456789012:role/backup";
 
-/// Credentials that have to be replaced already, and some that last.
+/// Responses with credentials that are already due for renewal (`_OLD`), and with long-lived ones (`_NEW`).
 const ROLE_OLD: &str = "<AssumeRoleWithWebIdentityResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\">\
     <AssumeRoleWithWebIdentityResult><Credentials><SessionToken>old-token</SessionToken>\
     <SecretAccessKey>a+/=</SecretAccessKey><Expiration>2001-02-03T04:05:06Z</Expiration><AccessKeyId>OLD</AccessKeyId>\
@@ -36,7 +36,7 @@ fn provider(set: &[(&str, &str)]) -> Result<Provider, String> {
     .map_err(|error| error.to_string())
 }
 
-/// A server with these answers, a file with the token `first-token`, and a source that uses both.
+/// A mock server with scripted responses, a file with the token `first-token`, and a provider that uses both.
 struct Scene {
     server: ScriptedServer,
     folder: TempDir,
@@ -95,7 +95,7 @@ async fn sources_are_chosen_in_the_order_of_amazons_sdks() {
     let secret = ("AWS_SECRET_ACCESS_KEY", "s");
     let session = ("AWS_SESSION_TOKEN", "t");
     let chosen = |set: &[(&str, &str)]| provider(set).expect("usable").to_check();
-    // A role alone is a setting of other programs.
+    // `AWS_ROLE_ARN` without a token file is meant for other programs, and is ignored.
     assert!(chosen(&[container, role]).contains("AWS_CONTAINER_CREDENTIALS_FULL_URI"));
     let on_ecs = (
         "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",

@@ -63,7 +63,7 @@ pub enum Error {
     ParseExpiration(String),
 }
 
-/// A role, and the file with the token that allows to assume it.
+/// A role, and the file with the token for assuming it.
 pub(super) struct WebIdentity {
     pub(super) arn: String,
     token_file: String,
@@ -72,7 +72,8 @@ pub(super) struct WebIdentity {
 }
 
 impl WebIdentity {
-    /// Reads the settings. `None` if no token file is set. `session` is the default name in Amazon's logs.
+    /// Reads the settings. Returns `None` if no token file is set. `session` is the default session name, which appears in
+    /// Amazon's logs.
     pub(super) fn new(
         env: Variables<'_>,
         service_region: &str,
@@ -139,6 +140,7 @@ impl WebIdentity {
                 _ => Error::Request(error),
             });
         }
+
         let part = |element: &'static str| {
             let found = answer.text(element);
             found.ok_or_else(|| Error::Decode {
