@@ -49,9 +49,9 @@ pub enum Error {
     ReadToken(Box<text_file::Error>),
     #[error("the file is empty")]
     EmptyToken,
-    #[error("{0} is no URL that begins with http:// or https://")]
+    #[error("{0} is not a URL that begins with http:// or https://")]
     ParseUrl(String),
-    #[error("{name} names {server}: use https, unless it is this machine")]
+    #[error("{name} points to {server}: use https for any host other than this machine")]
     PlainText { name: String, server: String },
 }
 

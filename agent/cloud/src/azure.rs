@@ -32,7 +32,7 @@ pub enum Error {
     Request(#[from] api::Error),
     #[error("cannot list network interfaces: {0}")]
     List(#[source] api::Error),
-    #[error("{server} names another server for its next page: check endpoint")]
+    #[error("{server} links to another server for its next page: check endpoint")]
     NextPage { server: String },
 }
 

@@ -175,7 +175,7 @@ mod tests {
     use bytes::Bytes;
 
     #[test]
-    fn only_problems_that_pass_are_tried_again() {
+    fn only_transient_errors_are_retried() {
         let answer = |status: u16, code: &str| {
             let body = format!("<Error><Code>{code}</Code></Error>");
             Ok(Answer {
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_and_end() {
+    fn backoff_grows_and_stops_at_the_time_limit() {
         let random = SeededRandom::new(3);
         let retries = Retries::COMMAND;
         let mut elapsed = Duration::ZERO;

@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_connection_ends_and_a_slow_one_does_not() {
+    async fn idle_connection_times_out_but_a_slow_one_does_not() {
         let limit = Duration::from_secs(60);
         let (own, mut other) = tokio::io::duplex(16);
         let mut own = SilenceLimit::new(Box::new(own), limit);

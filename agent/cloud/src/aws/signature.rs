@@ -85,7 +85,7 @@ mod tests {
 
     /// The expected values were computed with Amazon's crate aws-sigv4 1.7.2.
     #[test]
-    fn signatures_are_those_of_amazons_library() {
+    fn signatures_match_amazons_library() {
         let keys = Credentials::new_with_token("AKID", "secret", "session");
         let time = Timestamp::from_second(1_700_000_000).unwrap();
         let scope = Scope {

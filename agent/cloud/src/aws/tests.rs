@@ -118,7 +118,7 @@ async fn variables_can_forbid_the_instance_metadata() {
 }
 
 #[tokio::test]
-async fn profile_comes_before_the_role_of_the_instance() {
+async fn profile_takes_precedence_over_the_instance_role() {
     let home = tempfile::tempdir().unwrap();
     fs::create_dir(home.path().join(".aws")).unwrap();
     let config = "[default]\naws_access_key_id = CONFIG\n[profile  chained]\nrole_arn = arn\naws_access_key_id=a\naws_secret_access_key=b";
@@ -192,7 +192,7 @@ async fn tasks_of_all_clusters_are_found_in_the_region_of_this_task() {
 }
 
 #[tokio::test]
-async fn refusals_name_the_action_and_no_secret() {
+async fn api_errors_name_the_action_and_contain_no_secret() {
     let entry = format!("{EC2} {KEYS} session_token=hidden-too");
     let refused = "<Response><Errors><Error><Code>AuthFailure</Code><Message>Not hidden-too</Message></Error></Errors></Response>";
     let (found, mock) = search(&entry, &[], &[(401, refused)]).await;
@@ -224,7 +224,7 @@ fn default_endpoints_follow_the_region() {
 }
 
 #[test]
-fn wrong_arguments_have_a_remedy_without_their_values() {
+fn argument_errors_suggest_a_fix_and_omit_values() {
     for (arguments, wanted) in [
         ("tag_value=hidden", "set tag_key and tag_value"),
         (

@@ -138,7 +138,7 @@ async fn next_page_is_followed_only_on_the_same_server() {
     );
     let error = search_at(&address, BY_TAG, &MOCKS).await.unwrap_err();
     assert!(
-        error.contains("names another server for its next page"),
+        error.contains("links to another server for its next page"),
         "{error}"
     );
     assert_eq!(other.lines(), [""; 0]);
@@ -153,7 +153,7 @@ async fn retry_after_is_respected() {
 }
 
 #[test]
-fn wrong_arguments_have_a_remedy() {
+fn argument_errors_suggest_a_fix() {
     for (arguments, wanted) in [
         ("tenant_id=t", "set either tag_name and tag_value, or"),
         (

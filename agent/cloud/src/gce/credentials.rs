@@ -36,9 +36,9 @@ pub enum Error {
     UseFile { file: String, source: Box<Error> },
     #[error(transparent)]
     ReadFile(Box<text_file::Error>),
-    #[error("it must be a JSON key of the type service_account or authorized_user")]
+    #[error("the file must be a JSON key of the type service_account or authorized_user")]
     ParseFile,
-    #[error("its private_key is no RSA key of at least 2048 bits in PEM format")]
+    #[error("private_key is not an RSA key of at least 2048 bits in PEM format")]
     Sign,
     #[error(transparent)]
     Request(#[from] api::Error),

@@ -133,7 +133,7 @@ async fn service_account_signs_an_assertion() {
 }
 
 #[tokio::test]
-async fn problems_with_a_file_are_named_without_its_secrets() {
+async fn credentials_file_errors_contain_no_secrets() {
     let user = json!({"type": "authorized_user", "client_id": "c", "client_secret": "s", "refresh_token": "hidden/1"});
     let refused = (
         400,
@@ -156,7 +156,7 @@ async fn problems_with_a_file_are_named_without_its_secrets() {
         ),
         (
             json!({"type": "service_account", "client_email": "a", "private_key": "hidden"}),
-            "no RSA key",
+            "not an RSA key",
         ),
     ] {
         let error = with_file(file, &[]).await.0.unwrap_err();
@@ -179,7 +179,7 @@ async fn problems_with_a_file_are_named_without_its_secrets() {
 }
 
 #[test]
-fn wrong_arguments_have_a_remedy() {
+fn argument_errors_suggest_a_fix() {
     for (arguments, wanted) in [
         ("project_name=p", "set tag_value, or label_key"),
         ("label_key=a", "set both label_key and label_value"),

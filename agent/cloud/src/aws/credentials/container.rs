@@ -50,7 +50,7 @@ pub enum Error {
     #[error(transparent)]
     Request(#[from] api::Error),
     #[error(
-        "the answer of {server} is no JSON with AccessKeyId, SecretAccessKey, Token and Expiration"
+        "the answer of {server} is not JSON with AccessKeyId, SecretAccessKey, Token and Expiration"
     )]
     Decode { server: String },
 }

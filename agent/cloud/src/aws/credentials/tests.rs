@@ -132,7 +132,7 @@ async fn sources_are_chosen_in_the_order_of_amazons_sdks() {
 }
 
 #[tokio::test]
-async fn credentials_are_replaced_before_they_expire_with_the_token_of_that_time() {
+async fn credentials_are_renewed_before_expiry_with_the_current_token() {
     let busy = "<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>";
     for (is_role, old, new) in [(true, ROLE_OLD, ROLE_NEW), (false, POD_OLD, POD_NEW)] {
         let answers = [(503, ""), (0, ""), (400, busy), (200, old), (200, new)];
@@ -171,7 +171,7 @@ async fn credentials_are_replaced_before_they_expire_with_the_token_of_that_time
 }
 
 #[tokio::test]
-async fn refusals_are_final_and_never_show_the_token() {
+async fn rejections_are_not_retried_and_never_show_the_token() {
     let denied = "<ErrorResponse><Error><Type>Sender</Type><Code>AccessDenied</Code>\
         <Message>Not authorized to perform sts:AssumeRoleWithWebIdentity</Message></Error></ErrorResponse>";
     let invalid = "<ErrorResponse><Error><Code>InvalidIdentityToken</Code>\
@@ -235,8 +235,8 @@ async fn an_answer_without_credentials_is_an_error_that_quotes_nothing_secret() 
     for (is_role, body, wanted) in [
         (true, part, "has no SessionToken"),
         (true, "{}", "has no Expiration"),
-        (false, json, "is no JSON with AccessKeyId"),
-        (false, "", "is no JSON with AccessKeyId"),
+        (false, json, "is not JSON with AccessKeyId"),
+        (false, "", "is not JSON with AccessKeyId"),
     ] {
         let scene = Scene::new(is_role, &[(200, body)]).await;
         let said = scene.current().await.expect_err(wanted);

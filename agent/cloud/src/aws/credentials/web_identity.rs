@@ -59,7 +59,7 @@ pub enum Error {
         server: String,
         element: &'static str,
     },
-    #[error("the answer has {0:?} as Expiration, which is no time")]
+    #[error("the answer has {0:?} as Expiration, which is not a timestamp")]
     ParseExpiration(String),
 }
 
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_service_is_that_of_the_region() {
+    fn sts_endpoint_depends_on_the_region() {
         let found = |set: &[(&str, &str)]| {
             let env = |name: &str| {
                 let found = set.iter().find(|(known, _)| *known == name);
@@ -236,7 +236,10 @@ mod tests {
             let said = found(&[("AWS_ENDPOINT_URL_STS", wrong)])
                 .expect_err(wrong)
                 .to_string();
-            assert!(said.starts_with("AWS_ENDPOINT_URL_STS is no URL"), "{said}");
+            assert!(
+                said.starts_with("AWS_ENDPOINT_URL_STS is not a URL"),
+                "{said}"
+            );
         }
     }
 }
