@@ -137,9 +137,9 @@ impl Search {
             let configurations = selected
                 .filter_map(|interface| interface.properties?.ip_configurations)
                 .flatten();
-            addresses.extend(
-                configurations.filter_map(|one| one.properties?.address?.parse::<IpAddr>().ok()),
-            );
+            addresses.extend(configurations.filter_map(|configuration| {
+                configuration.properties?.address?.parse::<IpAddr>().ok()
+            }));
             let Some(next) = page.next_link.filter(|next| !next.is_empty()) else {
                 return Ok(addresses);
             };

@@ -205,13 +205,10 @@ impl Search {
                 instance.status.as_str(),
                 "STOPPED" | "SUSPENDED" | "TERMINATED"
             );
-        instance
-            .network_interfaces
-            .first()
-            .filter(|_| is_wanted)?
-            .address
-            .parse()
-            .ok()
+        if !is_wanted {
+            return None;
+        }
+        instance.network_interfaces.first()?.address.parse().ok()
     }
 }
 

@@ -119,8 +119,9 @@ fn section(text: &str, wanted: &str) -> Option<BTreeMap<String, String>> {
             if is_inside {
                 settings.get_or_insert_with(BTreeMap::new);
             }
-        } else if let (true, Some(settings), Some((key, value))) =
-            (is_inside, &mut settings, line.split_once('='))
+        } else if is_inside
+            && let Some(settings) = &mut settings
+            && let Some((key, value)) = line.split_once('=')
         {
             // None of the values that are used contains a space, so anything after a space is a comment.
             if let Some(value) = value.split_whitespace().next() {
