@@ -1,8 +1,8 @@
 //! Turns the catalogs of both sides into objects that can be compared. Pure.
 //!
-//! Nodes with the check `serfHealth` are members of their cluster: its leader creates and deletes them, and their agents
-//! remove services that they do not know. So nothing is ever written to an agent's node of the new side, and nothing is
-//! registered there with that check.
+//! Nodes with the check `serfHealth` are members of their cluster: its leader creates and deletes them, and their agents remove
+//! unknown services from them. So the migration never writes to an agent's node on the new side, and never registers that check
+//! there.
 //!
 //! With [`CatalogScope::All`] a node `web1` of an old agent is registered under its name, for DNS and ACL rules, but without
 //! its id, so that a new agent on the same host can take the name. The services which that agent lacks are then registered
@@ -20,25 +20,25 @@ mod tests;
 /// Which nodes of the catalog are copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum CatalogScope {
-    /// Those that no agent maintains.
+    /// Only external nodes, which no agent maintains.
     #[default]
     External,
-    /// Also those of the old side's agents, as external registrations.
+    /// Also the nodes of the old side's agents, as external registrations.
     All,
 }
 
-/// The check by which a cluster knows its members.
+/// The check that marks a node as a cluster member.
 const SERF_HEALTH: &str = "serfHealth";
-/// The same result on a copied node.
+/// The ID under which `serfHealth` is registered on a copied node.
 const COPIED_HEALTH: &str = "migrated-serfHealth";
-/// Follows the name of an agent's node, if another node of the new cluster has that name.
+/// Suffix for the name of a copied agent node, if another node of the new cluster has that name.
 const SUFFIX: &str = "-migrated";
-/// Metadata of the copy of an agent's node: its name in the old cluster.
+/// The metadata key on a copied agent node that holds its name in the old cluster.
 const ORIGIN: &str = "migrated-from-node";
 /// Id and name of the service whose instances are the servers.
 const SERVERS: &str = "consul";
 
-/// A node with everything on it: an entry of the catalog, as [`crate::read`] puts it together.
+/// A node with its services and checks, as [`crate::read`] assembles it.
 #[derive(Clone)]
 struct NodeRow<'a> {
     node: &'a Value,
@@ -70,7 +70,7 @@ impl<'a> NodeRow<'a> {
         !self.is_agent() && self.node["Meta"].get(ORIGIN).is_some()
     }
 
-    /// The ID of a check's instance; empty for a check of the node. Consul links them in any letter case.
+    /// The ID of a check's instance; empty for a node check. Consul matches the ID case-insensitively.
     fn service_of(&self, check: &'a Value) -> &'a str {
         let id = text(check, "ServiceID");
         if id.is_empty() || self.services_by_id.get(id).is_some() {
@@ -108,7 +108,7 @@ impl<'a> NodeRow<'a> {
         states.max().unwrap_or(State::Serving)
     }
 
-    /// Where an instance can be reached.
+    /// The service name, address and port of an instance.
     fn endpoint(&self, service: &Value) -> (String, String, String) {
         let address = match text(service, "Address") {
             "" => text(self.node, "Address"),
@@ -120,7 +120,7 @@ impl<'a> NodeRow<'a> {
     }
 }
 
-/// Why an instance gets traffic or not.
+/// The health state of an instance, which determines whether it gets traffic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
     Serving,
@@ -135,13 +135,13 @@ pub(crate) fn is_serf_health(check: &Value) -> bool {
     text(check, "CheckID") == SERF_HEALTH
 }
 
-/// What the agents of the new side maintain themselves.
+/// The nodes and services that the agents of the new side maintain.
 #[derive(Default)]
 struct Agents {
     nodes: BTreeSet<String>,
-    /// The names of all nodes but copies. A node of an agent may lack its `serfHealth` for a moment.
+    /// The names of all nodes except copies. Not limited to agent nodes, because those may briefly lack `serfHealth`.
     taken: BTreeSet<String>,
-    /// Node and service id.
+    /// The state of each instance, by node name and service ID.
     services: BTreeMap<(String, String), State>,
     endpoints: BTreeMap<(String, String, String), State>,
 }
@@ -207,6 +207,7 @@ pub(crate) fn inventories(
             }
         }
     }
+
     let mut present = Inventory::default();
     for row in new.iter().filter(|row| !row.is_agent()) {
         let owner = if row.is_copy() && scope == CatalogScope::All {
@@ -222,9 +223,9 @@ pub(crate) fn inventories(
 /// Who maintains a node on the new side.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
-    /// Whoever registered it.
+    /// An external registration, maintained by its registrant.
     External,
-    /// This program.
+    /// A copy of an agent's node, maintained by the migration.
     Migration,
 }
 
@@ -255,6 +256,7 @@ fn add_of_agent(inventory: &mut Inventory, row: &NodeRow<'_>, agents: &Agents) {
         }
         _ => false,
     });
+
     let name = if !agents.taken.contains(&row.name.to_lowercase()) {
         row.name.to_owned()
     } else if services.is_empty() {
@@ -262,6 +264,7 @@ fn add_of_agent(inventory: &mut Inventory, row: &NodeRow<'_>, agents: &Agents) {
     } else {
         format!("{}{SUFFIX}", row.name)
     };
+
     let mut node = row.node.clone();
     if let Value::Object(fields) = &mut node {
         fields.remove("ID");
@@ -296,9 +299,10 @@ fn service_name(node: &str, id: &str) -> String {
     format!("service {id} on {node}")
 }
 
-/// Adds a node, these services of it, and their checks and its own.
+/// Adds a node, the given services, and the checks of the node and of those services.
 ///
-/// An instance without its checks would pass. So it is created after those of its node, and in one request with its own.
+/// An instance without checks counts as passing. So it is created after the node's checks, and in the same request as its
+/// own checks.
 fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner: Owner) {
     let node = row.name.to_lowercase();
     let objects = &mut inventory.objects;
@@ -309,8 +313,9 @@ fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner:
         is_maintained: owner == Owner::Migration,
         ..Object::default()
     };
+
     let mut registration = without(row.node, &["Datacenter", "Meta"]);
-    // Consul shows a UUID as it was sent.
+    // Normalize the ID, because Consul returns a UUID in the case in which it was sent.
     if let Some(Value::String(id)) = registration.get_mut("ID") {
         id.make_ascii_lowercase();
     }
@@ -319,9 +324,10 @@ fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner:
         node_name(&node),
         object(0, None, Value::Object(registration)),
     );
+
     for service in services {
         let id = text(service, "ID");
-        // What makes it a part of the mesh, and addresses that each cluster gives by itself.
+        // Remove the service mesh settings, and the virtual addresses that each cluster assigns itself.
         let mut service = without(service, &["Connect", "Proxy"]);
         let tagged = service.get_mut("TaggedAddresses");
         if let Some(tagged) = tagged.and_then(Value::as_object_mut) {
@@ -333,6 +339,7 @@ fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner:
             object(2, Some(node_name(&node)), value),
         );
     }
+
     for check in &row.checks {
         let service = row.service_of(check);
         let id = match text(check, "CheckID") {
@@ -367,7 +374,7 @@ fn add(inventory: &mut Inventory, row: &NodeRow<'_>, services: &[&Value], owner:
     }
 }
 
-/// The fields of an object, without these and those that each cluster sets by itself.
+/// The fields of an object, except for `removed` and the Raft indexes.
 fn without(value: &Value, removed: &[&str]) -> Map<String, Value> {
     let mut fields = value.as_object().cloned().unwrap_or_default();
     fields.retain(|field, _| {

@@ -1,4 +1,4 @@
-//! Decides what to write so that the new side has what the old side has. Pure.
+//! Computes the writes that make the new side match the old side. Pure.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ pub(crate) struct Write<'a> {
     pub(crate) action: Action<'a>,
 }
 
-/// What is done with an object.
+/// The operation that a write performs on an object.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Action<'a> {
-    /// The new side does not have it.
+    /// The new side does not have the object.
     Create(&'a Object),
-    /// The new side has another version of it.
+    /// The new side has a different version of the object.
     Change { old: &'a Object, new: &'a Object },
-    /// The old side no longer has what was copied.
+    /// The old side has deleted an object that was copied.
     Delete(&'a Object),
 }
 
@@ -38,9 +38,10 @@ impl Write<'_> {
 /// The difference between two inventories.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Comparison<'a> {
-    /// What to write, ordered by [`Write::step`].
+    /// The writes to make, ordered by [`Write::step`].
     pub(crate) writes: Vec<Write<'a>>,
-    /// Names of the deletions that need no request, because the parent is deleted. An instance would pass without its checks.
+    /// Names of objects that are deleted together with their parent, and get no request of their own. Deleting the checks first
+    /// would make an instance pass.
     pub(crate) implied: BTreeSet<&'a str>,
     /// Names of objects that belong to the new side alone.
     pub(crate) only_new: Vec<&'a str>,
@@ -48,11 +49,11 @@ pub(crate) struct Comparison<'a> {
     pub(crate) diverged: Vec<&'a str>,
 }
 
-/// Compares the sides. `copied` is what the old side had when it was copied before.
+/// Compares the sides. `copied` is the old side's inventory at the time of the previous copy.
 ///
-/// Without it, the old side wins. With it, only changes of the old side since then are copied, and what the new side
-/// changed in the meantime is kept. An object is deleted only if it was copied and the new side has not changed it, or if
-/// only the migration maintains it.
+/// Without `copied`, the old side wins. With it, only the old side's changes since then are copied, and the new side's
+/// changes are kept. An object is deleted only if it was copied and the new side has not changed it, or if only the
+/// migration maintains it.
 pub(crate) fn compare<'a>(
     copied: Option<&Inventory>,
     old: &'a Inventory,
@@ -74,7 +75,8 @@ pub(crate) fn compare<'a>(
             comparison.writes.push(Write { name, action });
         }
     }
-    // Parts first: what still has parts is kept.
+
+    // Visit children first, because a parent that still has children must be kept.
     let mut others: Vec<_> = new.objects.iter().collect();
     others.sort_by_key(|(_, object)| u8::MAX - object.stage);
     let mut kept: BTreeSet<&str> = BTreeSet::new();
@@ -91,6 +93,7 @@ pub(crate) fn compare<'a>(
             comparison.only_new.push(name);
         }
     }
+
     let mut deleted: BTreeSet<&str> = BTreeSet::new();
     for write in comparison.writes.iter().rev() {
         if let Action::Delete(object) = write.action {
@@ -104,6 +107,7 @@ pub(crate) fn compare<'a>(
             deleted.insert(write.name);
         }
     }
+
     comparison.only_new.sort_unstable();
     comparison.writes.sort_by_key(Write::step);
     comparison
@@ -115,8 +119,8 @@ fn was_copied(copied: Option<&Inventory>, name: &str, object: &Object) -> bool {
     before.is_some_and(|before| is_same(&before.value, &object.value))
 }
 
-/// Whether an object of the new side is a copy that nobody has changed there. Its links count only if there are more of
-/// them, because they follow the deletion or renaming of a policy or role.
+/// Whether an object of the new side is an unmodified copy. Links count as a modification only if their number has grown, because
+/// deleting or renaming a policy or role changes them too.
 fn is_unchanged_copy(copied: Option<&Inventory>, name: &str, object: &Object) -> bool {
     let Some(before) = copied.and_then(|copied| copied.objects.get(name)) else {
         return false;

@@ -1,4 +1,4 @@
-//! What clients keep when they change sides: the indexes of their blocking queries, and the certificates of the mesh.
+//! State that clients keep when they switch clusters: the indexes of their blocking queries, and their mesh certificates.
 
 use hyper::Method;
 use serde_json::Value;
@@ -7,18 +7,18 @@ use crate::object::text;
 use crate::request::Request;
 use crate::side::{ReadOnly, Target};
 
-/// Short lists, of which one has a recent index in any cluster that is in use.
+/// Cheap list endpoints. In any cluster that is in use, at least one of them has a recent index.
 const INDEXED: [&str; 3] = [
     "/v1/kv/?keys&separator=/",
     "/v1/catalog/services",
     "/v1/health/state/critical",
 ];
 
-/// Makes the new side continue above the indexes of the old one. Returns a warning if it cannot.
+/// Raises the new side's indexes above those of the old side. Returns a warning if that is not possible.
 pub(crate) async fn raise_indexes(old: &ReadOnly, new: &Target) -> Option<String> {
     let mut index = 0;
     for path in INDEXED {
-        // A token for a part of the data may be denied some.
+        // Ignore errors, because a limited token may be denied some of the lists.
         index = index.max(old.next_index(path, 0).await.unwrap_or_default());
     }
     let reason = if new.reader().is_consul().await.unwrap_or(false) {

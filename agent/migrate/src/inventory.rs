@@ -10,7 +10,7 @@ use crate::object::{Inventory, LINKS, Object, text};
 
 /// Accessor id of the anonymous token, which every cluster has, and which requests without a token use.
 pub(crate) const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
-/// Begins the ids of policies that every cluster has.
+/// The ID prefix of built-in policies, which every cluster has.
 const BUILT_IN: &str = "00000000-0000-0000-0000-";
 
 /// Fields that each cluster sets by itself.
@@ -21,7 +21,8 @@ const BOUND_GATEWAY: &str = "bound-api-gateway";
 /// The kind of config entry that has the intentions.
 const INTENTIONS: &str = "service-intentions";
 
-/// Shortest remaining life of a token that is copied. A new token must live for a minute; the rest is for clocks that differ.
+/// Minimum remaining lifetime of a token that is copied. A new token must be valid for at least a minute; the rest allows for
+/// clock skew.
 const TOKEN_LIFE_MIN: SignedDuration = SignedDuration::from_secs(70);
 
 /// The inventories of both sides.
@@ -60,7 +61,7 @@ fn inventory(kind: Kind, rows: &[Value]) -> Inventory {
             Kind::Tokens => token(&mut inventory, with_links_by_name(row)),
             Kind::ConfigEntries | Kind::Intentions => config_entry(&mut inventory, kind, row),
             Kind::Queries => query(&mut inventory, row),
-            // They have modules of their own.
+            // Nodes and keys are handled in their own modules.
             Kind::Nodes | Kind::Keys => {}
         }
     }
@@ -85,7 +86,8 @@ fn take(value: &mut Value, field: &str) -> String {
     }
 }
 
-/// Removes the default namespace and partition, which Consul Enterprise shows everywhere. Maps with users' keys stay.
+/// Removes the default namespace and partition, which Consul Enterprise shows everywhere. Maps with user-defined keys are left
+/// unchanged.
 fn strip_scopes(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -102,7 +104,7 @@ fn strip_scopes(value: &mut Value) {
     }
 }
 
-/// A policy or a role: each cluster gives it another id.
+/// Adds a policy or a role under its name, because each cluster assigns a different ID.
 fn named(inventory: &mut Inventory, mut row: Value) {
     let id = take(&mut row, "ID");
     if !id.starts_with(BUILT_IN) {
@@ -110,8 +112,8 @@ fn named(inventory: &mut Inventory, mut row: Value) {
     }
 }
 
-/// Lists the new side's copies of renamed objects under their new names, so that they are changed instead of replaced.
-/// Tokens would lose a policy that is replaced.
+/// Lists the new side's copies of renamed objects under their new names, so that they are updated instead of replaced. Replacing
+/// a policy would remove it from its tokens.
 pub(crate) fn follow_renames(copied: &Inventory, old: &Inventory, new: &mut Inventory) {
     let gone: BTreeMap<&str, &str> = copied
         .objects
@@ -149,7 +151,8 @@ pub(crate) fn match_letter_case(old: &Inventory, new: &mut Inventory) {
     }
 }
 
-/// Makes links to policies and roles name them, because their ids differ. Built-in policies have fixed ids, and can be renamed.
+/// Makes links refer to policies and roles by name, because their IDs differ between clusters. Built-in policies are linked by
+/// their fixed ID, because they can be renamed.
 fn with_links_by_name(mut row: Value) -> Value {
     for field in LINKS {
         if let Some(Value::Array(links)) = row.get_mut(field) {
@@ -164,7 +167,7 @@ fn with_links_by_name(mut row: Value) -> Value {
     row
 }
 
-/// An auth method, without the defaults that only some versions show.
+/// Adds an auth method, without the default values that only some versions show.
 fn auth_method(inventory: &mut Inventory, mut row: Value) {
     for (field, default) in [("MaxTokenTTL", "0s"), ("TokenLocality", "local")] {
         if row[field] == default {
@@ -175,7 +178,7 @@ fn auth_method(inventory: &mut Inventory, mut row: Value) {
     add(inventory, name.clone(), row, name);
 }
 
-/// A binding rule has no name: its name says what it does.
+/// Adds a binding rule. Rules have no name, so one is generated from the rule's effect.
 fn binding_rule(inventory: &mut Inventory, mut row: Value) {
     let id = take(&mut row, "ID");
     let [method, kind, bound, selector] =
@@ -188,6 +191,7 @@ fn binding_rule(inventory: &mut Inventory, mut row: Value) {
         "" => effect,
         selector => format!("{effect} if {selector}"),
     };
+
     let mut name = first.clone();
     let mut number = 1;
     while inventory.objects.contains_key(&name) {
@@ -203,6 +207,7 @@ fn token(inventory: &mut Inventory, mut row: Value) {
         "" => accessor.clone(),
         description => format!("{accessor} ({description})"),
     };
+
     let is_legacy =
         row.get("Legacy") == Some(&Value::Bool(true)) || !text(&row, "Rules").is_empty();
     if !text(&row, "AuthMethod").is_empty() {
@@ -213,6 +218,7 @@ fn token(inventory: &mut Inventory, mut row: Value) {
         let reason = "a legacy token with embedded rules, which Consul has not supported since 1.11: give it policies with 'consul acl token update -upgrade-legacy', or delete it";
         return inventory.fail(shown, reason);
     }
+
     let mut at_creation = Map::new();
     if accessor != ANONYMOUS {
         at_creation.insert("AccessorID".to_owned(), accessor.clone().into());
@@ -232,7 +238,7 @@ fn token(inventory: &mut Inventory, mut row: Value) {
     inventory.objects.insert(accessor, object);
 }
 
-/// Takes out tokens whose secret cannot be copied, because secrets are unique in a cluster and never change.
+/// Removes the tokens whose secret conflicts with the new side. Secrets are unique in a cluster and cannot be changed.
 fn settle_secrets(old: &mut Inventory, new: &Inventory) {
     let secret = |object: &Object| {
         let secret = object.at_creation.get("SecretID").and_then(Value::as_str);
@@ -260,8 +266,8 @@ fn settle_secrets(old: &mut Inventory, new: &Inventory) {
     }
 }
 
-/// Marks the tokens of the new side for deletion whose secret the old side does not accept, also those of logins. `own` is
-/// the token that writes to the new side.
+/// Marks the new side's tokens for deletion if the old side does not have their secret, including login tokens. `own` is the
+/// token that writes to the new side.
 pub(crate) fn prune_tokens(
     old: &mut Inventory,
     new: &mut Inventory,
@@ -292,7 +298,7 @@ pub(crate) fn leave_out_expiring(old: &mut Inventory, new: &Inventory, now: Time
             .get("ExpirationTime")
             .and_then(Value::as_str);
         let end = end.and_then(|text| text.parse::<Timestamp>().ok());
-        // Go's zero time stands for none.
+        // Go's zero time means that the token does not expire.
         end.is_some_and(|end| {
             end > Timestamp::UNIX_EPOCH && end.duration_since(now) < TOKEN_LIFE_MIN
         })
@@ -316,6 +322,7 @@ fn config_entry(inventory: &mut Inventory, wanted: Kind, mut row: Value) {
         let sources = sources.iter_mut().filter_map(Value::as_object_mut);
         sources.for_each(|fields| drop(fields.remove("Precedence")));
     }
+
     let name = match (kind.as_str(), text(&row, "Name")) {
         // Consul shows this entry without its name.
         ("mesh", _) => "mesh".to_owned(),
@@ -335,7 +342,7 @@ fn config_entry(inventory: &mut Inventory, wanted: Kind, mut row: Value) {
     inventory.objects.insert(shown, object);
 }
 
-/// The config entries that Consul 1.9 and later make of the intentions of earlier versions.
+/// Converts legacy intentions to config entries, as Consul 1.9 and later do.
 pub(crate) fn intentions_as_entries(intentions: &[Value]) -> Vec<Value> {
     let mut by_destination: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for one in intentions {
@@ -351,7 +358,8 @@ pub(crate) fn intentions_as_entries(intentions: &[Value]) -> Vec<Value> {
     by_destination.into_iter().map(entry).collect()
 }
 
-/// The order that Consul's checks between entries ask for: protocols before what routes by them.
+/// The write order that Consul's validation across entries requires: protocols must be set before the entries that depend on
+/// them.
 fn config_stage(kind: &str) -> u8 {
     match kind {
         "proxy-defaults" | "mesh" => 0,
@@ -383,6 +391,7 @@ fn query(inventory: &mut Inventory, mut row: Value) {
         failover.insert("Datacenters".to_owned(), datacenters);
         failover.remove("Targets");
     }
+
     let is_template =
         (row.get("Template")).is_some_and(|template| !text(template, "Type").is_empty());
     let name = match (text(&row, "Name"), is_template) {
@@ -393,6 +402,7 @@ fn query(inventory: &mut Inventory, mut row: Value) {
     if !text(&row, "Session").is_empty() {
         return inventory.leave_out(name, "bound to a session, and sessions are not copied");
     }
+
     let service = &row["Service"];
     let targets = service["Failover"]["Targets"]
         .as_array()
@@ -407,7 +417,7 @@ fn query(inventory: &mut Inventory, mut row: Value) {
     add(inventory, name, row, id);
 }
 
-/// Names the queries that have another ID on the new side. Applications may use it, and it cannot be changed.
+/// Reports queries that have a different ID on the new side. Applications may use the ID, and it cannot be changed.
 fn report_other_ids(old: &mut Inventory, new: &Inventory) {
     let ids = old.objects.iter().filter_map(|(name, query)| {
         let there = new.objects.get(name).filter(|there| there.id != query.id)?;
@@ -421,7 +431,7 @@ fn report_other_ids(old: &mut Inventory, new: &Inventory) {
     }
 }
 
-/// Removes the IDs and `Meta` of single intentions, which Consul refuses to write, and names the intentions that had some.
+/// Removes the IDs and `Meta` of individual intentions, which Consul refuses to write, and reports the affected entries.
 pub(crate) fn strip_intention_ids(old: &mut Inventory) {
     let mut stripped = Vec::new();
     for (name, entry) in &mut old.objects {

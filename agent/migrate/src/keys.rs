@@ -17,19 +17,19 @@ use pieces::{Piece, pieces};
 pub(crate) mod pair;
 mod pieces;
 
-/// Most keys that are read at once.
+/// Maximum number of keys that one request reads.
 const PIECE_KEYS_MAX: usize = 512;
-/// Most bytes in the answer to a read of several keys. A larger piece is divided.
+/// Maximum size of the response to a read of several keys. A larger piece is split.
 const PIECE_BYTES_MAX: usize = 8 << 20;
-/// How many pieces are worked on at once.
+/// Number of pieces that are processed concurrently.
 const PIECES_AT_ONCE: usize = 4;
-/// How many transactions of a piece are sent at once.
+/// Number of transactions of a piece that are sent concurrently.
 const BATCHES_AT_ONCE: usize = 4;
 /// How many small requests are sent at once.
 const LOOKS_AT_ONCE: usize = 16;
 /// How often a key is read whose sessions end before they can be looked up.
 const SESSION_LOOKS_MAX: usize = 5;
-/// The mark of a key that has no copy.
+/// The mark (content hash) that stands for a key without a copy.
 const NOT_COPIED: u64 = 0;
 
 /// The key/value stores of both sides, below a prefix.
@@ -37,7 +37,7 @@ pub(crate) struct Keys<'a> {
     pub(crate) old: &'a ReadOnly,
     pub(crate) new: &'a Target,
     pub(crate) prefix: &'a str,
-    /// Whether changes are copied later. Only then are marks kept, because they need memory for every key.
+    /// Whether later changes are copied too. Marks (content hashes) are kept only then, because they need memory for every key.
     pub(crate) is_followed: bool,
     pub(crate) prunes: bool,
     pub(crate) is_preview: bool,
@@ -49,17 +49,17 @@ pub(crate) struct Keys<'a> {
 pub(crate) struct Plan {
     old: Vec<String>,
     new: Vec<String>,
-    /// What has to be written.
+    /// The pieces that have to be written.
     open: Vec<Piece>,
-    /// What is the same.
+    /// The tally of the pieces that need no write.
     done: Tally,
-    /// Marks of what is the same.
+    /// The marks (content hashes) of the keys that need no write.
     marks: Vec<(String, u64)>,
     /// Index of the old side's list.
     index: u64,
 }
 
-/// What is known about the last copy of keys.
+/// The state of the last copy of the keys.
 #[derive(Default)]
 pub(crate) struct LastCopy {
     pub(crate) marks: Copied,
@@ -76,23 +76,23 @@ impl LastCopy {
     }
 }
 
-/// Whether differences are counted or removed.
+/// Whether differences are only counted, or also written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Task {
     Compare,
     Write,
 }
 
-/// The answer to a read of a piece.
+/// The result of reading a piece.
 enum Entries {
     Read(Vec<Pair>),
-    /// More than [`PIECE_BYTES_MAX`].
+    /// The response exceeds [`PIECE_BYTES_MAX`].
     TooLarge,
     /// The name is refused in a URL, and there is no shorter prefix that can be read instead.
     Refused(Side),
 }
 
-/// What was found or done in a piece.
+/// The result of processing a piece.
 #[derive(Default)]
 struct Visited {
     tally: Tally,
@@ -100,11 +100,11 @@ struct Visited {
 }
 
 impl Keys<'_> {
-    /// Compares both sides. Before a copy, values are read only where both have a key.
+    /// Compares both sides. If a copy follows, values are read only for pieces in which both sides have keys.
     pub(crate) async fn plan(&self) -> Result<(Tally, Plan), Error> {
         let (old, index) = list(self.old, self.prefix).await?;
         let (mut new, _) = list(self.new.reader(), self.prefix).await?;
-        // An agent lists `a/` if nothing is below `a//`. Those keys must not be pruned.
+        // For the prefix `a//`, an agent lists the keys below `a/` if nothing matches. Those keys must not be pruned.
         new.retain(|key| key.starts_with(self.prefix));
         let mut plan = Plan {
             old,
@@ -116,6 +116,7 @@ impl Keys<'_> {
             is_plan: true,
             ..Tally::default()
         };
+
         let is_shared = |piece: &Piece| {
             self.is_preview || has_keys_of(&plan.new, piece.name(&plan.old), piece.is_tree())
         };
@@ -126,6 +127,7 @@ impl Keys<'_> {
             let keys = &plan.old[piece.range.clone()];
             tally.created.extend(keys.iter().map(String::as_str));
         }
+
         let mut visits = self.visits(&plan.old, shared, None, Task::Compare);
         let mut open = absent;
         let mut done = Tally::default();
@@ -142,12 +144,13 @@ impl Keys<'_> {
             tally.append(visited.tally);
         }
         drop(visits);
+
         self.count_surplus(&mut tally, &plan.new, &plan.old);
         (plan.open, plan.done, plan.marks) = (open, done, marks);
         Ok((tally, plan))
     }
 
-    /// Writes what differs according to a plan.
+    /// Writes the differences that a plan found.
     pub(crate) async fn copy(&self, plan: Plan) -> Result<(Tally, LastCopy), Error> {
         let mut tally = plan.done;
         let mut marks = Copied::from_iter(plan.marks);
@@ -158,6 +161,7 @@ impl Keys<'_> {
             marks.extend(visited.marks);
         }
         drop(visits);
+
         if self.prunes {
             let surplus: Vec<_> = plan
                 .new
@@ -168,6 +172,7 @@ impl Keys<'_> {
                 self.new.send(&request).await?;
             }
         }
+
         self.count_surplus(&mut tally, &plan.new, &plan.old);
         let last = LastCopy {
             marks,
@@ -187,7 +192,7 @@ impl Keys<'_> {
         names.append(missing(new, old));
     }
 
-    /// Copies what the old side has changed since the last copy. With `is_complete` every value is read again.
+    /// Copies the old side's changes since the last copy. With `is_complete`, every value is read again.
     pub(crate) async fn update(
         &self,
         last: &mut LastCopy,
@@ -195,9 +200,10 @@ impl Keys<'_> {
     ) -> Result<Tally, Error> {
         self.recover(last).await?;
         let (old, index) = list(self.old, self.prefix).await?;
-        // A restored cluster goes back, and what it lost was not deleted by anybody. Consul also goes back below a prefix once
-        // it forgets old deletions: then all keys are read again, and nothing changes.
+        // A lower index means that the old side was restored, so its missing keys are not deletions. Consul's index for a prefix
+        // also decreases when old tombstones are reaped; then all keys are read again, and nothing changes.
         let is_restored = index < last.index;
+
         let gone = last
             .marks
             .keys()
@@ -212,12 +218,14 @@ impl Keys<'_> {
         for key in &gone {
             last.marks.remove(key);
         }
+
         let mut changed = pieces(&old, PIECE_KEYS_MAX);
         if !is_complete && !is_restored {
             changed = self.changed_since(last.index, &old, changed).await?;
             let read: usize = changed.iter().map(|piece| piece.range.len()).sum();
             tally.same += old.len() - read;
         }
+
         let mut marks = Vec::new();
         let mut visits = self.visits(&old, changed, Some(&*last), Task::Write);
         while let Some((_, visited)) = visits.next().await {
@@ -226,13 +234,14 @@ impl Keys<'_> {
             marks.extend(visited.marks);
         }
         drop(visits);
+
         last.marks.extend(marks);
         last.index = index;
         last.attempted.get_mut().clear();
         Ok(tally)
     }
 
-    /// Records the writes of a failed update that have reached the new side, so that later changes of them are followed.
+    /// Records the writes of a failed update that reached the new side, so that later changes to those keys are followed.
     async fn recover(&self, last: &mut LastCopy) -> Result<(), Error> {
         for (key, mark) in last.attempted.get_mut().iter() {
             let name = std::slice::from_ref(key);
@@ -274,7 +283,7 @@ impl Keys<'_> {
         Ok(changed)
     }
 
-    /// Works on several pieces at once.
+    /// Processes several pieces concurrently.
     fn visits<'s>(
         &'s self,
         keys: &'s [String],
@@ -332,6 +341,7 @@ impl Keys<'_> {
                     continue;
                 }
             };
+
             for name in &keys[piece.range] {
                 if is_garbled(self.old, name).await? {
                     old.retain(|pair| pair.key != *name);
@@ -341,6 +351,7 @@ impl Keys<'_> {
                     });
                 }
             }
+
             tally.locked += old.iter().filter(|pair| pair.session.is_some()).count();
             let (old, ephemeral) = self.split_ephemeral(old, tally).await?;
             let outdated = |key: &String| {
@@ -354,6 +365,7 @@ impl Keys<'_> {
             };
             let outdated: Copied = ephemeral.iter().filter_map(outdated).collect();
             let names: Vec<String> = outdated.keys().cloned().collect();
+
             let differences = compare(old, &new, copied);
             if let Some(last) = last {
                 last.attempt_deletions(&names);
@@ -365,6 +377,7 @@ impl Keys<'_> {
                 Task::Compare => tally.deleted.extend(names.iter().map(String::as_str)),
                 Task::Write => tally.append(self.delete(&names, &outdated).await?),
             }
+
             marks.extend(ephemeral.into_iter().map(|key| (key, NOT_COPIED)));
             tally.same += differences.same.len();
             marks.extend(differences.same);
@@ -386,7 +399,8 @@ impl Keys<'_> {
         Ok(visited)
     }
 
-    /// Separates the entries to copy from the keys that end with their session. A copy of those would stay for ever.
+    /// Separates the entries to copy from ephemeral keys, which are deleted with their session. A copy of those would never be
+    /// deleted.
     async fn split_ephemeral(
         &self,
         pairs: Vec<Pair>,
@@ -432,7 +446,7 @@ impl Keys<'_> {
         Ok((lasting, ephemeral))
     }
 
-    /// Writes entries, and returns the marks of those that the new side has now.
+    /// Writes entries, and returns the marks (content hashes) of those that were written.
     async fn write(
         &self,
         pairs: Vec<Pair>,
@@ -454,7 +468,7 @@ impl Keys<'_> {
             match self.new.send(&batch.transaction()).await {
                 Ok(_) => return Ok((marks_of(&batch.pairs), Vec::new())),
                 Err(refusal) if refusal.is_outage => return Err(refusal.into()),
-                // One entry is to blame: the others can be written without it.
+                // The transaction was rejected because of some entry, so write the entries one by one.
                 Err(_) => {}
             }
         }
@@ -473,7 +487,7 @@ impl Keys<'_> {
         Ok((written, refused))
     }
 
-    /// Writes an entry; in a transaction if its name is refused in the URL.
+    /// Writes one entry. Falls back to a transaction if the key is rejected in a URL.
     async fn send_alone(&self, pair: &Pair) -> Result<(), Refusal> {
         let put = pair.put().map_err(|reason| Refusal {
             reason,
@@ -506,7 +520,7 @@ impl Keys<'_> {
         Ok(tally)
     }
 
-    /// Whether the key is gone; or the reason of a refusal.
+    /// Deletes a key if it is an unchanged copy. Returns whether the key is gone, or the reason why the deletion was rejected.
     async fn delete_one(
         &self,
         key: &str,
@@ -554,14 +568,14 @@ async fn list(side: &ReadOnly, prefix: &str) -> Result<(Vec<String>, u64), Error
     Ok((keys, index))
 }
 
-/// Whether a listed name is not that of its key, because Consul's JSON has replaced bytes that are not UTF-8.
+/// Whether a listed name differs from the real key, because Consul's JSON encoding replaced bytes that are not UTF-8.
 async fn is_garbled(side: &ReadOnly, name: &str) -> Result<bool, Error> {
     Ok(name.contains(char::REPLACEMENT_CHARACTER)
         && side.get(&path(name)).await?.status == StatusCode::NOT_FOUND)
 }
 
-/// The rows of an answer, and its index. The KV store answers with 404 if it has none. A 404 without an index is that of a
-/// proxy: taken for an empty store, it would make the copy follow with deletions.
+/// Decodes the rows and the index of a response. An empty KV store responds with 404 and an index. A 404 without an index comes
+/// from a proxy, and is an error: treating it as an empty store would delete the copied keys.
 fn rows<T: DeserializeOwned>(
     side: &ReadOnly,
     path: &str,
@@ -594,13 +608,13 @@ async fn read(side: &ReadOnly, keys: &[String], piece: &Piece) -> Result<Entries
     }
 }
 
-/// Reads the entries of a piece whose name is refused or redirected in a URL, by the part of the name that is not.
+/// Reads a piece whose name is rejected or redirected in a URL, by listing its longest accepted prefix.
 async fn read_among_others(side: &ReadOnly, name: &str, is_tree: bool) -> Result<Entries, Error> {
     let path = format!("{}?recurse", path(addressable_part(name)));
     let response = side.get_small(&path, PIECE_BYTES_MAX).await?;
     let response = response.filter(|response| response.status != StatusCode::BAD_REQUEST);
     let Some(response) = response else {
-        // Each key may have a name that can be read.
+        // For a tree, make the caller split the piece, because the individual keys may be readable.
         return Ok(if is_tree {
             Entries::TooLarge
         } else {

@@ -1,6 +1,6 @@
 //! The kinds of objects that can be copied.
 
-/// A kind of object. The order is that of copying: links lead to kinds before.
+/// A kind of object. Kinds are copied in this order, so that objects only link to earlier kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// ACL policies.
@@ -28,10 +28,10 @@ pub enum Kind {
 /// Why a list of kinds cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseKindsError {
-    /// The first name that is no kind.
+    /// The first unknown name.
     #[error("unknown kind {0:?}: {choice}", choice = Kind::choice())]
     Unknown(String),
-    /// The list has no name.
+    /// The list is empty.
     #[error("no kind specified: {}", Kind::choice())]
     Empty,
 }
@@ -67,7 +67,7 @@ impl Kind {
         }
     }
 
-    /// The objects that are counted as this kind.
+    /// A description of the objects that are counted under this kind.
     pub fn objects(self) -> &'static str {
         match self {
             Self::Nodes => "nodes, services and checks",
@@ -75,7 +75,7 @@ impl Kind {
         }
     }
 
-    /// Whether it exists only in clusters with ACLs.
+    /// Whether this kind exists only in clusters with ACLs.
     pub(crate) fn is_acl(self) -> bool {
         matches!(
             self,
@@ -83,7 +83,8 @@ impl Kind {
         )
     }
 
-    /// The kinds whose objects may change with those of this kind, or may have been refused because of them.
+    /// The kinds to update again after this kind changes, because their objects may change with it or may have been rejected
+    /// because of it.
     pub(crate) fn dependents(self) -> &'static [Self] {
         match self {
             Self::Policies => &[Self::Roles, Self::Tokens],

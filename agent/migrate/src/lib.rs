@@ -1,8 +1,8 @@
 //! Copies the contents of a running Consul cluster to another cluster, over the HTTP API of both.
 //!
-//! [`Migration`] compares, copies and follows. The old cluster is only known as [`ReadOnly`], which can send nothing but
-//! GET. Each kind of object is read into inventories (`read.rs`, `inventory.rs`, `catalog.rs`), a pure comparison decides
-//! what to write (`compare.rs`), and `objects.rs` writes it. Keys are compared in pieces instead (`keys.rs`).
+//! [`Migration`] compares, copies and follows changes. The old cluster is accessed only through [`ReadOnly`], which sends only
+//! GET requests. Each kind of object is read into inventories (`read.rs`, `inventory.rs`, `catalog.rs`), a pure comparison
+//! decides what to write (`compare.rs`), and `objects.rs` writes it. Keys are compared in pieces instead (`keys.rs`).
 
 mod catalog;
 mod compare;
@@ -34,7 +34,7 @@ pub use tally::{Names, Observer, Tallies, Tally};
 /// Why a migration ended. The messages are for users.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A request failed, and would fail again.
+    /// A request failed permanently.
     #[error("{side}: {path}: {source}")]
     Read {
         /// The cluster.
@@ -54,7 +54,7 @@ pub enum Error {
         /// The reason.
         source: serde_json::Error,
     },
-    /// The token sees only a part of a list.
+    /// ACLs filtered a list, so the token sees only part of it.
     #[error(
         "{side}: the token may not read everything in {path}: use a token with the policy global-management"
     )]
@@ -64,7 +64,7 @@ pub enum Error {
         /// Path of the list.
         path: String,
     },
-    /// The token may see only a part, and this version would not say so.
+    /// ACLs may filter results for this token, and this Consul version does not report filtering.
     #[error(
         "{side}: before version 1.11, Consul does not report results that ACLs filtered: use a token with the policy global-management"
     )]
@@ -72,7 +72,7 @@ pub enum Error {
         /// The cluster.
         side: Side,
     },
-    /// The token does not see secrets.
+    /// The token may not read secrets.
     #[error(
         "{side}: the token may not read the secrets of {}: it needs acl = \"write\"; or select other kinds with -only",
         kind.name()
@@ -89,7 +89,7 @@ pub enum Error {
         /// The cluster.
         side: Side,
     },
-    /// ACL objects cannot be copied.
+    /// The old cluster has ACLs enabled and the new one does not, so ACL objects cannot be copied.
     #[error(
         "the old cluster has ACLs enabled, but the new one does not: set acl.enabled there, or select the kinds to copy with -only"
     )]

@@ -15,36 +15,36 @@ use crate::read::{is_unknown_kind, list_path};
 use crate::side::{ReadOnly, Target};
 use crate::{Error, Kind, Names, Observer, Tallies, Tally, continuity, preflight, sessions};
 
-/// Shortest time between two updates.
+/// Minimum time between two updates.
 const UPDATE_PAUSE: Duration = Duration::from_secs(1);
-/// An update takes at most one part in so many of the time, or both clusters would work for the migration alone.
+/// Updates take at most 1/`UPDATE_SHARE` of the time, so that the migration does not saturate both clusters.
 const UPDATE_SHARE: u32 = 5;
 /// Pause after an update failed.
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
-/// How often a list is read that does not wait for changes.
+/// Polling interval for lists that do not support blocking queries.
 const POLL_PAUSE: Duration = Duration::from_secs(10);
 
-/// Tells why the new side would refuse an object, as far as that is known without writing it.
+/// Returns why the new side would reject an object, as far as that is known without writing it.
 pub type Validate = fn(Kind, &serde_json::Value) -> Option<String>;
 
-/// What is copied.
+/// The options of a migration.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// The kinds, in the order of copying.
     pub kinds: Vec<Kind>,
-    /// Only keys that begin so.
+    /// Only keys with this prefix are copied.
     pub prefix: String,
-    /// Which nodes.
+    /// Which catalog nodes are copied.
     pub scope: CatalogScope,
     /// Whether [`Migration::follow`] comes after the copy.
     pub follows: bool,
-    /// Whether what only the new side has is deleted.
+    /// Whether objects that exist only on the new side are deleted.
     pub prunes: bool,
     /// Whether global tokens are ignored on both sides.
     pub only_local_tokens: bool,
-    /// Whether nothing comes after [`Migration::plan`], which then has to read all keys itself.
+    /// Whether this is a dry run that ends after [`Migration::plan`], which then has to read all keys itself.
     pub is_preview: bool,
-    /// For [`Migration::plan`].
+    /// Validates objects for [`Migration::plan`].
     pub validate: Validate,
 }
 
@@ -60,7 +60,7 @@ pub struct Migration<'a> {
 }
 
 impl<'a> Migration<'a> {
-    /// A migration for which nothing was sent yet.
+    /// Creates a migration, without sending any request.
     pub fn new(old: ReadOnly, new: Target, options: Options, observer: &'a dyn Observer) -> Self {
         Self {
             old,
@@ -76,7 +76,7 @@ impl<'a> Migration<'a> {
     /// Compares both sides, and returns what a copy would write. Writes nothing.
     ///
     /// # Errors
-    /// What prevents a copy.
+    /// When a preflight check fails or a cluster cannot be read.
     pub async fn plan(&mut self) -> Result<Tallies, Error> {
         let kinds = preflight::check(&self.old, self.new.reader(), &self.options.kinds).await?;
         self.options.kinds = kinds;
@@ -91,6 +91,7 @@ impl<'a> Migration<'a> {
                 "Sessions to end in the new cluster, with their locks: {count}"
             ));
         }
+
         let mut tallies = Tallies::new();
         for kind in self.options.kinds.clone() {
             let tally = match kind {
@@ -109,14 +110,15 @@ impl<'a> Migration<'a> {
     /// Copies everything that [`Migration::plan`] found, and returns what was written.
     ///
     /// # Errors
-    /// What ended the copy. It can be started again, and continues.
+    /// When the copy cannot continue. Running it again resumes it.
     pub async fn copy(&mut self) -> Result<Tallies, Error> {
         self.raise_indexes().await;
         if self.ends_sessions() {
             sessions::destroy_all(&self.new).await?;
-            // Keys may have ended with them.
+            // Discard the plan, because destroying the sessions may have deleted keys.
             self.key_plan = None;
         }
+
         let mut tallies = Tallies::new();
         for kind in self.options.kinds.clone() {
             let tally = if kind == Kind::Keys {
@@ -134,7 +136,8 @@ impl<'a> Migration<'a> {
             };
             tallies.push((kind, tally));
         }
-        // A protocol cannot be taken from a service before its L7 intentions are gone.
+
+        // Retry failed config entries now, because a service's protocol cannot be removed until its L7 intentions are gone.
         for (kind, tally) in &mut tallies {
             if self.options.prunes && *kind == Kind::ConfigEntries && !tally.failed.is_empty() {
                 let (again, _) = self.objects(*kind).copy(None).await?;
@@ -149,11 +152,11 @@ impl<'a> Migration<'a> {
         Ok(tallies)
     }
 
-    /// Copies changes of the old side until `stop` is notified. Then everything is compared once more, and the result of
-    /// that returned. Needs [`Options::follows`].
+    /// Copies changes of the old side until `stop` is notified. Then compares everything once more, and returns the result of
+    /// that comparison. Needs [`Options::follows`].
     ///
     /// # Errors
-    /// What prevented the last comparison. Earlier errors are reported to the observer, and retried.
+    /// When the final comparison fails. Earlier errors are reported to the observer, and retried.
     pub async fn follow(&mut self, stop: &Notify) -> Result<Tallies, Error> {
         let observer = self.observer;
         let mut watches: FuturesUnordered<_> = self
@@ -178,6 +181,7 @@ impl<'a> Migration<'a> {
                 }
             }
         }
+
         self.observer.note("Comparing everything once more");
         self.raise_indexes().await;
         let mut tallies = Tallies::new();
@@ -188,7 +192,7 @@ impl<'a> Migration<'a> {
         Ok(tallies)
     }
 
-    /// Whether the sessions of the new side end. Their holders may have released the locks on the other side long ago.
+    /// Whether the new side's sessions are destroyed. Their holders may have released the locks on the other side long ago.
     fn ends_sessions(&self) -> bool {
         let Options {
             prunes,
@@ -205,7 +209,8 @@ impl<'a> Migration<'a> {
         }
     }
 
-    /// Updates these kinds and their dependents. Leaves those that need another update, and returns the pause before it.
+    /// Updates these kinds and their dependents. Kinds that need another update stay in `changed`. Returns the pause before the
+    /// next update.
     async fn update_changed(&mut self, changed: &mut BTreeSet<Kind>) -> Duration {
         let mut pause = UPDATE_PAUSE;
         for kind in Kind::ALL {
@@ -213,7 +218,8 @@ impl<'a> Migration<'a> {
                 continue;
             }
             match self.update_and_tell(kind).await {
-                // A policy that was deleted and created again needs no write, but its tokens have lost it.
+                // ACL kinds update their dependents even without writes: a policy that was deleted and recreated is unchanged,
+                // but its tokens have lost the link.
                 Ok(0) if !kind.is_acl() => {}
                 Ok(_) => changed.extend(kind.dependents()),
                 Err(error) => {
@@ -288,7 +294,7 @@ impl<'a> Migration<'a> {
         }
     }
 
-    /// What has to be watched to notice every change.
+    /// The watches that are needed to notice every change.
     fn watches(&self) -> Vec<Watch> {
         let mut watches = Vec::new();
         let mut watch = |side: &ReadOnly, kind, path: &str| {
@@ -302,7 +308,7 @@ impl<'a> Migration<'a> {
         for kind in self.options.kinds.iter().copied() {
             match kind {
                 Kind::Keys => {
-                    // A short answer, whose index covers all keys below the prefix.
+                    // This query has a small response, and its index covers all keys below the prefix.
                     let path = keys::pair::path(&self.options.prefix);
                     watch(&self.old, kind, &format!("{path}?keys&separator=/"));
                 }
@@ -351,13 +357,13 @@ impl Watch {
                     self.index = index;
                     return self;
                 }
-                // An answer without a change that came at once: this version does not wait.
+                // The query returned immediately without a change, so this version does not block on it. Poll instead.
                 Ok(_) if began.elapsed() < UPDATE_PAUSE => {
                     sleep(POLL_PAUSE).await;
                     return self;
                 }
                 Ok(_) => {}
-                // The update lists these in other ways.
+                // This version cannot list the kind at this path. Poll instead; the update uses other endpoints.
                 Err(error) if is_unknown_kind(&error) => {
                     sleep(POLL_PAUSE).await;
                     return self;

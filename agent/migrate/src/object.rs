@@ -1,4 +1,4 @@
-//! Objects as both sides show them, and when two of them are the same. Pure.
+//! The common form of objects from both sides, and their comparison. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,26 +10,26 @@ pub(crate) const LINKS: [&str; 2] = ["Policies", "Roles"];
 /// An object in the form in which it is compared and sent.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Object {
-    /// What is sent. Fields that the API does not document travel along.
+    /// The body that is sent. Undocumented fields are passed through.
     pub(crate) value: Value,
-    /// Further fields that are only sent to create it.
+    /// Additional fields that are sent only when the object is created.
     pub(crate) at_creation: Map<String, Value>,
-    /// The last part of its path in its own cluster, where ids differ between clusters.
+    /// The object's ID in its own cluster, which is the last segment of its API path. IDs may differ between clusters.
     pub(crate) id: String,
     /// Objects of a lower stage are written earlier, and deleted later.
     pub(crate) stage: u8,
-    /// Name of the object that it is a part of.
+    /// Name of the parent object, such as the node of a service.
     pub(crate) parent: Option<String>,
-    /// Whether only the migration maintains it on the new side.
+    /// Whether only the migration maintains the object on the new side.
     pub(crate) is_maintained: bool,
 }
 
 /// An object that is not copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Omission {
-    /// Its name.
+    /// The name of the object.
     pub name: String,
-    /// Why.
+    /// Why the object is not copied.
     pub reason: String,
 }
 
@@ -37,14 +37,14 @@ pub struct Omission {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Inventory {
     pub(crate) objects: BTreeMap<String, Object>,
-    /// Objects of the old side that are not copied on purpose.
+    /// Objects of the old side that are deliberately not copied.
     pub(crate) left_out: Vec<Omission>,
-    /// Objects of the old side that cannot be copied. One that is also among `objects` is copied in part.
+    /// Objects of the old side that cannot be copied. An object that is also in `objects` is copied partially.
     pub(crate) impossible: Vec<Omission>,
 }
 
 impl Inventory {
-    /// Reports that an object cannot be copied, or not whole.
+    /// Reports that an object cannot be copied, or only partially.
     pub(crate) fn fail(&mut self, name: impl Into<String>, reason: impl Into<String>) {
         self.impossible.push(Omission {
             name: name.into(),
@@ -61,7 +61,7 @@ impl Inventory {
     }
 }
 
-/// Objects in which an empty value differs from none, such as a timeout of 0 or a subset without a filter.
+/// Objects in which an empty value differs from an absent one, such as a timeout of 0 or a subset without a filter.
 const EXACT_OBJECTS: [&str; 7] = [
     "Config",
     "Limits",

@@ -29,13 +29,13 @@ pub(crate) struct Objects<'a> {
     pub(crate) scope: CatalogScope,
     pub(crate) prunes: bool,
     pub(crate) only_local_tokens: bool,
-    /// Whether the writers have moved, so that the external services of the new side are the newer ones.
+    /// Whether only agent nodes are followed. Writers have then moved to the new side, so its external services are more recent.
     pub(crate) follows_agents_only: bool,
     pub(crate) observer: &'a dyn Observer,
     pub(crate) validate: Validate,
 }
 
-/// What the old side had when it was copied.
+/// The state of the old side at the last copy.
 #[derive(Default)]
 pub(crate) struct LastCopy {
     inventory: Inventory,
@@ -52,7 +52,7 @@ impl LastCopy {
         self.attempted.borrow_mut().extend(objects);
     }
 
-    /// Records the writes of a failed update that have reached the new side, so that later changes of them are followed.
+    /// Records the writes of a failed update that reached the new side, so that later changes to those objects are followed.
     fn recover(&mut self, new: &Inventory) {
         for (name, object) in self.attempted.take() {
             match (object, new.objects.get(&name)) {
@@ -67,7 +67,8 @@ impl LastCopy {
         }
     }
 
-    /// The same without objects that the old side no longer has. When a cluster was restored, nobody deleted them.
+    /// The copied inventory without the objects that the old side no longer has. After a restore, those are not deletions and
+    /// must be kept.
     fn without_lost(&self, old: &Inventory) -> Inventory {
         let mut inventory = self.inventory.clone();
         let is_there = |name: &String| old.objects.contains_key(name);
@@ -88,6 +89,7 @@ impl Objects<'_> {
                 self.observer.note(&warning);
             }
         }
+
         let comparison = compare(self.earlier_copy(&old, &new), &old, &new);
         let mut planned = Tally {
             is_plan: true,
@@ -104,10 +106,10 @@ impl Objects<'_> {
         Ok(summarize(planned, &old, &comparison, &refused))
     }
 
-    /// Makes the new side have what the old one has; with a former copy, only what has changed since.
+    /// Makes the new side match the old side. With an earlier copy, only the changes since then are written.
     ///
-    /// Refused objects are tried again as long as others succeed, because they may depend on these, and during an outage.
-    /// Each time, the new side is read anew: a write without an answer may have been made.
+    /// Rejected objects are retried during an outage, and as long as other writes succeed, because they may depend on those.
+    /// Each round reads the new side again, because a write without a response may have been applied.
     pub(crate) async fn copy(&self, last: Option<&LastCopy>) -> Result<(Tally, LastCopy), Error> {
         let listing = self.list(self.old).await?;
         let began = Instant::now();
@@ -115,12 +117,14 @@ impl Objects<'_> {
         let mut written = Tally::default();
         let mut refused_before = usize::MAX;
         let mut earlier = None;
+
         loop {
             let new = self.list(self.new.reader()).await?;
             let (mut old, mut new) = self.inventories(&listing, &new).await?;
             if let (Some(last), Kind::Policies | Kind::Roles | Kind::Queries) = (last, self.kind) {
                 inventory::follow_renames(&last.inventory, &old, &mut new);
             }
+
             let restored = last.filter(|last| listing.index < last.index);
             let restored = restored.map(|last| last.without_lost(&old));
             let copied = restored.as_ref().or(last.map(|last| &last.inventory));
@@ -129,11 +133,13 @@ impl Objects<'_> {
                     .get_or_insert_with(|| self.earlier_copy(&old, &new).cloned())
                     .as_ref()
             });
+
             let comparison = compare(copied, &old, &new);
             if let Some(last) = last {
                 last.attempt(&comparison.writes, &old);
             }
             let refused = self.write(&comparison, &old, &mut written).await;
+
             let outage = refused.iter().find(|(_, refusal)| refusal.is_outage);
             if let Some((_, refusal)) = outage
                 && began.elapsed() > OUTAGE_TIME_MAX
@@ -145,9 +151,11 @@ impl Objects<'_> {
                 sleep(backoff.next_pause(self.old.random())).await;
                 continue;
             }
+
             let tally = summarize(written, &old, &comparison, &refused);
             for (name, _) in &refused {
-                // The next update tries again. A deletion, now or later, needs the former copy.
+                // Record the previous version instead, so that the next update retries. A deletion, now or later, needs that
+                // version too.
                 old.objects.remove(name);
                 if let Some(former) = last.and_then(|last| last.inventory.objects.get(name)) {
                     old.objects.insert(name.clone(), former.clone());
@@ -174,7 +182,7 @@ impl Objects<'_> {
         Ok(tally)
     }
 
-    /// What counts as copied before this process began. The new side's changes of it are kept.
+    /// The inventory that counts as copied before this process started. The new side's changes to those objects are kept.
     fn earlier_copy<'i>(&self, old: &'i Inventory, new: &Inventory) -> Option<&'i Inventory> {
         let is_copied = |name| new.objects.contains_key(name);
         (self.follows_agents_only && old.objects.keys().any(is_copied)).then_some(old)
@@ -199,6 +207,7 @@ impl Objects<'_> {
             Kind::Nodes => catalog::inventories(self.scope, old_rows, new_rows),
             kind => inventory::inventories(kind, old_rows, new_rows),
         };
+
         if self.kind == Kind::Nodes && self.prunes && self.new.reader().is_consul().await? {
             inventory::match_letter_case(&old, &mut new);
         }
@@ -210,22 +219,23 @@ impl Objects<'_> {
             && self.new.reader().is_consul().await?
         {
             inventory::strip_intention_ids(&mut old);
-            // On the way back, unchanged intentions keep the IDs that they have in Consul.
+            // In a rollback to Consul, unchanged intentions keep the IDs that they have there.
             if self.prunes {
                 inventory::strip_intention_ids(&mut new);
                 old.impossible.clear();
             }
         }
-        // Consul chooses the ID of a query, and the way back must be able to succeed.
+        // Consul assigns query IDs itself, so differing IDs must not make a rollback fail.
         if self.prunes && self.kind == Kind::Queries {
             old.impossible.clear();
         }
+
         if self.prunes && self.kind == Kind::Tokens {
             let (own, _) = self.new.reader().json("/v1/acl/token/self").await?;
             inventory::prune_tokens(&mut old, &mut new, old_rows, new_rows, &own);
         } else if self.prunes {
             for (name, object) in &mut new.objects {
-                // What this agent refuses has never moved, so nobody has deleted it.
+                // Keep objects that this agent rejects: they were never migrated, so their absence is not a deletion.
                 object.is_maintained = old
                     .left_out
                     .iter()
@@ -314,7 +324,7 @@ fn add(tally: &mut Tally, write: &Write<'_>, old: &Inventory) {
     names.push(write.name);
 }
 
-/// Completes a tally of writes by everything that was not written.
+/// Adds the failed, omitted and unchanged objects to a tally of writes.
 fn summarize(
     written: Tally,
     old: &Inventory,
@@ -329,6 +339,7 @@ fn summarize(
             name: name.clone(),
             reason: refusal.reason.clone(),
         }));
+
     tally.left_out.clone_from(&old.left_out);
     tally
         .left_out
@@ -337,7 +348,7 @@ fn summarize(
             reason: "the new cluster has changed it since it was copied".to_owned(),
         }));
     tally.only_new.extend(comparison.only_new.iter().copied());
-    // What earlier rounds have written counts as written, although it is the same by now.
+    // Objects that earlier rounds wrote count as written, although they are equal by now.
     let is_of_old = |(name, _): &&(String, Refusal)| old.objects.contains_key(name);
     let in_part = old.impossible.iter();
     let in_part = in_part

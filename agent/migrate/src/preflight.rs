@@ -1,4 +1,4 @@
-//! What has to be right before anything is copied.
+//! Preflight checks that run before anything is copied.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use crate::object::text;
 use crate::side::ReadOnly;
 use crate::{Error, Kind, Side};
 
-/// How long a cluster may be out of reach at the start: a job may start at the same moment as its servers.
+/// How long a cluster may be unreachable at the start, because a job may start at the same time as its servers.
 const START_TIME_MAX: Duration = Duration::from_secs(30);
 /// Id of the policy `global-management`.
 const MANAGEMENT: &str = "00000000-0000-0000-0000-000000000001";
-/// The version of Consul since which an answer says that something was left out, because the token may not see it.
+/// The first Consul version whose responses report that ACLs filtered the results.
 const TELLS_OMISSIONS: [u32; 2] = [1, 11];
 
-/// What the given token may see of a cluster.
+/// How much of a cluster the given token may read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Access {
-    /// Everything: the cluster has no ACLs.
+    /// Everything, because the cluster has no ACLs.
     Open,
-    /// Everything: it is a management token.
+    /// Everything, because the token is a management token.
     Management,
     /// Perhaps not everything.
     Limited,
@@ -40,6 +40,7 @@ pub(crate) async fn check(
     if old_has_acls && new_access == Access::Open && kinds.iter().any(is_acl) {
         return Err(Error::AclsDisabled);
     }
+
     let of_old = servers(old).await;
     let of_new = servers(new).await;
     if let (Ok(of_old), Ok(of_new)) = (&of_old, &of_new)
@@ -51,19 +52,21 @@ pub(crate) async fn check(
     {
         return Err(Error::SameCluster);
     }
-    // A newer version would have refused the list of servers, or shown them.
+
+    // A newer version would either have listed the servers or reported the list as filtered.
     if old_access == Access::Limited
         && of_old.is_ok_and(|servers| !servers.iter().any(tells_omissions))
     {
         return Err(Error::Unreliable { side: old.side() });
     }
+
     let kinds = kinds.iter().copied();
     Ok(kinds
         .filter(|kind| old_has_acls || !kind.is_acl())
         .collect())
 }
 
-/// What the token may see. Without a valid one, a cluster with ACLs would answer with empty lists.
+/// Determines the token's access. Without a valid token, a cluster with ACLs would return empty lists.
 async fn access(side: &ReadOnly) -> Result<Access, Error> {
     let path = "/v1/acl/token/self";
     let response = side.get_within(path, START_TIME_MAX).await?;
@@ -74,6 +77,7 @@ async fn access(side: &ReadOnly) -> Result<Access, Error> {
         403 => None,
         _ => Some(side.decode::<Value>(path, response)?.0),
     };
+
     let token = token.filter(|token| text(token, "AccessorID") != ANONYMOUS);
     if token.is_none() && denies {
         return Err(Error::NoToken { side: side.side() });
@@ -100,7 +104,7 @@ fn is_same_server(a: &Value, b: &Value) -> bool {
     fields.all(|field| a[field] == b[field])
 }
 
-/// Whether the version of a server is new enough to tell when it leaves something out.
+/// Whether a server's version is new enough to report filtered results.
 fn tells_omissions(server: &Value) -> bool {
     let version = text(&server["ServiceMeta"], "version").split('.');
     let version: Vec<u32> = version.map_while(|part| part.parse().ok()).collect();

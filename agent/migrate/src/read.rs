@@ -15,7 +15,7 @@ use crate::retry::Cause;
 use crate::side::ReadOnly;
 use crate::{Error, Kind};
 
-/// How many objects are read at once whose list lacks fields.
+/// Number of concurrent reads of individual objects, for lists that omit fields.
 const READS_AT_ONCE: usize = 16;
 
 /// Lists the intentions of Consul before 1.9, which are not config entries.
@@ -42,14 +42,14 @@ const ENTRY_KINDS: [&str; 17] = [
     "terminating-gateway",
 ];
 
-/// The answer to a list.
+/// The result of listing a kind.
 pub(crate) struct Listing {
     pub(crate) rows: Vec<Value>,
-    /// Grows with every change; smaller only if the cluster was restored.
+    /// The index of the list. It increases with every change, and decreases only if the cluster was restored.
     pub(crate) index: u64,
 }
 
-/// The path that lists a kind, and that a blocking query can wait at.
+/// The path that lists a kind, also used for blocking queries.
 pub(crate) fn list_path(kind: Kind) -> &'static str {
     match kind {
         Kind::Policies => "/v1/acl/policies",
@@ -89,7 +89,7 @@ pub(crate) async fn list(
     Ok(Listing { rows, index })
 }
 
-/// Lists config entries at an agent of Consul that forwards requests: it cannot decode a list of several kinds.
+/// Lists config entries one kind at a time, for a Consul agent that forwards requests and cannot decode a list of mixed kinds.
 async fn entries_kind_by_kind(side: &ReadOnly) -> Result<(Vec<Value>, u64), Error> {
     let mut all = Vec::new();
     let mut index = 0;
@@ -106,12 +106,13 @@ async fn entries_kind_by_kind(side: &ReadOnly) -> Result<(Vec<Value>, u64), Erro
     Ok((all, index))
 }
 
-/// Whether a list failed because Consul does not know the kind of config entry, which may be the empty one.
+/// Whether a list failed because Consul does not know the kind of config entry. That includes the empty kind, which lists all
+/// entries.
 pub(crate) fn is_unknown_kind(error: &Error) -> bool {
     matches!(error, Error::Read { source, .. } if Cause::of(source) == Cause::UnknownKind)
 }
 
-/// The path of an object whose list shows only a part of it.
+/// The path for reading a whole object, if the list omits some of its fields.
 fn detail_path(kind: Kind, row: &Value) -> Option<String> {
     match kind {
         Kind::Policies => Some(format!("/v1/acl/policy/{}", text(row, "ID"))),
@@ -136,7 +137,7 @@ async fn with_details(side: &ReadOnly, kind: Kind, rows: Vec<Value>) -> Result<V
         if response.status == StatusCode::NOT_FOUND
             || Cause::of_response(&response) == Some(Cause::AclNotFound)
         {
-            // It was deleted after the list was made; or the token was, and then the list is refused, too.
+            // Either the object was deleted after the listing, or our token was. Listing again fails in the second case.
             side.json::<Vec<Value>>(list_path(kind)).await?;
             return Ok(None);
         }
@@ -161,26 +162,30 @@ async fn with_everything_on_them(
         let checks = checks.remove(&text(&node, "Node").to_lowercase());
         (node, checks.unwrap_or_default())
     });
+
     let whole = |(node, checks): (Value, Vec<Value>)| async move {
         let is_agent = checks.iter().any(is_serf_health);
         if is_agent && scope == CatalogScope::External {
             return Ok(Some(json!({"Node": node, "Checks": checks})));
         }
-        // The node as it is now: an agent may have taken it over since the list. If it is gone, so are its checks, and
-        // that of an agent would look like an external one.
+        // Use the node's current state, because an agent may have taken it over since the listing. Skip a node that is gone: its
+        // checks are gone too, so an agent's node would look external.
         let mut row = node_with_services(side, &node).await?;
         if let Some(row) = &mut row {
             row.insert("Checks".to_owned(), checks.into());
         }
         Ok::<_, Error>(row.map(Value::Object))
     };
+
     let nodes: Vec<_> = nodes.collect();
     let rows = stream::iter(nodes)
         .map(whole)
         .buffer_unordered(READS_AT_ONCE);
     let rows = rows.try_filter_map(|row| async move { Ok(row) });
     let mut rows: Vec<Value> = rows.try_collect().await?;
-    // Again, for the instances that were registered meanwhile. The first list has the checks of those that are gone by now.
+
+    // List the checks again, for instances that were registered in the meantime. The first list covers instances that are gone by
+    // now.
     let mut later = checks_by_node(side).await?;
     for row in &mut rows {
         let later = later.remove(&text(&row["Node"], "Node").to_lowercase());
@@ -203,6 +208,7 @@ async fn node_with_services(
     if !response.status.is_redirection() {
         return side.decode(&path, response).map(|(row, _)| row);
     }
+
     // Consul redirects a name with `//`, such as a URL.
     let filter = format!("Node == `{}`", text(node, "Node"));
     let path = format!(

@@ -4,17 +4,17 @@ use serde_json::{Map, Value, json};
 
 use crate::{Kind, Tally};
 
-/// Most bytes of the report: Kubernetes keeps no more of a container's termination message.
+/// Maximum size of the report, which is Kubernetes' limit for a container's termination message.
 const BYTES_MAX: usize = 4096;
-/// Most characters of a text in the report.
+/// Maximum number of characters of a message in the report.
 const TEXT_MAX: usize = 500;
 
-/// How far a migration is.
+/// The phase of a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Objects are compared and copied.
     Copying,
-    /// Everything was copied, and changes are.
+    /// The initial copy is complete, and changes are being copied.
     Following,
     /// The copy is complete.
     Done,
@@ -47,12 +47,14 @@ pub fn report(phase: Phase, message: &str, tallies: &[(Kind, Tally)]) -> String 
         "kinds": kinds.collect::<Map<String, Value>>(),
         "left_out": [],
     });
+
     let mut size = report.to_string().len();
     let omissions = tallies.iter().flat_map(|(kind, tally)| {
-        // Failures first: they are what somebody looks for.
+        // List failures first, because they matter most to the reader.
         let all = tally.failed.iter().chain(&tally.left_out);
         all.map(|one| shortened(&format!("{} {}: {}", kind.name(), one.name, one.reason)))
     });
+
     let mut named = Vec::new();
     for text in omissions {
         let text = Value::String(text);

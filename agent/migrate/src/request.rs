@@ -1,4 +1,4 @@
-//! The request that makes a write. Pure.
+//! Builds the HTTP request for a write. Pure.
 
 use agent_client::escape_path;
 use hyper::Method;
@@ -14,7 +14,7 @@ pub(crate) struct Request {
     pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) body: Vec<u8>,
-    /// Whether it may be sent again when nobody knows whether it was carried out. What gets a new id each time may not.
+    /// Whether the request may be retried when its outcome is unknown. A request that creates a new ID each time may not.
     pub(crate) is_repeatable: bool,
 }
 
@@ -35,7 +35,7 @@ impl Request {
     }
 }
 
-/// The path at which objects of a kind are created. Below it, each has one of its own.
+/// The path at which objects of a kind are created. Each object has its own path below it.
 fn collection(kind: Kind) -> &'static str {
     match kind {
         Kind::Policies => "/v1/acl/policy",
@@ -46,7 +46,7 @@ fn collection(kind: Kind) -> &'static str {
         Kind::Queries => "/v1/query",
         Kind::ConfigEntries | Kind::Intentions => "/v1/config",
         Kind::Nodes => "/v1/catalog/register",
-        // Written by `keys.rs`, many in a request.
+        // Keys are written by `keys.rs`, in batches.
         Kind::Keys => "/v1/kv",
     }
 }
@@ -85,7 +85,7 @@ pub(crate) fn request(kind: Kind, write: &Write<'_>) -> Request {
     }
 }
 
-/// The body that takes back a registration.
+/// The body of the request that removes a registration.
 fn deregistration(registration: &Value) -> Value {
     let node = &registration["Node"];
     match (registration.get("Service"), registration.get("Check")) {

@@ -1,7 +1,7 @@
-//! Which failed requests are sent again, and for how long.
+//! The retry policy for failed requests.
 //!
-//! A cluster whose leader was killed answers with errors until it has another one, and a server that restarts refuses
-//! connections. Both end by themselves.
+//! A cluster that has lost its leader returns errors until it elects a new one, and a restarting server refuses connections. Both
+//! conditions are transient.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use agent_client::{Error, Response};
 use agent_env::{Backoff, Random};
 use tokio::time::{Instant, sleep};
 
-/// How long a cluster may be out of order.
+/// How long requests are retried during an outage.
 pub(crate) const OUTAGE_TIME_MAX: Duration = Duration::from_secs(180);
-/// How long a read is repeated whose error has an unknown cause.
+/// How long a read is retried after an error with an unknown cause.
 pub(crate) const UNCLEAR_TIME_MAX: Duration = Duration::from_secs(10);
 /// Pause after the first failure.
 pub(crate) const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// Longest pause, not counting jitter.
+/// Maximum pause, not counting jitter.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// Words in the body of a 500 that say that there was no leader, or that the connection to it broke.
@@ -36,17 +36,17 @@ const OUTAGES: [&str; 11] = [
 /// Text of the error for an answer that is larger than the client accepts.
 const TOO_LARGE: &str = "length limit exceeded";
 
-/// In Consul's answer about a kind of config entry that only newer versions have.
+/// Text in Consul's error for a kind of config entry that only newer versions have.
 const UNKNOWN_KIND: &str = "invalid config entry kind";
 
-/// What the result of a request means for sending it again.
+/// Whether a request should be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It would end in the same way.
+    /// A retry would have the same result.
     Final,
-    /// It may succeed soon, or never.
+    /// A retry may or may not succeed.
     Unclear,
-    /// It will succeed once the cluster works again.
+    /// A retry will succeed once the cluster has recovered.
     Outage,
 }
 
@@ -98,7 +98,7 @@ impl Cause {
     }
 }
 
-/// Judges a result.
+/// Classifies a result for retrying.
 pub(crate) fn judge(result: &Result<Response, Error>) -> Verdict {
     let cause = match result {
         Ok(response) => Cause::of_response(response),
@@ -113,8 +113,8 @@ pub(crate) fn judge(result: &Result<Response, Error>) -> Verdict {
     }
 }
 
-/// Sends a request with `send` until its result is final, with growing pauses, but no longer than `outage_max` during an
-/// outage, and `unclear_max` otherwise.
+/// Retries `send` with backoff until its result is final. Gives up after `outage_max` during an outage, and after `unclear_max`
+/// for errors with an unknown cause.
 pub(crate) async fn until_final<F>(
     random: &dyn Random,
     outage_max: Duration,

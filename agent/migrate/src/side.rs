@@ -16,9 +16,9 @@ use crate::retry::{Cause, OUTAGE_TIME_MAX, UNCLEAR_TIME_MAX, Verdict, judge, unt
 /// One of the two clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// The one that is copied, and never changed.
+    /// The source cluster, which is never modified.
     Old,
-    /// The one that receives the copy.
+    /// The target cluster, which receives the copy.
     New,
 }
 
@@ -57,18 +57,18 @@ impl ReadOnly {
         &*self.random
     }
 
-    /// An answer of any status. Outages are waited for.
+    /// Sends a GET request and returns the response, whatever its status. Retries during outages.
     pub(crate) async fn get(&self, path: &str) -> Result<Response, Error> {
         self.get_within(path, OUTAGE_TIME_MAX).await
     }
 
-    /// An answer of any status, without retries.
+    /// Sends a GET request without retries and returns the response, whatever its status.
     pub(crate) async fn get_once(&self, path: &str) -> Result<Response, Error> {
         let response = self.client.get(path).await;
         response.map_err(|source| self.failed(path, source))
     }
 
-    /// Whether the agent is Consul's, which lacks this endpoint.
+    /// Whether the agent is HashiCorp Consul, which has no `/v1/agent/ready` endpoint.
     pub(crate) async fn is_consul(&self) -> Result<bool, Error> {
         Ok(self.get_once("/v1/agent/ready").await?.status == StatusCode::NOT_FOUND)
     }
@@ -86,7 +86,7 @@ impl ReadOnly {
             .headers
             .contains_key("x-consul-results-filtered-by-acls")
         {
-            // Half a copy would look like a whole one.
+            // Fail, because a partial copy would look complete.
             Err(Error::Filtered {
                 side: self.side,
                 path: path.to_owned(),
@@ -113,7 +113,7 @@ impl ReadOnly {
         }
     }
 
-    /// Waits until a result has another index than `index`, or half a minute; returns the index then.
+    /// Runs a blocking query that waits up to 30 seconds for the index to change, and returns the current index.
     pub(crate) async fn next_index(&self, path: &str, index: u64) -> Result<u64, Error> {
         let join = if path.contains('?') { '&' } else { '?' };
         let path = format!("{path}{join}index={index}&wait=30s");
@@ -133,7 +133,7 @@ impl ReadOnly {
         self.decode(path, response)
     }
 
-    /// As [`ReadOnly::json`], for an answer that is there already.
+    /// Like [`ReadOnly::json`], for a response that has already been received.
     pub(crate) fn decode<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -168,12 +168,12 @@ pub struct Target {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) reason: String,
-    /// Whether it may succeed once the cluster works again.
+    /// Whether the write may succeed once the cluster has recovered.
     pub(crate) is_outage: bool,
 }
 
 impl Refusal {
-    /// One that no retry changes.
+    /// A permanent rejection, which retries cannot fix.
     pub(crate) fn lasting(reason: String) -> Self {
         let is_outage = false;
         Self { reason, is_outage }
@@ -194,7 +194,7 @@ impl Target {
         &self.reader
     }
 
-    /// Sends a write, again and again during an outage if that is safe.
+    /// Sends a write, and retries it during an outage if that is safe.
     pub(crate) async fn send(&self, request: &Request) -> Result<Response, Refusal> {
         let outage_max = if request.is_repeatable {
             OUTAGE_TIME_MAX
@@ -206,7 +206,7 @@ impl Target {
             let body = request.body.clone();
             self.client.request(method, &request.path, body.into())
         };
-        // What is refused for another reason may depend on other writes: the caller comes back to it.
+        // Other errors are not retried here: the write may depend on other writes, so the caller retries it later.
         let result = until_final(self.reader.random(), outage_max, Duration::ZERO, send).await;
         let is_outage = judge(&result) == Verdict::Outage;
         let result = result.and_then(Response::success);

@@ -1,17 +1,17 @@
-//! What a comparison or a copy of a kind came to.
+//! The results of comparing or copying one kind of object.
 
 use crate::Kind;
 use crate::object::Omission;
 
-/// Most names that are kept, so that a report about a million keys stays small.
+/// Maximum number of names that are kept, so that a report about a million keys stays small.
 const NAMES_MAX: usize = 1000;
 
-/// Names of objects: the number of all, and the first ones.
+/// A bounded list of object names, with the total count.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Names {
-    /// Number of all.
+    /// The total number of names.
     pub count: usize,
-    /// The first thousand.
+    /// The first 1000 names.
     pub first: Vec<String>,
 }
 
@@ -24,7 +24,7 @@ impl Names {
         }
     }
 
-    /// Adds all of another collection.
+    /// Appends the names of another list.
     pub(crate) fn append(&mut self, other: Names) {
         let space = NAMES_MAX - self.first.len();
         self.count += other.count;
@@ -38,7 +38,7 @@ impl<'a> Extend<&'a str> for Names {
     }
 }
 
-/// What was written for a kind, or is to be written.
+/// The objects of one kind that were written, or that a plan would write.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Whether this is a plan: nothing was written yet.
@@ -47,7 +47,7 @@ pub struct Tally {
     pub created: Names,
     /// Objects of which the new side had another version.
     pub changed: Names,
-    /// Copies of what the old side no longer has.
+    /// Copies of objects that the old side no longer has.
     pub deleted: Names,
     /// Number of objects that were the same on both sides.
     pub same: usize,
@@ -62,7 +62,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Number of objects that the new side has as the old side has them.
+    /// Number of objects that are identical on both sides.
     pub fn present(&self) -> usize {
         if self.is_plan {
             self.same
@@ -86,7 +86,7 @@ impl Tally {
         self.copied() + self.deleted.count
     }
 
-    /// Adds what was found in another part.
+    /// Adds the counts and names of another tally.
     pub(crate) fn append(&mut self, other: Tally) {
         self.created.append(other.created);
         self.changed.append(other.changed);
@@ -102,11 +102,11 @@ impl Tally {
 /// The tallies of all kinds that were asked for.
 pub type Tallies = Vec<(Kind, Tally)>;
 
-/// Sees how the work goes on.
+/// Receives progress updates and messages during a migration.
 pub trait Observer {
     /// `done` of about `total` objects of a kind are finished.
     fn progress(&self, kind: Kind, done: usize, total: usize);
-    /// Something that the user should know.
+    /// Reports a message for the user.
     fn note(&self, text: &str);
 }
 

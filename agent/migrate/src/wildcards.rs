@@ -1,7 +1,7 @@
-//! Finds connections on which Consul's proxies may decide otherwise than ours. Pure.
+//! Finds connections that Consul's proxies may authorize differently from ours. Pure.
 //!
-//! `* -> web` has precedence over `batch -> *`, also by Consul's documentation. But its proxies let the second one decide if it
-//! differs from the default policy.
+//! `* -> web` takes precedence over `batch -> *`, as Consul's documentation also says. But Consul's proxies apply the second
+//! intention if it differs from the default policy.
 
 use serde_json::Value;
 
@@ -9,10 +9,11 @@ use crate::object::text;
 
 const ANY: &str = "*";
 
-/// Most connections that the warning names.
+/// Maximum number of connections that the warning lists.
 const NAMES_MAX: usize = 5;
 
-/// A warning about the connections for which two such intentions disagree, if `service-intentions` entries have any.
+/// Returns a warning if, in these `service-intentions` entries, a wildcard source and a wildcard destination disagree about any
+/// connection.
 pub(crate) fn warning(entries: &[&Value]) -> Option<String> {
     let to_all = entries.iter().find(|entry| text(entry, "Name") == ANY)?;
     let mut pairs = Vec::new();

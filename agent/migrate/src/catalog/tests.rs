@@ -1,4 +1,4 @@
-//! Catalogs as Consul 1.16 shows them.
+//! Tests with catalogs in the format of Consul 1.16.
 
 use super::*;
 use crate::compare::{Action, compare};
@@ -134,7 +134,7 @@ fn service_that_moved_to_a_new_agent_is_taken_back() {
     assert_eq!(writes[0].name, "service web on web1-migrated");
     assert!(matches!(writes[0].action, Action::Delete(_)));
 
-    // All have moved: the copied node goes, too.
+    // Once all services have moved, the copied node is deleted too.
     new[1] = agent("web1", &[("api", 81), ("web", 8080)]);
     let (wanted, present) = inventories(CatalogScope::All, &old, &new);
     assert_eq!(compare(None, &wanted, &present).writes.len(), 4);

@@ -1,4 +1,4 @@
-//! Answers as Consul 1.16 gives them.
+//! Tests with API responses in the format of Consul 1.16.
 
 use super::*;
 use crate::compare::compare;
@@ -143,7 +143,7 @@ fn entries_are_divided_into_intentions_and_others() {
 #[test]
 fn mesh_entry_is_deleted_by_the_name_that_consul_does_not_show() {
     let (name, object) = only(Kind::ConfigEntries, json!({"Kind": "mesh"}));
-    // The ID is the path of a deletion.
+    // The ID is used as the path for deleting the entry.
     assert_eq!([name, object.id], ["mesh/mesh", "mesh/mesh"]);
 }
 

@@ -12,12 +12,12 @@ use serde_json::json;
 
 use crate::request::Request;
 
-/// Most operations in a transaction. Consul accepts 64 since the first version that had them.
+/// Maximum number of operations in a transaction. Every Consul version with transactions accepts 64.
 const OPERATIONS_MAX: usize = 64;
-/// Most bytes in the body of a transaction. Consul accepts 512 KiB.
+/// Maximum size of the body of a transaction. Consul accepts 512 KiB.
 const BODY_BYTES_MAX: usize = 256 << 10;
 
-/// An entry as the API shows it. The value stays in base64, because transactions need it so.
+/// A KV entry as the API returns it. The value stays in base64, which is the format that transactions need.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Pair {
@@ -31,11 +31,11 @@ pub(crate) struct Pair {
     pub(crate) modify_index: u64,
 }
 
-/// Marks of the entries that were copied, by key.
+/// The marks (content hashes) of the entries that were copied, by key.
 pub(crate) type Copied = HashMap<String, u64>;
 
 impl Pair {
-    /// A number that changes with value and flags.
+    /// The entry's mark: a hash of its value and flags.
     pub(crate) fn mark(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         (self.flags, self.text()).hash(&mut hasher);
@@ -83,7 +83,7 @@ pub(crate) fn deletions<'a>(keys: &'a [&'a String]) -> impl Iterator<Item = Requ
     })
 }
 
-/// The request for operations that are separated by commas.
+/// Builds a transaction request from comma-separated operations.
 fn transaction(operations: &str) -> Request {
     let body = format!("[{operations}]");
     Request::new(Method::PUT, "/v1/txn".to_owned(), body)
@@ -91,8 +91,8 @@ fn transaction(operations: &str) -> Request {
 
 /// The path of a key or a prefix.
 ///
-/// Servers in Go redirect requests whose path has empty parts or dots, so such keys are escaped whole. Otherwise slashes
-/// stay, because proxies may refuse escaped ones.
+/// Go servers redirect requests whose path has empty or dot segments, so the slashes and dots of such keys are escaped too.
+/// Otherwise slashes are not escaped, because proxies may reject escaped slashes.
 pub(crate) fn path(key: &str) -> String {
     let escaped = escape_path(key);
     let has_dots = key.split('/').any(|part| matches!(part, "." | ".."));
@@ -104,16 +104,16 @@ pub(crate) fn path(key: &str) -> String {
     format!("/v1/kv/{escaped}")
 }
 
-/// The part of a key before its first unusual character. Consul refuses URLs whose path has characters that do not print,
-/// such as control characters, even if they are escaped.
+/// The part of a key before its first unusual character. Consul rejects URLs whose path has non-printable characters, such as
+/// control characters, even if they are escaped.
 fn printable_part(key: &str) -> &str {
     let is_usual = |c: char| c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric();
     let end = key.find(|c| !is_usual(c));
     &key[..end.unwrap_or(key.len())]
 }
 
-/// The longest start of a key that every Consul accepts in a URL as it is. It redirects paths with `//` or a part `.` or
-/// `..` to others, and refuses outer spaces since 1.22.
+/// The longest prefix of a key that every Consul version accepts unchanged in a URL. Consul redirects paths with `//` or with a
+/// `.` or `..` segment, and since 1.22 rejects leading and trailing spaces.
 pub(crate) fn addressable_part(key: &str) -> &str {
     let key = printable_part(key);
     let mut end = 0;
@@ -129,12 +129,12 @@ pub(crate) fn addressable_part(key: &str) -> &str {
     }
 }
 
-/// Entries of the old side, by what has to be done with them.
+/// Entries of the old side, grouped by the action that they need.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Differences {
     pub(crate) create: Vec<Pair>,
     pub(crate) change: Vec<Pair>,
-    /// Marks of those that are the same.
+    /// The marks (content hashes) of the unchanged entries.
     pub(crate) same: Vec<(String, u64)>,
 }
 
@@ -181,7 +181,7 @@ impl Batch {
     }
 }
 
-/// Divides entries into transactions within the limits of both sides. An entry that is too large for one is alone.
+/// Splits entries into transactions within the limits of both sides. An entry that exceeds the limit gets a batch of its own.
 pub(crate) fn batches(pairs: Vec<Pair>) -> Vec<Batch> {
     let mut batches = Vec::new();
     let mut batch = Batch::default();

@@ -7,7 +7,7 @@ use std::ops::Range;
 pub(crate) struct Piece {
     /// Positions in the sorted list of keys.
     pub(crate) range: Range<usize>,
-    /// Length of the prefix, which the first key has; `None` for a single key.
+    /// Length of the common prefix, which is read from the first key; `None` for a single key.
     prefix: Option<usize>,
 }
 
@@ -18,12 +18,12 @@ impl Piece {
         &first[..self.prefix.unwrap_or(first.len())]
     }
 
-    /// Whether it is read by prefix.
+    /// Whether the piece is read by prefix.
     pub(crate) fn is_tree(&self) -> bool {
         self.prefix.is_some()
     }
 
-    /// Smaller pieces with the same keys, for one whose values are too large for an answer.
+    /// Splits a piece whose values are too large for one response into smaller pieces.
     pub(crate) fn split(&self, keys: &[String]) -> Vec<Piece> {
         divide(keys, self.range.clone(), (self.range.len() / 8).max(1))
     }
@@ -34,7 +34,7 @@ pub(crate) fn pieces(keys: &[String], keys_max: usize) -> Vec<Piece> {
     divide(keys, 0..keys.len(), keys_max)
 }
 
-/// Divides a range that has all keys which begin with what its keys have in common.
+/// Divides a range of keys. The range must contain every key that starts with the range's common prefix.
 fn divide(keys: &[String], range: Range<usize>, keys_max: usize) -> Vec<Piece> {
     let mut done = Vec::new();
     let mut open = vec![range];
@@ -57,7 +57,7 @@ fn divide(keys: &[String], range: Range<usize>, keys_max: usize) -> Vec<Piece> {
             });
             continue;
         }
-        // By the next character. A key that ends here comes first, and is alone.
+        // Split by the character after the common prefix. A key that equals the prefix sorts first, and forms its own range.
         let mut start = range.start;
         while start < range.end {
             let next = keys[start][common..].chars().next();
@@ -71,7 +71,7 @@ fn divide(keys: &[String], range: Range<usize>, keys_max: usize) -> Vec<Piece> {
     done
 }
 
-/// Length of what two texts have in common at the start, in whole characters.
+/// Length in bytes of the common prefix of two strings, ending at a character boundary.
 fn common_length(a: &str, b: &str) -> usize {
     let pairs = a.chars().zip(b.chars());
     let same = pairs.take_while(|(a, b)| a == b);

@@ -67,7 +67,7 @@ async fn key_that_cannot_be_read_is_named_and_the_others_are_copied() {
     let large: &str = "x".repeat(PIECE_BYTES_MAX + 1).leak();
     let list = r#"["a", "b\u0001"]"#;
     let a = r#"[{"Key": "a", "Flags": 0, "Value": "eA=="}]"#;
-    // All together, then each alone, the last one first.
+    // The keys are read together first, and then one by one in reverse order.
     let old = [(200, list), (200, large), (400, ""), (200, large), (200, a)];
     let new = [(404, ""), (404, ""), (404, ""), (404, ""), (200, "true")];
     let (tally, requests) = copy(&old, &new).await;
