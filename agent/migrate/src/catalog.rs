@@ -250,7 +250,7 @@ fn add_of_agent(inventory: &mut Inventory, row: &NodeRow<'_>, agents: &Agents) {
         _ if text(service, "ID") == SERVERS => false,
         (_, None) | (State::Serving, Some(State::Unchecked)) => true,
         (State::Maintenance, Some(State::Serving)) => {
-            let reason = "it is in maintenance only on its old agent: run 'agent maint -enable' on the new one, or end it on the old one";
+            let reason = "it is in maintenance only on its old agent: run 'agent maint -enable' on the new agent, or end maintenance on the old agent";
             inventory.fail(service_name(row.name, text(service, "ID")), reason);
             false
         }

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_written_after_their_whole_and_deleted_with_it() {
+    fn children_are_written_after_their_parent_and_deleted_with_it() {
         let part = |stage, parent: Option<&str>| Object {
             stage,
             parent: parent.map(str::to_owned),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_stays_while_the_new_side_has_something_on_it() {
+    fn node_is_kept_while_the_new_side_has_its_own_objects_on_it() {
         let node = object("node");
         let own = Object {
             stage: 1,

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_and_missing_names_are_refused_with_the_choice() {
+    fn errors_for_unknown_and_missing_kinds_list_the_valid_ones() {
         for (text, wanted) in [("keys,locks", "\"locks\""), (" ,", "no kind specified")] {
             let error = Kind::parse_list(text).unwrap_err().to_string();
             assert!(error.contains(wanted), "{error}");

@@ -137,14 +137,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_without_content_equal_absent_ones() {
+    fn empty_fields_equal_absent_ones() {
         let shown = json!({"Name": "a", "Tags": null, "Proxy": {"Mode": "", "Expose": {}}, "Port": 0, "Native": false});
         assert!(is_same(&shown, &json!({"Name": "a", "Tags": []})));
         assert!(is_same(&json!({"Name": "a"}), &shown));
     }
 
     #[test]
-    fn content_on_either_side_is_a_difference() {
+    fn non_empty_field_on_either_side_is_a_difference() {
         let small = json!({"Name": "a", "Tags": ["x"]});
         for other in [
             json!({"Name": "b", "Tags": ["x"]}),

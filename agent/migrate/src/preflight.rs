@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_consul_that_hides_objects_in_silence_is_copied_with_a_management_token() {
+    async fn consul_that_filters_silently_requires_a_management_token() {
         const OLD: ScriptedAnswer = (
             200,
             r#"[{"ID": "1", "ServiceMeta": {"version": "1.10.12+ent"}}]"#,

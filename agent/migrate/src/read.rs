@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn policies_are_not_taken_for_deleted_when_the_token_is() {
+    async fn revoked_token_is_not_mistaken_for_deleted_policies() {
         const POLICIES: ScriptedAnswer = (200, r#"[{"ID": "1", "Name": "a"}]"#);
         const GONE: ScriptedAnswer = (403, "ACL not found");
         let deleted = count(Kind::Policies, &[POLICIES, GONE, (200, "[]")]).await;

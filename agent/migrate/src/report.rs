@@ -81,7 +81,7 @@ mod tests {
     use crate::Omission;
 
     #[test]
-    fn report_has_the_agreed_form() {
+    fn report_has_the_expected_json_format() {
         let mut tally = Tally {
             same: 2,
             ..Tally::default()

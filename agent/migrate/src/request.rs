@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn registrations_are_taken_back_one_by_one() {
+    fn nodes_services_and_checks_are_deregistered_individually() {
         let deleted = |value: Value| {
             let (line, body) = sent(Kind::Nodes, Action::Delete(&object("", value)));
             assert_eq!(line, "PUT /v1/catalog/deregister");

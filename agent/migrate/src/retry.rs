@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_leaders_are_told_from_refusals() {
+    fn leader_loss_is_distinguished_from_rejections() {
         for (status, body, wanted) in [
             (200, "[]", Verdict::Final),
             (403, "Permission denied", Verdict::Final),

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_pairs_that_disagree_and_have_no_intention_of_their_own_are_named() {
+    fn warning_lists_only_conflicting_pairs_without_an_exact_intention() {
         let source = |name: &str, action: &str| json!({"Name": name, "Action": action});
         let to_all = json!({"Name": "*", "Sources": [source("batch", "allow"), source("own", "allow"), source("same", "deny"), source("*", "allow")]});
         let web = json!({"Name": "web", "Sources": [source("*", "deny"), source("own", "deny")]});

@@ -35,7 +35,7 @@ fn names(inventory: &Inventory) -> Vec<&str> {
 }
 
 #[test]
-fn external_nodes_are_copied_whole_and_agents_nodes_left_out() {
+fn external_nodes_are_copied_and_agent_nodes_are_left_out() {
     let old = [
         node("Ext", &[("db", 5432)], &[("ping", ""), ("sql", "db")]),
         agent("web1", &[("web", 80)]),
@@ -70,7 +70,7 @@ fn no_instance_is_created_without_its_checks() {
 }
 
 #[test]
-fn copy_of_an_external_node_is_the_same() {
+fn identical_external_node_needs_no_write() {
     let rows = [node("ext", &[("db", 5432)], &[("sql", "db")])];
     let (old, new) = inventories(CatalogScope::External, &rows, &rows);
     assert_eq!(old.objects.len(), 3);
@@ -120,7 +120,7 @@ fn copied(old: &[Value]) -> Vec<Value> {
 }
 
 #[test]
-fn service_that_moved_to_a_new_agent_is_taken_back() {
+fn copy_of_a_service_is_deleted_when_it_moves_to_a_new_agent() {
     let old = [agent("web1", &[("api", 81), ("web", 80)])];
     let mut new = copied(&old);
     new.push(agent("web1", &[]));
@@ -141,7 +141,7 @@ fn service_that_moved_to_a_new_agent_is_taken_back() {
 }
 
 #[test]
-fn same_endpoint_under_another_node_name_has_moved_too() {
+fn same_endpoint_on_another_node_counts_as_moved() {
     let old = [agent("web1", &[("web", 80)])];
     let mut moved = agent("host-7", &[("web", 80)]);
     moved["Node"]["Address"] = "address of web1".into();
@@ -162,7 +162,7 @@ fn nothing_is_written_to_a_node_of_a_new_agent() {
 }
 
 #[test]
-fn without_all_earlier_copies_are_left_alone() {
+fn external_scope_leaves_earlier_copies_of_agent_nodes_alone() {
     let old = [agent("web1", &[("api", 81), ("web", 80)])];
     let new = copied(&old);
     let (old, new) = inventories(CatalogScope::External, &old, &new);
@@ -170,7 +170,7 @@ fn without_all_earlier_copies_are_left_alone() {
 }
 
 #[test]
-fn proxies_of_the_old_mesh_stay_behind_with_their_checks() {
+fn proxies_of_the_old_mesh_and_their_checks_are_left_out() {
     let mut row = node(
         "ext",
         &[("web", 80), ("web-proxy", 21000)],
@@ -200,7 +200,7 @@ fn critical(check: &str, output: &str) -> Value {
 }
 
 #[test]
-fn copy_stays_until_the_new_agent_has_a_result() {
+fn copy_stays_until_the_new_agent_has_a_check_result() {
     let old = [agent("web1", &[("web", 80)])];
     for (check, output, stays) in [
         ("c", "", true),
@@ -217,7 +217,7 @@ fn copy_stays_until_the_new_agent_has_a_result() {
 }
 
 #[test]
-fn maintenance_that_the_new_agent_lacks_is_a_failure() {
+fn maintenance_mode_only_on_the_old_agent_is_a_failure() {
     let old = [critical("_service_maintenance:web", "")];
     let failures = |new: &[Value]| inventories(CatalogScope::All, &old, new).0.impossible.len();
     assert_eq!(

@@ -11,7 +11,7 @@ fn only(kind: Kind, row: Value) -> (String, Object) {
 }
 
 #[test]
-fn policy_is_known_by_its_name_and_sent_without_what_the_cluster_computes() {
+fn policy_is_keyed_by_name_and_sent_without_computed_fields() {
     let (name, object) = only(
         Kind::Policies,
         json!({"ID": "3cbd5343-2e0a-547f-f512-c042710bc80b", "Name": "p1", "Rules": "r", "Unknown": 1,
@@ -26,7 +26,7 @@ fn policy_is_known_by_its_name_and_sent_without_what_the_cluster_computes() {
 }
 
 #[test]
-fn built_in_policies_are_no_subject() {
+fn built_in_policies_are_ignored() {
     let built_in =
         json!({"ID": "00000000-0000-0000-0000-000000000001", "Name": "global-management"});
     assert_eq!(inventory(Kind::Policies, &[built_in]), Inventory::default());
@@ -66,7 +66,7 @@ fn token_in_its_last_minute_is_left_out_unless_it_was_copied() {
 }
 
 #[test]
-fn tokens_of_logins_and_legacy_ones_are_named_without_their_secret() {
+fn login_and_legacy_tokens_are_reported_without_their_secret() {
     let rows = [
         json!({"AccessorID": "a1", "SecretID": "s1", "AuthMethod": "jwt"}),
         json!({"AccessorID": "a2", "SecretID": "s2", "Description": "old", "Rules": "key \"\" {}"}),
@@ -79,7 +79,7 @@ fn tokens_of_logins_and_legacy_ones_are_named_without_their_secret() {
 }
 
 #[test]
-fn secret_that_the_new_side_has_otherwise_is_named() {
+fn conflicting_secrets_and_accessors_are_reported() {
     let old = ["same", "moved", "other"].map(|name| token_row(name, name));
     let new = [
         token_row("same", "same"),
@@ -141,14 +141,14 @@ fn entries_are_divided_into_intentions_and_others() {
 }
 
 #[test]
-fn mesh_entry_is_deleted_by_the_name_that_consul_does_not_show() {
+fn mesh_entry_gets_the_name_that_consul_omits() {
     let (name, object) = only(Kind::ConfigEntries, json!({"Kind": "mesh"}));
     // The ID is used as the path for deleting the entry.
     assert_eq!([name, object.id], ["mesh/mesh", "mesh/mesh"]);
 }
 
 #[test]
-fn protocols_are_written_before_what_routes_by_them() {
+fn protocols_are_written_before_the_entries_that_depend_on_them() {
     let kinds = [
         "service-router",
         "service-splitter",
@@ -169,7 +169,7 @@ fn protocols_are_written_before_what_routes_by_them() {
 }
 
 #[test]
-fn queries_are_known_by_name_and_those_of_sessions_left_out() {
+fn queries_are_keyed_by_name_and_session_bound_ones_are_left_out() {
     let rows = [
         json!({"ID": "1", "Name": "near", "Template": {"Type": ""}, "Session": ""}),
         json!({"ID": "2", "Name": "", "Template": {"Type": "name_prefix_match"}}),
@@ -184,7 +184,7 @@ fn queries_are_known_by_name_and_those_of_sessions_left_out() {
 }
 
 #[test]
-fn binding_rules_of_both_sides_meet_although_their_ids_differ() {
+fn binding_rules_are_matched_although_their_ids_differ() {
     let rule = |id: &str, description: &str| {
         json!({"ID": id, "AuthMethod": "jwt", "BindType": "role", "BindName": "r1", "Selector": "a==b",
             "Description": description})

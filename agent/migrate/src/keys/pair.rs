@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn value_and_flags_count_and_locks_do_not() {
+    fn values_and_flags_are_compared_but_locks_are_not() {
         let flagged = Pair {
             flags: 7,
             ..pair("flagged", "1")

@@ -116,7 +116,7 @@ async fn key_of_a_failed_update_is_deleted_when_the_old_side_deletes_it() {
 }
 
 #[tokio::test]
-async fn page_that_a_proxy_does_not_find_is_no_empty_store() {
+async fn not_found_from_a_proxy_is_not_treated_as_an_empty_store() {
     let server = ScriptedServer::start(&[(404, "no such page")]).await;
     let client = Client::new(&server.address).expect("an address");
     let old = ReadOnly::new(client, Side::Old, Arc::new(SeededRandom::new(1)));
