@@ -286,7 +286,8 @@ pub(crate) fn prune_tokens(
             continue;
         }
         let token = new.objects.entry(accessor.to_owned()).or_default();
-        (token.id, token.is_maintained) = (accessor.to_owned(), true);
+        token.id = accessor.to_owned();
+        token.is_maintained = true;
     }
 }
 
@@ -318,7 +319,7 @@ fn config_entry(inventory: &mut Inventory, wanted: Kind, mut row: Value) {
     if is_intention != (wanted == Kind::Intentions) || kind == BOUND_GATEWAY {
         return;
     }
-    if let Some(Value::Array(sources)) = row.get_mut("Sources").filter(|_| is_intention) {
+    if is_intention && let Some(Value::Array(sources)) = row.get_mut("Sources") {
         let sources = sources.iter_mut().filter_map(Value::as_object_mut);
         sources.for_each(|fields| drop(fields.remove("Precedence")));
     }
@@ -345,13 +346,13 @@ fn config_entry(inventory: &mut Inventory, wanted: Kind, mut row: Value) {
 /// Converts legacy intentions to config entries, as Consul 1.9 and later do.
 pub(crate) fn intentions_as_entries(intentions: &[Value]) -> Vec<Value> {
     let mut by_destination: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
-    for one in intentions {
-        let sources = by_destination.entry(text(one, "DestinationName"));
+    for intention in intentions {
+        let sources = by_destination.entry(text(intention, "DestinationName"));
         sources.or_default().push(json!({
-            "Name": one["SourceName"], "Namespace": one["SourceNS"], "Type": one["SourceType"],
-            "Action": one["Action"], "Description": one["Description"],
-            "LegacyID": one["ID"], "LegacyMeta": one["Meta"],
-            "LegacyCreateTime": one["CreatedAt"], "LegacyUpdateTime": one["UpdatedAt"],
+        "Name": intention["SourceName"], "Namespace": intention["SourceNS"], "Type": intention["SourceType"],
+        "Action": intention["Action"], "Description": intention["Description"],
+        "LegacyID": intention["ID"], "LegacyMeta": intention["Meta"],
+        "LegacyCreateTime": intention["CreatedAt"], "LegacyUpdateTime": intention["UpdatedAt"],
         }));
     }
     let entry = |(name, sources)| json!({"Kind": INTENTIONS, "Name": name, "Sources": sources});
@@ -410,7 +411,7 @@ fn query(inventory: &mut Inventory, mut row: Value) {
         .flatten();
     if targets
         .chain([service])
-        .any(|one| !text(one, "Peer").is_empty())
+        .any(|target| !text(target, "Peer").is_empty())
     {
         return inventory.fail(name, "it names a peer, and peerings are not copied");
     }

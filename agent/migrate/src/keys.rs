@@ -25,10 +25,10 @@ const PIECE_BYTES_MAX: usize = 8 << 20;
 const PIECES_AT_ONCE: usize = 4;
 /// Number of transactions of a piece that are sent concurrently.
 const BATCHES_AT_ONCE: usize = 4;
-/// How many small requests are sent at once.
-const LOOKS_AT_ONCE: usize = 16;
-/// How often a key is read whose sessions end before they can be looked up.
-const SESSION_LOOKS_MAX: usize = 5;
+/// Number of small requests that are sent concurrently.
+const SMALL_REQUESTS_AT_ONCE: usize = 16;
+/// Maximum number of attempts to look up the session of a key, whose sessions may end before each lookup.
+const SESSION_LOOKUPS_MAX: usize = 5;
 /// The mark (content hash) that stands for a key without a copy.
 const NOT_COPIED: u64 = 0;
 
@@ -146,7 +146,9 @@ impl Keys<'_> {
         drop(visits);
 
         self.count_surplus(&mut tally, &plan.new, &plan.old);
-        (plan.open, plan.done, plan.marks) = (open, done, marks);
+        plan.open = open;
+        plan.done = done;
+        plan.marks = marks;
         Ok((tally, plan))
     }
 
@@ -272,7 +274,7 @@ impl Keys<'_> {
         };
         let mut indexes = stream::iter(pieces)
             .map(index)
-            .buffer_unordered(LOOKS_AT_ONCE);
+            .buffer_unordered(SMALL_REQUESTS_AT_ONCE);
         let mut changed = Vec::new();
         while let Some(looked) = indexes.next().await {
             let (piece, index) = looked?;
@@ -409,7 +411,7 @@ impl Keys<'_> {
         let mut lasting = Vec::new();
         let mut ephemeral = Vec::new();
         'pairs: for mut pair in pairs {
-            for _ in 0..SESSION_LOOKS_MAX {
+            for _ in 0..SESSION_LOOKUPS_MAX {
                 let ends = match &pair.session {
                     Some(session) => sessions::deletes_keys(self.old, session).await,
                     None => Ok(Some(false)),
@@ -506,7 +508,7 @@ impl Keys<'_> {
         let mut tally = Tally::default();
         let deleted = stream::iter(gone)
             .map(|key| async move { (key, self.delete_one(key, copied.get(key)).await) });
-        let mut deleted = deleted.buffer_unordered(LOOKS_AT_ONCE);
+        let mut deleted = deleted.buffer_unordered(SMALL_REQUESTS_AT_ONCE);
         while let Some((key, result)) = deleted.next().await {
             match result? {
                 Ok(true) => tally.deleted.push(key),

@@ -236,11 +236,9 @@ impl Objects<'_> {
         } else if self.prunes {
             for (name, object) in &mut new.objects {
                 // Keep objects that this agent rejects: they were never migrated, so their absence is not a deletion.
-                object.is_maintained = old
-                    .left_out
-                    .iter()
-                    .all(|one| one.name != *name && Some(&one.name) != object.parent.as_ref())
-                    && (self.validate)(self.kind, &object.value).is_none();
+                object.is_maintained = old.left_out.iter().all(|omission| {
+                    omission.name != *name && Some(&omission.name) != object.parent.as_ref()
+                }) && (self.validate)(self.kind, &object.value).is_none();
             }
         }
         Ok((old, new))
@@ -313,7 +311,11 @@ impl Objects<'_> {
 
 /// Counts a write, unless its object counts as failed.
 fn add(tally: &mut Tally, write: &Write<'_>, old: &Inventory) {
-    if old.impossible.iter().any(|one| one.name == write.name) {
+    if old
+        .impossible
+        .iter()
+        .any(|omission| omission.name == write.name)
+    {
         return;
     }
     let names = match write.action {
@@ -352,7 +354,7 @@ fn summarize(
     let is_of_old = |(name, _): &&(String, Refusal)| old.objects.contains_key(name);
     let in_part = old.impossible.iter();
     let in_part = in_part
-        .filter(|one| old.objects.contains_key(&one.name))
+        .filter(|omission| old.objects.contains_key(&omission.name))
         .count();
     let others = refused.iter().filter(is_of_old).count() + comparison.diverged.len() + in_part;
     tally.same = (old.objects.len()).saturating_sub(tally.copied() + others);

@@ -52,7 +52,14 @@ pub fn report(phase: Phase, message: &str, tallies: &[(Kind, Tally)]) -> String 
     let omissions = tallies.iter().flat_map(|(kind, tally)| {
         // List failures first, because they matter most to the reader.
         let all = tally.failed.iter().chain(&tally.left_out);
-        all.map(|one| shortened(&format!("{} {}: {}", kind.name(), one.name, one.reason)))
+        all.map(|omission| {
+            shortened(&format!(
+                "{} {}: {}",
+                kind.name(),
+                omission.name,
+                omission.reason
+            ))
+        })
     });
 
     let mut named = Vec::new();

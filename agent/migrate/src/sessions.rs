@@ -22,7 +22,10 @@ pub(crate) async fn deletes_keys(side: &ReadOnly, id: &str) -> Result<Option<boo
 /// The IDs of all sessions.
 pub(crate) async fn list(side: &ReadOnly) -> Result<Vec<String>, Error> {
     let (all, _): (Vec<Value>, u64) = side.json("/v1/session/list").await?;
-    Ok(all.iter().map(|one| text(one, "ID").to_owned()).collect())
+    Ok(all
+        .iter()
+        .map(|session| text(session, "ID").to_owned())
+        .collect())
 }
 
 /// Ends all sessions, and with them all locks.

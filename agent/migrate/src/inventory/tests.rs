@@ -60,7 +60,11 @@ fn token_in_its_last_minute_is_left_out_unless_it_was_copied() {
     ] {
         let (mut old, new) = inventories(Kind::Tokens, &rows, &rows[..1]);
         leave_out_expiring(&mut old, &new, now.parse().unwrap());
-        let names: Vec<_> = old.left_out.iter().map(|one| one.name.as_str()).collect();
+        let names: Vec<_> = old
+            .left_out
+            .iter()
+            .map(|omission| omission.name.as_str())
+            .collect();
         assert_eq!((&names[..], old.objects.len()), (wanted, 3 - wanted.len()));
     }
 }
@@ -73,7 +77,11 @@ fn login_and_legacy_tokens_are_reported_without_their_secret() {
     ];
     let found = inventory(Kind::Tokens, &rows);
     assert_eq!(found.objects.len(), 0);
-    let names: Vec<_> = found.left_out.iter().map(|one| one.name.as_str()).collect();
+    let names: Vec<_> = found
+        .left_out
+        .iter()
+        .map(|omission| omission.name.as_str())
+        .collect();
     assert_eq!(names, ["a1"]);
     assert_eq!(found.impossible[0].name, "a2 (old)");
 }

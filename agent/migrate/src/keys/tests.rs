@@ -73,7 +73,11 @@ async fn key_that_cannot_be_read_is_named_and_the_others_are_copied() {
     let (tally, requests) = copy(&old, &new).await;
     assert_eq!(tally.created.first, ["a"]);
     assert_eq!(requests[4..], ["PUT /v1/kv/a?flags=0"]);
-    let failed: Vec<_> = tally.failed.iter().map(|one| one.name.as_str()).collect();
+    let failed: Vec<_> = tally
+        .failed
+        .iter()
+        .map(|omission| omission.name.as_str())
+        .collect();
     assert_eq!(failed, ["b\u{1}"]);
 }
 
