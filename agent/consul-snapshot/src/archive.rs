@@ -16,16 +16,16 @@ pub(crate) const META: &str = "meta.json";
 pub(crate) const STATE: &str = "state.bin";
 pub(crate) const SUMS: &str = "SHA256SUMS";
 
-/// Largest state in bytes, without compression. It is converted in memory.
+/// Maximum uncompressed size of the state in bytes. The state is converted in memory.
 pub const STATE_BYTES_MAX: u64 = 1 << 30;
 
-/// Largest of the other two files in bytes.
+/// Maximum size of the metadata file and of the checksum file, in bytes.
 pub(crate) const TEXT_BYTES_MAX: u64 = 1 << 20;
 
 /// Why an archive cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It is truncated, or was changed.
+    /// The archive is truncated or corrupt.
     #[error("the Consul snapshot is truncated or corrupt: {0}")]
     Damaged(String),
     /// The state is too large.
@@ -33,7 +33,7 @@ pub enum Error {
         "the state in the Consul snapshot has {bytes} bytes, but this agent can restore up to {bytes_max}"
     )]
     TooLarge {
-        /// Its size in bytes.
+        /// The size of the state in bytes.
         bytes: u64,
         /// The limit.
         bytes_max: u64,
@@ -46,13 +46,13 @@ impl From<io::Error> for Error {
     }
 }
 
-/// Whether these are the first bytes of a snapshot of Consul. This project's own are not compressed.
+/// Whether these bytes start like a Consul snapshot, which is gzip-compressed. This project's own snapshots are not compressed.
 pub fn is_archive(bytes: &[u8]) -> bool {
     bytes.starts_with(&GZIP)
 }
 
-/// Reads an archive, and passes each record of its state to `each`. The checksums are known at the end: if this fails,
-/// what `each` received is of no use.
+/// Reads an archive, and passes each record of its state to `each`. The checksums are verified last, so after an error the caller
+/// must discard the records that `each` received.
 ///
 /// # Errors
 /// When the archive is truncated, damaged or too large.
@@ -62,13 +62,13 @@ pub(crate) fn read(archive: &[u8], mut each: impl FnMut(Record)) -> Result<About
     })
 }
 
-/// As [`read`], but passes the state as it is.
+/// Like [`read`], but passes the undecoded state to `read_state`.
 pub(crate) fn read_with(
     archive: &[u8],
     bytes_max: u64,
     mut read_state: impl FnMut(&mut dyn Read) -> Result<(), Error>,
 ) -> Result<About, Error> {
-    // The limit also holds for what a damaged header may announce.
+    // Limit the decompressed size too, because a corrupt header may announce any size.
     let unpacked = GzDecoder::new(archive).take(bytes_max + 4 * TEXT_BYTES_MAX);
     let mut files = tar::Archive::new(unpacked);
     let mut about = None;
@@ -98,7 +98,8 @@ pub(crate) fn read_with(
         }
         found.push((name, file.sum()));
     }
-    // The checksum of the compressed data comes last.
+
+    // Read to the end, so that the gzip checksum in the trailer is verified.
     io::copy(&mut files.into_inner(), &mut io::sink())?;
     let sums = sums.ok_or_else(|| missing(SUMS))?;
     for name in [META, STATE] {

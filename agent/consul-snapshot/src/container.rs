@@ -1,5 +1,5 @@
-//! This project's snapshots in Consul's container. `consul snapshot save` verifies the container, and keeps no file
-//! without one.
+//! Wraps this project's snapshots in Consul's container format. `consul snapshot save` verifies the container, and discards a
+//! file that lacks it.
 
 use std::io::{self, Read};
 
@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use crate::archive::{self, Error, META, STATE, SUMS, TEXT_BYTES_MAX, hexadecimal, is_archive};
 use agent_types::archive::About;
 
-/// The `Version` in the metadata. Consul refuses to restore an unknown one before it replaces its state.
+/// The `Version` in the metadata. Consul does not know this version, so it refuses the restore before replacing its state.
 const VERSION: u32 = 1001;
 
 /// Puts the pieces of a snapshot of this project into Consul's container.
@@ -33,6 +33,7 @@ pub fn wrap(about: &About, pieces: &[Bytes]) -> io::Result<Vec<u8>> {
         hexadecimal(&Sha256::digest(&meta)),
         hexadecimal(&state_sum.finalize())
     );
+
     let mut files = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
     let mut add = |name: &str, size: u64, content: &mut dyn Read| {
         let mut header = tar::Header::new_ustar();
@@ -46,7 +47,7 @@ pub fn wrap(about: &About, pieces: &[Bytes]) -> io::Result<Vec<u8>> {
     files.into_inner()?.finish()
 }
 
-/// The snapshot of this project inside of Consul's container. Returns all other files as they are.
+/// Extracts this project's snapshot from Consul's container. Any other input is returned unchanged.
 ///
 /// # Errors
 /// When the container is truncated, damaged or holds more than `bytes_max`.

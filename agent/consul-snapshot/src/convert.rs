@@ -1,7 +1,7 @@
 //! The conversion into this project's state.
 //!
-//! Records arrive in any order. At the end, rows are left out that make no sense without others that are missing: a lock
-//! without its session would be held for ever.
+//! Records arrive in any order. At the end, rows that depend on missing rows are dropped: for example, a lock without its session
+//! would be held forever.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ pub struct Converted {
     pub about: About,
     /// The rows.
     pub rows: ImportedRows,
-    /// What has no place among them.
+    /// The records that could not be converted.
     pub left_out: LeftOut,
 }
 
@@ -52,7 +52,7 @@ pub fn convert(archive: &[u8]) -> Result<Converted, Error> {
 /// As [`convert`], and passes each record to `each` before it is converted.
 ///
 /// # Errors
-/// As for [`convert`]. What `each` received is of no use then, because the checksums are known at the end.
+/// As for [`convert`]. The caller must then discard the records that `each` received, because the checksums are verified last.
 pub fn convert_with(archive: &[u8], mut each: impl FnMut(&Record)) -> Result<Converted, Error> {
     let mut conversion = Conversion::default();
     let about = archive::read(archive, |record| {
@@ -78,11 +78,11 @@ impl From<serde_json::Error> for Refused {
     }
 }
 
-/// What was read so far.
+/// The state of a conversion in progress.
 #[derive(Default)]
 struct Conversion {
     rows: ImportedRows,
-    /// By name in lower case.
+    /// The nodes by lower-case name.
     nodes: BTreeMap<String, NodeInfo>,
     intentions: entries::Intentions,
     authority: authority::Authority,
@@ -137,7 +137,7 @@ impl Conversion {
             record::ACL_ROLE => acl.roles.push(acl::role(into_json(value))?),
             record::ACL_AUTH_METHOD => acl.methods.push(acl::method(into_json(value))?),
             record::ACL_BINDING_RULE => acl.rules.push(acl::binding_rule(into_json(value))?),
-            // They hold nothing that a user has written.
+            // These records contain no user data.
             record::TOMBSTONE
             | record::INDEX
             | record::FREE_VIRTUAL_IP
@@ -157,6 +157,7 @@ impl Conversion {
             acl,
             left_out,
         } = self;
+
         let exists = |node: &str| nodes.contains_key(&node.to_lowercase());
         rows.sessions.retain_mut(|session| {
             let Some(info) = nodes.get(&session.node.to_lowercase()) else {
@@ -168,6 +169,7 @@ impl Conversion {
             catalog::link_checks(session, info);
             true
         });
+
         let sessions: BTreeSet<Uuid> = rows.sessions.iter().map(|session| session.id).collect();
         for entry in &mut rows.keys {
             let meta = entry.meta();
@@ -176,6 +178,7 @@ impl Conversion {
                 *entry = entry.with_meta(KvMeta { session, ..meta });
             }
         }
+
         rows.queries.retain(|query| {
             let session = Uuid::try_parse(&query.session);
             let is_kept =
@@ -186,7 +189,8 @@ impl Conversion {
             }
             is_kept
         });
-        // Consul keeps them for a while after their node is gone.
+
+        // Consul keeps coordinates for a while after their node is gone.
         rows.coordinates.retain(|row| exists(&row.node));
         rows.nodes = std::mem::take(nodes)
             .into_values()
@@ -198,19 +202,19 @@ impl Conversion {
     }
 }
 
-/// Why records of a type have no place here.
+/// Why records of an unsupported type are left out.
 fn without_place(kind: u8) -> &'static str {
     match kind {
         record::SYSTEM_METADATA | record::FEDERATION_STATE => INTERNAL,
         record::LEGACY_ACL => acl::LEGACY,
         record::PEERING | record::PEERING_TRUST_BUNDLE | record::PEERING_SECRET => PEERING,
         record::RESOURCE => "Consul's v2 catalog resources are not supported",
-        // Consul refuses the whole snapshot then. But each record says where it ends, so the others can be restored.
+        // Consul rejects a snapshot with an unknown type. But records are self-delimiting, so the others can still be restored.
         _ => "this version does not support the type",
     }
 }
 
-/// What an object of Consul is called: its name, or else its id.
+/// The display name of a Consul object: its name, or else its ID.
 fn name_of(value: &Value) -> String {
     let names = ["Name", "Node", "Key", "ID", "AccessorID"].map(|field| text_field(value, field));
     let name = names.into_iter().find(|name| !name.is_empty());

@@ -1,20 +1,20 @@
-//! What a conversion could not take over.
+//! The records that a conversion had to leave out.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Most names that are listed for one reason.
+/// Maximum number of names that are listed for one reason.
 const NAMES_MAX: usize = 5;
 
-/// Longest name in characters.
+/// Maximum length of a name in characters.
 const NAME_CHARS_MAX: usize = 200;
 
-/// Number of items from which further unknown fields share one item for each type.
+/// Once there are this many items, further unknown fields are grouped into one item per type.
 const ITEMS_MAX: usize = 200;
 
-/// Records that were not taken over, by type and reason.
+/// Records that were left out, by type and reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeftOut(BTreeMap<(String, String), (usize, Vec<String>)>);
 
@@ -29,7 +29,7 @@ pub struct LeftOutItem {
     pub count: usize,
     /// The reason.
     pub reason: String,
-    /// The first ones by name; empty if they have no names.
+    /// The names of the first few records; empty if they have no names.
     pub names: Vec<String>,
 }
 
@@ -74,7 +74,7 @@ impl LeftOut {
 pub(crate) const INTERNAL: &str = "only Consul's servers use it";
 
 impl LeftOutItem {
-    /// Whether a user may miss these records.
+    /// Whether these records contain user data, so that leaving them out is a loss.
     pub fn is_loss(&self) -> bool {
         self.reason != INTERNAL
     }

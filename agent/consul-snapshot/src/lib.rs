@@ -1,7 +1,7 @@
 //! Reads the snapshots that Consul 1.x and 2.x write, and converts them into this project's state. Pure.
 //!
-//! An archive is decoded record by record. [`convert()`] collects the rows of this project's state, and what has no place
-//! in it.
+//! An archive is decoded record by record. [`convert()`] collects the rows of this project's state, and reports the records that
+//! cannot be converted.
 
 mod archive;
 mod container;

@@ -1,10 +1,10 @@
 //! The memory that a server needs for a restore.
 
-/// Environment variable in which the operator tells the Job of a restore the servers' memory limit, in bytes. Not a flag,
-/// which older agents would refuse.
+/// Environment variable in which the operator passes the servers' memory limit to a restore Job, in bytes. It is not a flag,
+/// because older agents would reject an unknown flag.
 pub const SERVER_MEMORY_VARIABLE: &str = "AGENT_SERVER_MEMORY_BYTES";
 
-/// The memory as a multiple of the snapshot's size. Data that compresses well needs more.
+/// The required memory as a multiple of the snapshot's size. Data that compresses well needs more.
 const FACTOR: u64 = 5;
 
 /// Why the servers of a ConsulCluster with this memory limit cannot restore a snapshot of this size, and the remedy.

@@ -8,7 +8,7 @@ use rmpv::Value;
 use crate::archive::Error;
 use crate::value;
 
-/// Largest record in bytes: the largest row that this project's snapshots can have.
+/// Maximum size of a record in bytes, which is the size limit of a row in this project's snapshots.
 const RECORD_BYTES_MAX: u64 = 64 << 20;
 
 pub(crate) const REGISTER: u8 = 0;
@@ -79,19 +79,19 @@ const NAMES: [(u8, &str); 30] = [
 /// A record of the state.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
-    /// Consul's number of its type.
+    /// Consul's number for the record's type.
     pub(crate) kind: u8,
     pub(crate) value: Value,
     size: usize,
 }
 
 impl Record {
-    /// Consul's name of its type.
+    /// Consul's name for the record's type.
     pub fn type_name(&self) -> Cow<'static, str> {
         type_name(self.kind)
     }
 
-    /// Its size in bytes. As in Consul, that of the first one includes the header of the state.
+    /// The record's size in bytes. As in Consul, the size of the first record includes the header of the state.
     pub fn size(&self) -> usize {
         self.size
     }

@@ -1,4 +1,4 @@
-//! Conversions of snapshots of a real Consul, and of ones that are built here.
+//! Tests that convert snapshots from a real Consul, and synthetic ones.
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -61,6 +61,7 @@ fn keys_are_converted_with_flags_indexes_and_locks() {
     assert!(key(&rows, "app/config/empty").value().is_empty());
     assert_eq!(key(&rows, "app/grüße").value(), "schön".as_bytes());
     assert_eq!(key(&rows, "app/large").value().len(), 70_000);
+
     let named = |name: &str| {
         let mut sessions = rows.sessions.iter();
         sessions.find(|session| session.name == name).expect("it")
@@ -74,6 +75,7 @@ fn keys_are_converted_with_flags_indexes_and_locks() {
     assert_eq!(session.node_checks, ["serfHealth"]);
     let lock = key(&rows, "locks/leader").meta();
     assert_eq!((lock.session, lock.lock_index), (Some(session.id), 1));
+
     let session = named("external");
     assert_eq!(session.behavior, Behavior::Delete);
     assert!(session.node_checks.is_empty());
@@ -94,6 +96,7 @@ fn the_catalog_is_converted() {
     assert_eq!(info.node.tagged_addresses["wan"], "203.0.113.7");
     assert_eq!(info.node.meta["external-node"], "true");
     assert_eq!(info.node.datacenter, "dc1");
+
     let db = service(info, "db1");
     assert_eq!((db.service.as_str(), db.port), ("db", 5432));
     assert_eq!(*db.tags, ["primary", "v1"]);
@@ -102,6 +105,7 @@ fn the_catalog_is_converted() {
     assert!(db.enable_tag_override);
     assert_eq!(db.locality().expect("a locality").zone, "eu-1");
     assert_eq!(db.mesh_target(), None);
+
     let proxy = service(info, "db1-proxy");
     assert_eq!(proxy.kind, "connect-proxy");
     assert_eq!(proxy.mesh_target().as_deref(), Some("db"));
@@ -116,8 +120,10 @@ fn the_catalog_is_converted() {
             }],
         })
     );
+
     let native = service(info, "native1");
     assert_eq!(native.mesh_target().as_deref(), Some("native"));
+
     let check = |id: &str| {
         let mut checks = info.checks.iter();
         checks.find(|check| check.check_id == id).expect("a check")
@@ -134,6 +140,7 @@ fn the_catalog_is_converted() {
     );
     assert_eq!(check("ping").status, CheckStatus::Warning);
     assert_eq!(check("ping").definition, "");
+
     let mut coordinates = rows.coordinates.iter();
     let place = coordinates.find(|row| row.node == "external-db");
     assert_eq!(place.expect("a coordinate").place.vec[7], 0.8);
@@ -159,6 +166,7 @@ fn queries_and_autopilot_are_converted() {
     assert_eq!(service.failover.datacenters, ["dc2"]);
     assert_eq!(service.ignore_check_ids, ["ping"]);
     assert_eq!(named("geo-").template.kind, "name_prefix_match");
+
     let autopilot = rows.autopilot.expect("a configuration");
     assert!(!autopilot.cleanup_dead_servers);
     assert_eq!(autopilot.last_contact_threshold.as_millis(), 500);
@@ -279,6 +287,7 @@ fn acls_are_converted_with_ids_and_secrets() {
     let accessor = "bbbbbbbb-0000-4000-8000-000000000001";
     assert_eq!(reader.accessor.to_string(), accessor);
     assert_eq!(reader.description, "a reader");
+
     let policy = acl.policies.first().expect("a policy");
     assert_eq!((acl.policies.len(), &*policy.name), (1, "reads-keys"));
     assert_eq!(policy.rules, "key_prefix \"\" { policy = \"read\" }");
@@ -287,10 +296,12 @@ fn acls_are_converted_with_ids_and_secrets() {
     assert_eq!(reader.roles, [role.id]);
     assert_eq!(role.grants.node_identities[0].node_name, "n1");
     assert_eq!(role.grants.service_identities[0].datacenters, ["dc1"]);
+
     let expiring = token("bbbbbbbb-0000-4000-8000-000000000004");
     let life = expiring.expires_ms.expect("an end") - expiring.created_ms;
     assert_eq!(life, 23 * 3_600_000);
     assert!(expiring.local);
+
     let method = acl.methods.first().expect("an auth method");
     assert_eq!((&*method.kind, &*method.token_locality), ("jwt", "global"));
     assert_eq!(method.max_ttl_ms, 3_600_000);
@@ -367,7 +378,7 @@ fn records_have_consuls_names_and_sizes() {
         *size = (size.0 + 1, size.1 + record.size());
     };
     let about = convert_with(WITH_ACLS, each).expect("readable").about;
-    // What `consul snapshot inspect -format=json` says.
+    // The expected values are from `consul snapshot inspect -format=json`.
     assert_eq!(sizes["KVS"], (7, 70_658));
     assert_eq!(sizes["ConfigEntry"], (18, 11_950));
     assert_eq!(sizes["Index"], (43, 1357));
@@ -380,8 +391,9 @@ fn truncated_and_changed_archives_are_refused() {
     for len in (0..WITHOUT_ACLS.len()).step_by(13) {
         assert!(convert(&WITHOUT_ACLS[..len]).is_err(), "cut at {len}");
     }
+
     let about = convert(WITHOUT_ACLS).expect("readable").about;
-    // The header of the compressed file has its time, which does not matter.
+    // Skip the gzip header, whose timestamp is not covered by a checksum.
     let bits = (10 * 8..WITHOUT_ACLS.len() * 8).step_by(61);
     let all = bits.len();
     let mut refused = 0;
@@ -390,7 +402,7 @@ fn truncated_and_changed_archives_are_refused() {
         damaged[bit / 8] ^= 1 << (bit % 8);
         match convert(&damaged) {
             Err(_) => refused += 1,
-            // A padding bit: the checksums are right.
+            // The flipped bit was padding, so the checksums still match.
             Ok(same) => assert_eq!(same.about, about),
         }
     }

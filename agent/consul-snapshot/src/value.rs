@@ -1,5 +1,5 @@
-//! MessagePack values as Consul writes them: texts and bytes look the same, and times are bytes in Go's own format. The
-//! times of MessagePack itself are understood too, as its later versions write them.
+//! MessagePack values as Consul writes them: strings and bytes share one type, and times are bytes in Go's binary format.
+//! MessagePack's own timestamps, which later Consul versions write, are supported too.
 
 use std::io::{self, Read};
 
@@ -13,11 +13,11 @@ const ZERO_TIME_SECONDS: i64 = 62_135_596_800;
 /// Type of the extension for times.
 const TIMESTAMP: i8 = -1;
 
-/// Most reads for a value with all that is in it. Each value takes at least one, and some forty bytes of memory, even if it
-/// is a single byte in the snapshot.
+/// Maximum number of reads for one value, including its nested values. This bounds memory: each value takes at least one read and
+/// about 40 bytes, even if it is a single byte in the snapshot.
 const READS_MAX: u32 = 4 << 20;
 
-/// Reads a value. Values may be nested some eighty times.
+/// Reads a value. Values may be nested about 80 levels deep.
 pub(crate) fn decode(bytes: &mut impl Read) -> Result<Value, rmpv::decode::Error> {
     decode_within(bytes, READS_MAX)
 }
@@ -82,7 +82,7 @@ pub(crate) fn into_json(value: Value) -> Json {
             Some(number) => number.into(),
             None => number.as_i64().into(),
         },
-        // Through its text, because 33.3 would become 33.29999923706055.
+        // Convert via a string, because a direct conversion would turn 33.3 into 33.29999923706055.
         Value::F32(number) => number_json(number.to_string().parse().unwrap_or_default()),
         Value::F64(number) => number_json(number),
         Value::String(text) => text_json(text.into_bytes()),
@@ -99,7 +99,7 @@ pub(crate) fn into_json(value: Value) -> Json {
     }
 }
 
-/// A number that clients sent as JSON. Go reads whole ones as floating point, too.
+/// Converts a number that a client sent as JSON. Go decodes integers as floats too, so whole numbers become integers again.
 fn number_json(number: f64) -> Json {
     if number.fract() == 0.0 && number.abs() < 9e15 {
         (number as i64).into()
@@ -126,7 +126,7 @@ fn time_json(time: Timestamp) -> Json {
     }
 }
 
-/// A time in one of the three lengths that MessagePack has for it.
+/// Decodes a MessagePack timestamp in any of its three lengths.
 fn extension_time(bytes: &[u8]) -> Option<Timestamp> {
     let (seconds, nanoseconds) = match bytes.len() {
         4 => (i64::from(u32::from_be_bytes(bytes.try_into().ok()?)), 0),
@@ -147,8 +147,8 @@ fn extension_time(bytes: &[u8]) -> Option<Timestamp> {
     Timestamp::new(seconds, nanoseconds).ok()
 }
 
-/// A time in Go's binary format: a version, seconds since year 1, nanoseconds and the time zone. No text begins like that,
-/// because the highest bytes of the seconds are 0.
+/// Decodes a time in Go's binary format: a version, seconds since year 1, nanoseconds and the time zone. Text cannot be mistaken
+/// for a time, because the highest bytes of the seconds are 0.
 fn time(bytes: &[u8]) -> Option<Timestamp> {
     let (version, rest) = bytes.split_first()?;
     let (seconds, rest) = rest.split_first_chunk()?;

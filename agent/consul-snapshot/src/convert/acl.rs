@@ -147,7 +147,7 @@ pub(super) fn token(fields: Value) -> Result<AclToken, Refused> {
     })
 }
 
-/// Converts a policy; `None` for a built-in one, which is here already.
+/// Converts a policy. Returns `None` for a built-in policy, which every cluster already has.
 pub(super) fn policy(fields: Value) -> Result<Option<AclPolicy>, Refused> {
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "PascalCase")]
@@ -211,7 +211,7 @@ pub(super) fn method(fields: Value) -> Result<AclMethod, Refused> {
         kind: String,
         display_name: String,
         description: String,
-        /// In nanoseconds.
+        /// The maximum token lifetime in nanoseconds.
         #[serde(rename = "MaxTokenTTL")]
         max_ttl: u64,
         token_locality: String,
@@ -273,10 +273,10 @@ pub(super) fn binding_rule(fields: Value) -> Result<AclBindingRule, Refused> {
     })
 }
 
-/// The ACL tables; `None` if nobody has used them. Each Consul with ACLs enabled has an anonymous token, and nobody could
-/// manage a cluster that has only this one.
+/// Returns the ACL tables, or `None` if they have no token other than the anonymous one. Every Consul with ACLs enabled has that
+/// token, and a cluster with no other token could not be managed.
 pub(super) fn used(mut acl: ImportedAcl) -> Option<ImportedAcl> {
-    // Consul accepts the name of an auth method in any letter case, and the state links by its stored spelling.
+    // Consul matches auth method names case-insensitively, but our state links them by the exact stored name.
     let of_rules = acl.rules.iter_mut().map(|rule| &mut rule.auth_method);
     for name in of_rules.chain(acl.tokens.iter_mut().map(|token| &mut token.auth_method)) {
         if let Some(method) = acl
@@ -287,6 +287,7 @@ pub(super) fn used(mut acl: ImportedAcl) -> Option<ImportedAcl> {
             name.clone_from(&method.name);
         }
     }
+
     let mut tokens = acl.tokens.iter();
     let is_used = tokens.any(|token| token.accessor != ANONYMOUS_ACCESSOR);
     is_used.then_some(acl)

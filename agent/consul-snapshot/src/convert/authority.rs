@@ -11,7 +11,7 @@ use crate::left_out::LeftOut;
 use crate::record::{CA_CONFIG, type_name};
 use agent_state::{CaConfig, CaRoot};
 
-/// What was read of the authority.
+/// The CA records that have been read so far.
 #[derive(Default)]
 pub(super) struct Authority {
     config: Option<CaConfig>,
@@ -101,7 +101,8 @@ impl Authority {
         Ok(())
     }
 
-    /// The rows, newest root first, if the snapshot has the active root's key. Only then can certificates be issued.
+    /// The CA's configuration and roots, newest root first. Returns `None` unless the snapshot has the active root's key, which
+    /// is needed to issue certificates.
     pub(super) fn into_rows(mut self, left_out: &mut LeftOut) -> Option<(CaConfig, Vec<CaRoot>)> {
         let config = self.config?;
         let active = self.roots.iter_mut().find(|root| root.active)?;

@@ -62,7 +62,7 @@ fn node(mut fields: Json) -> Result<Node, serde_json::Error> {
     if !meta.is_null() {
         set(&mut fields, "Meta", meta);
     }
-    // External nodes may have an id of another form, or none.
+    // External nodes may have an ID that is not a UUID, or no ID.
     if Uuid::try_parse(text(&fields, "ID")).is_err() {
         remove(&mut fields, "ID");
     }
@@ -124,7 +124,7 @@ fn check(mut fields: Json) -> Result<Check, serde_json::Error> {
     })
 }
 
-/// The node without the checks of services that could not be converted.
+/// Removes the checks of services that could not be converted from a node.
 pub(super) fn without_lost_checks(mut info: NodeInfo) -> NodeInfo {
     let ids = info.services.iter().map(|service| service.id.as_str());
     let ids = spellings(ids);
@@ -138,7 +138,7 @@ pub(super) fn without_lost_checks(mut info: NodeInfo) -> NodeInfo {
     info
 }
 
-/// Makes a session name its checks as its node spells them.
+/// Rewrites the check IDs in a session to the letter case in which its node stores them.
 pub(super) fn link_checks(session: &mut Session, info: &NodeInfo) {
     let stored = spellings(info.checks.iter().map(|check| check.check_id.as_str()));
     let of_services = session.service_checks.iter_mut().flatten();
@@ -152,7 +152,7 @@ pub(super) fn link_checks(session: &mut Session, info: &NodeInfo) {
     }
 }
 
-/// IDs by their lower case. Consul's catalog links rows in any letter case, and this one by their exact IDs.
+/// Maps lower-case IDs to the stored IDs. Consul's catalog links rows case-insensitively, but ours needs the exact IDs.
 fn spellings<'a>(ids: impl Iterator<Item = &'a str>) -> BTreeMap<String, String> {
     ids.map(|id| (id.to_lowercase(), id.to_owned())).collect()
 }
@@ -192,7 +192,7 @@ pub(super) fn virtual_ip(value: Value) -> Result<VirtualIp, Refused> {
         .ok_or_else(|| Refused(UNREADABLE, name.to_owned()))
 }
 
-/// The number in an IPv4 address, which Go also writes in IPv6 form.
+/// The numeric value of an IPv4 address, which Go may also write in IPv4-mapped IPv6 form.
 fn offset(address: &[u8]) -> Option<u32> {
     if let Ok(bytes) = <[u8; 4]>::try_from(address) {
         return Some(u32::from_be_bytes(bytes));

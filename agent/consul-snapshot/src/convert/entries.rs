@@ -1,4 +1,4 @@
-//! Config entries, and intentions of the time before Consul 1.9, which had a table of their own.
+//! Config entries, and the intentions of Consul before 1.9, which had their own table.
 
 use std::collections::BTreeMap;
 
@@ -53,8 +53,8 @@ fn name_of(fields: &Json) -> String {
     format!("{}/{}", text(fields, "Kind"), text(fields, "Name"))
 }
 
-/// An entry is stored as bytes with two values: its kind, and the request that wrote it. The entry in the request may be
-/// bytes with a value again.
+/// Decodes a stored entry: a byte string with two values, the kind and the request that wrote the entry. The entry in the request
+/// may itself be an encoded byte string.
 fn unpack(value: Value) -> Option<Json> {
     let bytes = into_bytes(value)?;
     let mut rest = bytes.as_slice();
@@ -69,7 +69,7 @@ fn unpack(value: Value) -> Option<Json> {
     };
     let mut fields = into_json(entry);
     set(&mut fields, "Kind", kind);
-    // What Consul's leader makes of gateways and routes.
+    // Consul's leader computes the status of gateways and routes.
     remove(&mut fields, "Status");
     fields.is_object().then_some(fields)
 }
@@ -97,7 +97,7 @@ impl Intentions {
         self.0.entry(destination).or_default().push(intention);
     }
 
-    /// Turns them into config entries, as Consul 1.9 does at its first start.
+    /// Turns the intentions into config entries, as Consul 1.9 does at its first start.
     pub(super) fn add_to(self, entries: &mut Vec<ConfigEntry>, left_out: &mut LeftOut) {
         for (destination, old) in self.0 {
             let is_same = |entry: &ConfigEntry| {

@@ -8,10 +8,10 @@ use serde_json::{Map, Value};
 /// Whether Go writes this value for a field that is not set.
 pub(super) use agent_state::entries::central_config::is_empty as is_unset;
 
-/// Fields whose content belongs to users, so that an empty value has a meaning.
+/// Fields with user-defined content, in which an empty value is significant.
 const FREE: [&str; 3] = ["Arguments", "Config", "Meta"];
 
-/// A row with the fields of an object, and those of `default` that it lacks: older versions of Consul write fewer fields.
+/// Deserializes a row from an object, taking missing fields from `default`. Older versions of Consul write fewer fields.
 pub(super) fn row<T: Serialize + DeserializeOwned>(
     default: &T,
     fields: Value,
@@ -58,7 +58,7 @@ pub(super) fn text<'a>(object: &'a Value, name: &str) -> &'a str {
     value.unwrap_or_default()
 }
 
-/// A number of an object; 0 if there is none.
+/// A numeric field of an object; 0 if there is none.
 pub(super) fn number(object: &Value, name: &str) -> u64 {
     let value = object.get(name).and_then(Value::as_u64);
     value.unwrap_or_default()
@@ -84,7 +84,7 @@ pub(super) fn without_unset(value: Value) -> Value {
     }
 }
 
-/// Milliseconds since the Unix epoch; `None` for no time, or one before.
+/// Milliseconds since the Unix epoch; `None` if the time is missing or before the epoch.
 pub(super) fn unix_ms(time: Option<Timestamp>) -> Option<u64> {
     u64::try_from(time?.as_millisecond()).ok()
 }

@@ -10,7 +10,7 @@ use super::{Refused, UNREADABLE};
 use crate::value::into_bytes;
 use agent_state::{KvEntry, KvMeta, Session};
 
-/// Converts an entry of the KV store. Its value is any bytes.
+/// Converts an entry of the KV store. Its value may be arbitrary bytes.
 pub(super) fn entry(value: Value) -> Result<KvEntry, Refused> {
     let Value::Map(fields) = value else {
         return Err(Refused(UNREADABLE, String::new()));

@@ -9,10 +9,10 @@ use super::fields::{is_unset, without_unset};
 use crate::record;
 use crate::value::into_json;
 
-/// The fields of an object that are converted, or that hold nothing that a user has written.
+/// The known fields of an object: those that are converted, and those that contain no user data.
 ///
-/// First come the names of the fields whose content needs no inspection, separated by spaces. Then come the fields with
-/// an object or a list of objects, where `*` matches any name.
+/// The first element lists the fields whose content needs no inspection, separated by spaces. The second lists the fields
+/// that contain an object or a list of objects, where `*` matches any name.
 struct Known(&'static str, &'static [(&'static str, Known)]);
 
 const REGISTER: Known = Known(
