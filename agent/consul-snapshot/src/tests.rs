@@ -41,7 +41,7 @@ fn parse(text: &str) -> Json {
 }
 
 #[test]
-fn the_metadata_is_consuls() {
+fn metadata_of_the_snapshot_is_read() {
     let about = convert(WITH_ACLS).expect("readable").about;
     assert_eq!(about.id, "2-74-1798069023174");
     assert_eq!((about.index, about.term), (74, 2));
@@ -315,7 +315,7 @@ fn acls_are_converted_with_ids_and_secrets() {
 }
 
 #[test]
-fn the_certificate_authority_comes_with_its_key() {
+fn ca_is_converted_with_its_private_key() {
     let (config, roots) = rows(WITH_ACLS).ca.expect("an authority");
     assert_eq!(config.provider, "consul");
     assert_eq!(parse(&config.config)["LeafCertTTL"], "72h");
@@ -329,7 +329,7 @@ fn the_certificate_authority_comes_with_its_key() {
 }
 
 #[test]
-fn what_has_no_place_is_counted() {
+fn unconverted_records_are_counted() {
     let counts = |archive| {
         let items = convert(archive).expect("readable").left_out.items();
         let counts = items.into_iter().map(|item| (item.kind, item.count));
@@ -512,7 +512,7 @@ fn named_ports_are_kept_and_unknown_fields_are_losses() {
 }
 
 #[test]
-fn a_token_with_a_legacy_type_is_left_out_only_for_rules_of_its_own() {
+fn legacy_token_is_left_out_only_if_it_has_embedded_rules() {
     let management = vec![agent_state::GLOBAL_MANAGEMENT];
     for (kind, rules, wanted) in [
         ("management", "", Some(management)),
@@ -539,7 +539,7 @@ fn a_session_depends_on_the_checks_in_both_fields() {
 }
 
 #[test]
-fn a_check_keeps_its_instance_and_sessions_with_any_status_and_letter_case() {
+fn check_links_ignore_case_and_an_unknown_status_becomes_warning() {
     let check = json!({"CheckID": "Sql", "ServiceID": "db", "Status": "unknown"});
     let converted = convert_records(vec![
         (0, message(json!({"Node": "n", "Service": {"ID": "Db"}}))),
@@ -553,7 +553,7 @@ fn a_check_keeps_its_instance_and_sessions_with_any_status_and_letter_case() {
 }
 
 #[test]
-fn a_lock_ends_with_a_session_whose_node_is_missing() {
+fn lock_is_released_if_its_sessions_node_is_missing() {
     let session = "4ba23497-5cbd-8c79-ba12-337de76e1191";
     let converted = convert_records(vec![
         (
@@ -619,7 +619,7 @@ fn old_intentions_become_config_entries() {
 }
 
 #[test]
-fn an_authority_without_its_key_is_left_out() {
+fn ca_without_its_private_key_is_left_out() {
     let converted = convert_records(vec![
         (
             13,

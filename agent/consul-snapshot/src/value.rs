@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn small_values_are_limited_in_number() {
+    fn number_of_nested_values_is_limited() {
         let list = [&[0xdc, 0, 100][..], &[0xc0; 100]].concat();
         assert!(decode(&mut list.as_slice()).is_ok());
         let refused = decode_within(&mut list.as_slice(), 100).expect_err("too many");
