@@ -243,7 +243,7 @@ fn changes_of_immutable_fields_are_rejected() {
             );
         }
     }
-    // The size may grow, and go back: only the operator sees whether the volumes have grown.
+    // The size may be raised or lowered, because only the operator can tell whether the volumes have grown.
     env.apply("c", changed("storage", storage("1Gi")));
     env.apply("c", changed("storage", storage("3Gi")));
     env.apply(
@@ -271,7 +271,6 @@ fn the_scale_subresource_rejects_an_even_number_of_servers() {
         .expect("five servers are accepted");
 }
 
-/// Nobody can change the id after it was written.
 #[test]
 fn the_cluster_id_cannot_be_changed_or_removed() {
     let env = env_without_operator();

@@ -1,6 +1,6 @@
 //! The chart and the plain manifest with an operator for all namespaces.
 //!
-//! No other test may run beside it. Tests start in the order of their names, so here it waits only for the quick ones of
+//! This test must run alone. Tests start in alphabetical order, so with this module name it only waits for the quick tests of
 //! `admission.rs`.
 
 use std::process::Command;
@@ -11,8 +11,8 @@ use tests::{Options, Resource, TestEnv, kubectl, run_command, wait_for};
 use crate::bad_days::{block, run};
 use crate::chart::{install_manifest, permissions_of};
 
-/// The chart is installed for all namespaces, tested, upgraded and uninstalled. The resource and its cluster remain, and the
-/// operator of the plain manifest takes over, which is then handed over to Helm.
+/// The chart is installed for all namespaces, tested, upgraded and uninstalled, which keeps the resource and its cluster. Then
+/// the operator is installed from the plain manifest, and finally handed over to Helm.
 #[test]
 fn the_chart_installs_upgrades_and_uninstalls() {
     let env = TestEnv::with(
@@ -104,7 +104,7 @@ fn the_chart_installs_upgrades_and_uninstalls() {
     let file = folder.path().join("install.yaml");
     std::fs::write(&file, install_manifest(&env.namespace)).expect("written");
     let file = file.to_str().expect("text");
-    // Either kind of apply works, also over the other one and over itself.
+    // Client-side and server-side apply both work, in any order and repeatedly.
     for kind in ["true", "true", "false", "false", "true"] {
         kubectl(&["apply", &format!("--server-side={kind}"), "-f", file])
             .unwrap_or_else(|message| panic!("--server-side={kind}: {message}"));
@@ -119,7 +119,7 @@ fn the_chart_installs_upgrades_and_uninstalls() {
         &env.namespace,
     ])
     .unwrap_or_else(|message| panic!("{deployment}: {message}"));
-    // Something for the new operator to do.
+    // Give the new operator a change to reconcile.
     env.apply("c", json!({"servers": 1, "clients": 1}));
     env.wait_ready("c");
     assert_eq!(
@@ -131,6 +131,6 @@ fn the_chart_installs_upgrades_and_uninstalls() {
     follow("Switch to Helm");
     env.helm("install", &all_namespaces(""));
     assert_eq!(env.server_uids("c"), uids, "Helm restarts no server");
-    // Its roles belong to no namespace, and the chart of another test would refuse to replace them.
+    // Uninstall, because the roles are cluster-scoped and the chart of another test would refuse to replace them.
     uninstall();
 }

@@ -1,4 +1,4 @@
-//! A restart of the API server. The operator has one of its own, so that the other tests are not disturbed.
+//! A restart of the API server. The operator uses a second API server, so that the other tests are not disturbed.
 
 use std::io::{Read as _, Seek as _};
 use std::process::{Child, Command, Stdio};
@@ -74,7 +74,7 @@ fn the_operator_sees_changes_after_a_restart_of_the_api_server() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, second_kubeconfig(&env)).expect("written");
     let kubeconfig = file.path().to_str().expect("the path is text");
-    // Only a watch can report a new cluster, and a paused one starts no pod.
+    // A new cluster can only be noticed through a watch. It is paused, so that it starts no pod.
     let create = |name| env.apply(name, json!({"paused": true}));
     let wait_seen = |name| env.wait_condition(name, "Ready", "False");
 

@@ -80,7 +80,7 @@ fn a_snapshot_on_a_claim_restores_its_cluster_and_starts_a_new_one() {
 fn jobs_have_the_settings_of_the_spec_and_complete_beside_an_injected_sidecar() {
     let env = TestEnv::new("injected");
     let pods = webhook::inject(&env, |_| {
-        // It runs until its pod is deleted.
+        // The sidecar runs until its pod is deleted.
         let sidecar = webhook::container("proxy", &["-dev"]);
         json!([{"op": "add", "path": "/spec/containers/0", "value": sidecar}])
     });
@@ -128,7 +128,7 @@ fn a_quota_that_refuses_the_job_of_restore_from_is_reported() {
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &spec);
     env.wait_phase_of(Resource::SNAPSHOTS, "now", "Completed");
 
-    // Enough for the operator and the servers of both clusters.
+    // The quota fits the operator and the servers of both clusters, but no Job.
     run(
         &env,
         "kubectl create quota pods --hard=pods=3\nkubectl wait quota/pods --for=jsonpath={.status.used.pods}=2 --timeout=10m",
@@ -185,7 +185,8 @@ fn a_snapshot_on_s3_starts_a_new_cluster() {
             "bucket": "keep", "prefix": "a", "endpoint": format!("http://{endpoint}"), "credentialsSecret": credentials,
         }}})
     };
-    // A failure is reported with the message of the storage. One is enough: each waits for the retries of its Job.
+    // A failure is reported with the storage's error message. Only one failure is tested, because each waits for its Job's
+    // retries.
     env.make(
         Resource::SNAPSHOTS,
         "ConsulSnapshot",

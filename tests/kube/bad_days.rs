@@ -1,5 +1,5 @@
-//! What others do to a cluster: they create its resources again, refuse its pods, restart them, and take nodes away. The
-//! commands are those of the documentation.
+//! Outside interference with a cluster: recreated resources, refused pods, restarts and dead nodes. The tests run the commands
+//! from the documentation.
 
 use std::process::Command;
 
@@ -58,7 +58,7 @@ pub(crate) fn wait_reason(env: &TestEnv, kind: Resource, name: &str, reason: &st
     })
 }
 
-/// What the health check for Argo CD says about an object.
+/// Runs the documented Argo CD health check on an object, and returns its status.
 fn health(object: &Value) -> String {
     fn lua(value: &Value) -> String {
         let table = |entries: Vec<String>| format!("{{{}}}", entries.join(","));
@@ -192,7 +192,7 @@ fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
         env.namespace
     );
     assert!(status.contains(&remedy), "{status}");
-    // If the claim is created again between two of its requests, kubectl waits for the deletion of the new one.
+    // Do not wait: if the claim is recreated between two of kubectl's requests, kubectl would wait for the new claim's deletion.
     run(&env, &format!("{remedy} --wait=false"));
     env.wait_ready("c");
 
@@ -210,7 +210,7 @@ fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
     }
 }
 
-/// A node without its network, until this is dropped.
+/// A node that is disconnected from the network until this guard is dropped.
 pub(crate) struct Disconnected(pub(crate) String);
 
 impl Drop for Disconnected {
@@ -314,7 +314,7 @@ fn two_dead_nodes_of_three_are_named_and_the_survivor_recovers() {
     let [(survivor, _)] = &survivors[..] else {
         panic!("three nodes, with a server on each: {victims:?}");
     };
-    // The harder case: without its followers, a leader still says that it leads.
+    // Make the survivor the leader. That is the harder case, because a leader without followers still reports that it leads.
     let own = env.kube.agent(&env.namespace, survivor, "/v1/agent/self");
     let id = text(&own.expect("an answer")["Config"]["NodeID"]);
     let transfer = format!("/v1/operator/raft/transfer-leader?id={id}");

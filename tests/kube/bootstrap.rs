@@ -47,7 +47,7 @@ fn check_bootstrap(servers: usize) {
         println!("another server led before the bootstrap was over: {events:#?}");
     }
 
-    // The permit is deleted after the bootstrap, and no revision of the template with the flag is left for a rollback.
+    // The permit is deleted after the bootstrap, and no template revision with `-bootstrap` is left for a rollback.
     let permit = Resource::CONFIG_MAPS.one(&env.namespace, "c-bootstrap-permit");
     assert_eq!(
         env.kube
@@ -105,7 +105,7 @@ fn check_status(env: &TestEnv, status: &Value, servers: usize) {
 }
 
 /// The expected Events in the order of the manual: start of the first server, start and join of the others, the check
-/// of the replication, and the restart without the flag.
+/// of the replication, and the restart without `-bootstrap`.
 fn expected_events(servers: usize) -> Vec<Vec<String>> {
     let text =
         |list: &[&str]| -> Vec<String> { list.iter().map(|text| text.to_string()).collect() };

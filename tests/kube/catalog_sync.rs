@@ -102,7 +102,7 @@ impl<'a> Consul<'a> {
     }
 }
 
-/// As [`tests::wait_for`], and prints each step, which shows how far a failed test got.
+/// Like [`tests::wait_for`], but prints each step, to show how far a failed test got.
 #[track_caller]
 fn wait_for<T>(what: &str, condition: impl FnMut() -> Result<T, String>) -> T {
     println!("waiting until {what}");
@@ -113,7 +113,7 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Applies a Service without a selector, which has the name in the catalog, too.
+/// Applies a Service without a selector. By default, it gets the same name in the catalog.
 fn apply_service(env: &TestEnv, name: &str, mut annotations: Value) {
     if annotations["consul.hashicorp.com/service-name"].is_null() {
         annotations["consul.hashicorp.com/service-name"] = json!(name);
@@ -187,7 +187,7 @@ fn wait_field(env: &TestEnv, path: &str, pointer: &str, wanted: Value) {
 fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
     let env = trusted_env("sync");
     let namespace = &env.namespace;
-    // The policy of the sync needs the name in lower case.
+    // Use an upper-case datacenter, because the sync's ACL policy needs the name in lower case.
     let mut spec = json!({"servers": 1, "datacenter": "DC1"});
     spec["catalogSync"] = json!({"toConsul": {}, "toKubernetes": {"serviceType": "ClusterIP"}});
     env.apply("c", spec.clone());
@@ -207,7 +207,7 @@ fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
     let server = text(&env.servers("c")[0]["status"]["podIP"]).to_owned();
     consul.wait_passing(&format!("c-{namespace}"), &[&format!("{server}:8501")]);
 
-    // A pod reaches a service of the catalog by the name of its Service. The operator's pod plays that service.
+    // A pod reaches a service of the catalog by the name of its Service. The operator's pod stands in for that service.
     let address = text(&env.operators()[0]["status"]["podIP"]).to_owned();
     consul.register("db", &address, 8080, "passing");
     let slice = SLICES.one(namespace, "db.consul-ipv4-8080-0");
@@ -303,14 +303,14 @@ fn two_syncs_share_a_cluster_that_runs_elsewhere() {
     };
     store("0d3f3a52-0000-4000-8000-000000000000");
     wait_reason(&env, "east", "TokenRefused");
-    // As `--from-file` stores it.
+    // With a trailing newline, as `--from-file` stores it.
     store(&format!(
         "{}\n",
         secret_value(&env, "c-security", "token").expect("a token")
     ));
     wait_reason(&env, "east", "Synced");
 
-    // Its type changes in place, and a change by hand is reverted.
+    // The Service's type changes in place, and a manual change is reverted.
     consul.register("db", "10.2.0.1", 5432, "passing");
     let db = Resource::SERVICES.one(namespace, "db");
     wait_field(&env, &db, "/spec/externalName", json!("db.service.consul"));
@@ -353,7 +353,7 @@ fn two_syncs_share_a_cluster_that_runs_elsewhere() {
     };
     assert_eq!(nodes(), ["k8s-sync", "west"]);
 
-    // As `kubectl delete -f` does it: the Secret goes first.
+    // Delete the Secret first, as `kubectl delete -f` does.
     env.kube.delete(&secret).expect("deleted");
     env.kube
         .delete(&SYNCS.one(namespace, "east"))

@@ -69,7 +69,7 @@ fn invalid_values_are_rejected() {
     }
 }
 
-/// Its security context constraints refuse pods that choose their user.
+/// OpenShift's security context constraints refuse pods that choose their user.
 #[test]
 fn on_openshift_the_operator_does_not_choose_its_user() {
     for (values, chosen) in [("", 2), ("openshift.enabled=true", 0)] {
@@ -82,7 +82,7 @@ fn on_openshift_the_operator_does_not_choose_its_user() {
     }
 }
 
-/// Kubernetes adds 300 s for each of the two taints that a pod does not tolerate.
+/// By default, Kubernetes tolerates the `not-ready` and `unreachable` taints for 300 s, unless a pod sets its own tolerations.
 #[test]
 fn the_operator_leaves_a_dead_node_quickly_unless_its_values_say_otherwise() {
     for (values, added) in [
@@ -119,7 +119,7 @@ fn the_plain_manifests_match_the_chart() {
     );
 }
 
-/// The archive of a release renders like the folder, with the images of its registry.
+/// The packaged chart renders like the chart directory, but with the images of the given registry.
 #[test]
 fn the_packed_chart_names_the_images_of_its_registry() {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -161,7 +161,7 @@ fn monitors_rules_and_dashboard_are_created_on_request() {
     assert!(text.contains("\"title\": \"ConsulClusters\""), "{text}");
 }
 
-/// Kubernetes' role to which it adds a ClusterRole; none for the operator's own.
+/// The built-in role that a ClusterRole is aggregated to. None for the operator's own role.
 fn aggregated_to(role: &Value) -> Option<&'static str> {
     let labels = &role["metadata"]["labels"];
     let is_added =
@@ -201,7 +201,7 @@ fn the_chart_grants_what_the_operator_asks_for() {
     assert_eq!(granted, rules(&with_sync, None));
 }
 
-/// Several releases in one Kubernetes cluster would own the same roles, as they would own the same definitions.
+/// Like the CRDs, these roles are cluster-scoped, so only one release in a Kubernetes cluster can own them.
 #[test]
 fn roles_for_users_come_with_the_definitions_unless_a_value_says_otherwise() {
     for (values, expected) in [

@@ -1,4 +1,4 @@
-//! The manual's move from a running release of HashiCorp's chart, and its way back, with real Consul servers.
+//! The documented migration from a running release of HashiCorp's chart, and its rollback, with real Consul servers.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -179,7 +179,8 @@ kubectl apply -f "$FILES/application.yaml""#,
     }
 }
 
-/// Writes new keys until it is dropped: through the Service `consul-ui`, and to a pod of Consul, as over an open connection.
+/// Writes new keys until it is dropped, both through the Service `consul-ui` and directly to a Consul pod, as a client with an
+/// open connection would.
 struct Writer {
     acknowledged: Arc<Mutex<Vec<(String, Instant)>>>,
 }
@@ -274,7 +275,7 @@ fn the_move_and_the_way_back_keep_writes_tokens_logins_and_the_mesh_ca() {
         }
     };
 
-    // A service's token can list the members, but cannot save a snapshot. The API must stay open.
+    // A service's token can list the members, but cannot save a snapshot. The refused step must leave the API available.
     let set_token = |token: &str| {
         let patch = json!({"stringData": {"token": token}});
         release.run(&format!(

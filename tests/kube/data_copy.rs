@@ -42,7 +42,7 @@ fn a_new_cluster_starts_with_the_data_of_another_one() {
     assert_eq!(get("/v1/kv/greeting?raw"), "hello");
     assert_eq!(get("/v1/catalog/service/db")[0]["ServicePort"], 5432);
 
-    // Another copy would replace this value, and the cluster would not be Ready before its end.
+    // A second copy would overwrite this value, and the cluster would only be Ready after that copy had finished.
     put("new-server-0", "/v1/kv/greeting", json!("changed"));
     spec["bootstrap"]["from"]["catalog"] = json!("All");
     env.apply("new", spec);

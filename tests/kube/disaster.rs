@@ -1,4 +1,4 @@
-//! The data outlives its cluster and its operator.
+//! Disaster recovery: the data survives the loss of its cluster, and the deletion of the CRDs.
 
 use serde_json::{Value, json};
 use tests::{Kube, Options, Resource, TestEnv, kubectl, source_path, wait_for};
@@ -23,7 +23,7 @@ fn wait_status(env: &TestEnv, schedule: &str, pointer: &str) -> Value {
     })
 }
 
-/// The examples of the manual, from the schedule to the new cluster.
+/// Runs the examples of the manual, from the schedule to the new cluster.
 #[test]
 #[ignore = "make test-all"]
 fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
@@ -108,7 +108,7 @@ fn a_restore_test_of_a_missing_file_fails() {
     let schedule = env
         .kube
         .get(&Resource::SCHEDULES.one(&env.namespace, "yearly"));
-    // As a backup tool brings it back, without its file.
+    // Create a ConsulSnapshot as a backup tool would restore it: with its result, but without its file.
     let result = json!({"phase": "Completed", "file": "lost-12345678.snap"});
     let metadata = json!({
         "name": "lost",
@@ -140,7 +140,7 @@ impl Drop for Reinstall<'_> {
         let (commands, _) = removal
             .and_then(|block| block.split_once("```"))
             .expect("a block");
-        // It fails for a kind that is gone already.
+        // Ignore errors, because the commands fail for a kind that is already deleted.
         run(self.0, &format!("set +e\n{commands}true"));
         let crds = source_path("crds");
         let crds = crds.to_str().expect("text");
@@ -152,7 +152,7 @@ impl Drop for Reinstall<'_> {
     }
 }
 
-/// CRDs with finalizers. That of the cluster comes later in `kubectl delete -k crds`.
+/// The CRDs whose resources have finalizers. `kubectl delete -k crds` deletes the ConsulCluster CRD after them.
 const DELETED: &str = "consulaclpolicies.consulcluster.dev consulacltokens.consulcluster.dev \
     consulconfigentries.consulcluster.dev consulcatalogsyncs.consulcluster.dev";
 

@@ -68,7 +68,7 @@ fn draining_all_nodes_keeps_the_quorum() {
                 "--timeout=300s",
             ];
             let drained = kubectl(&[&["drain", node][..], &flags].concat());
-            // Also after a failure, because other tests need this node.
+            // Uncordon even after a failure, because other tests need this node.
             kubectl(&["uncordon", node]).unwrap_or_else(|error| panic!("{node}: {error}"));
             drained.unwrap_or_else(|error| panic!("{node}: {error}"));
         }
@@ -78,7 +78,7 @@ fn draining_all_nodes_keeps_the_quorum() {
     let attempts = writers.check(&env.kube, &env.namespace, "c-server-0");
     let events = watch.stop();
     let outages = outages(&events, "c");
-    // An overloaded machine also causes elections, during which no pod is ready.
+    // Count only outages with an eviction: an overloaded machine also causes elections, during which no pod is ready.
     let mut times = Vec::new();
     for server in 0..3 {
         let since_eviction = |&(from, to): &(Instant, Instant)| {

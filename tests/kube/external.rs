@@ -1,5 +1,5 @@
-//! What is outside of the Kubernetes cluster: virtual machines, other datacenters, and applications that use the agent
-//! of their node.
+//! Access from outside of the pod network: virtual machines, other datacenters, and applications that use the agent of their
+//! node.
 
 mod admission;
 mod clients;

@@ -59,9 +59,9 @@ fn delete_pod_0_and_its_volume(env: &TestEnv) {
     env.kill_pod("c-server-0");
 }
 
-/// Pod 0 loses its volume in `phase`. If there was a second voter, as in every later phase than `Verifying`, no write is
-/// lost. If another server has a copy, the cluster continues, if need be after a confirmed recovery. Otherwise the operator
-/// must report that manual action is needed. It must never bootstrap a second time.
+/// Pod 0 loses its volume in `phase`. If there was a second voter, as in every phase after `Verifying`, no write is lost. If
+/// another server has a copy, the cluster continues, after a confirmed recovery if necessary. Otherwise the operator must report
+/// that manual action is needed. It must never bootstrap a second time.
 fn first_server_loses_its_volume(phase: &str) {
     let (env, rules, load) = start_bootstrap("volume", phase);
     delete_pod_0_and_its_volume(&env);
@@ -260,7 +260,7 @@ fn manual_changes_of_the_statefulset_are_reverted() {
     rules.finish();
 }
 
-/// Without a check, that is. The image that helps is checked, and then replaces the first server and the others.
+/// The image check is disabled for the missing image. The corrected image is checked, and then rolled out to all servers.
 #[test]
 #[ignore = "make test-all"]
 fn a_missing_image_stops_the_update_at_the_first_server() {

@@ -9,7 +9,7 @@ use crate::bad_days::run;
 fn the_sample_serves_plain_http_and_has_the_address_of_its_node() {
     let env = TestEnv::new("from-chart").without_security();
     let sample = source_path("deploy/samples/from-chart.yaml");
-    // An agent shows its metadata, and not its sinks.
+    // Expose `HOST_IP` as node metadata, because the agent's API shows its metadata but not its telemetry sinks.
     let edit = r#"s/-hcl=/&node_meta { host = "$(HOST_IP)" } /"#;
     run(
         &env,

@@ -1,4 +1,4 @@
-//! A server with a damaged volume or a lost node votes again without a command (safety rule 26).
+//! A server with a damaged volume or a lost node becomes a voter again without manual intervention (safety rule 26).
 
 use serde_json::json;
 use tests::{Invariants, Options, Resource, TestEnv, Writers, testbed, wait_for};
@@ -31,7 +31,7 @@ fn a_server_that_starts_on_a_damaged_volume_rejoins() {
     env.wait_pods_ready("c", 3);
     put(&env, "c-server-0", "before");
 
-    // The image has no other program that can overwrite a file.
+    // Use `snapshot save` to corrupt the file, because the image has no other way to overwrite one.
     run(
         &env,
         "kubectl exec c-server-2 -- consul snapshot save /consul/data/raft/identity.json",

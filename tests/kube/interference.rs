@@ -1,4 +1,4 @@
-//! People and controllers that get in the operator's way. Each test takes a minute or more, mostly waiting.
+//! Users and controllers that interfere with the operator. Each test takes a minute or more, mostly waiting.
 
 use serde_json::{Value, json};
 use tests::{Invariants, Kube, Options, Resource, TestEnv, kubectl, source_path, wait_for};
@@ -87,7 +87,7 @@ fn a_limit_range_and_an_out_of_memory_kill_stop_a_rolling_change_at_one_server()
     let spec = |limit: &str| json!({"servers": 3, "resources": {"limits": {"memory": limit}}, "podMetadata": {"labels": {"limit": limit}}});
     env.apply("c", spec("512Mi"));
     env.wait_ready("c");
-    // More than fits into the lower limit.
+    // Write more data than fits into the lower memory limit.
     for number in 0..40 {
         let path = Kube::agent_path(&env.namespace, "c-server-0", &format!("/v1/kv/{number}"));
         wait_for("a large value is written", || {

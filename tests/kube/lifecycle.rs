@@ -118,8 +118,8 @@ fn volumes_are_deleted_with_the_cluster_if_the_spec_says_so() {
     });
 }
 
-/// Hibernates a cluster of three servers and wakes it. Kubernetes is told to delete the volumes of pods that are removed
-/// by the number of replicas, which must not happen here.
+/// Hibernates a cluster of three servers and wakes it. The retention policy deletes the volumes of scaled-down pods, but a
+/// hibernation must keep them.
 fn hibernate_and_wake(env: &TestEnv) {
     let volumes = || {
         let claims = env.kube.list(Resource::CLAIMS, &env.namespace, "");
@@ -273,7 +273,7 @@ fn clients_join_and_leave_with_the_spec() {
         .as_array()
         .map_or(0, Vec::len);
     wait_for_clients(2 + nodes);
-    // This Service leads applications to the agent on their own node.
+    // This Service routes applications to the agent on their own node.
     let service = Resource::SERVICES.one(&env.namespace, "c-client-agent");
     let spec = env.kube.get(&service).expect("the Service")["spec"].clone();
     assert_eq!(spec["internalTrafficPolicy"], "Local");
@@ -288,7 +288,7 @@ fn clients_join_and_leave_with_the_spec() {
         let found = !host.is_empty() && host.parse::<u32>().is_err();
         found.then_some(()).ok_or_else(|| name.to_owned())
     });
-    // A mistake reaches no agent's file.
+    // A misspelt key must not reach any agent's configuration file.
     let config = json!({"log_levle": "DEBUG"});
     env.apply(
         "c",
@@ -307,7 +307,7 @@ fn clients_join_and_leave_with_the_spec() {
     assert_eq!(files.expect("the ConfigMap")["data"]["agent.json"], "{}");
     let config = json!({"log_level": "DEBUG", "node_meta": {"rack": "r1"}});
     reload_all(&env, &config, 3 + nodes);
-    // With the same configuration, or the agents would have to wait for their files again.
+    // Keep the same configuration, or the agents would have to wait for their files again.
     let mut spec = json!({"servers": 1, "clients": 2, "clientDaemonSet": true, "config": config});
     label_all(&env, &mut spec, nodes);
     spec["clients"] = json!(1);

@@ -6,7 +6,7 @@ use tests::{Resource, TestEnv, wait_for};
 
 const QUOTAS: Resource = Resource::new("api/v1", "resourcequotas");
 
-/// An `updatePolicy` with which a wait for Kubernetes soon becomes a stall.
+/// An `updatePolicy` with a short deadline, so that a wait for Kubernetes soon becomes a stall.
 pub(crate) fn short_deadline() -> Value {
     json!({"progressDeadlineSeconds": 10})
 }

@@ -210,7 +210,7 @@ echo '  nodeSelector: {{kubernetes.io/hostname: {}}}' >>deploy/samples/node-agen
         &env,
         "kubectl wait consulcatalogsync/synced --for=delete --timeout=10m",
     );
-    // Its roles belong to no namespace, and the chart of another test would refuse to replace them.
+    // Uninstall, because the roles are cluster-scoped and the chart of another test would refuse to replace them.
     shell(
         &env,
         &block("docs/kubernetes/installation.md", "Uninstall the operator"),

@@ -1,4 +1,4 @@
-//! What the spec adds to the Services and pods of a cluster, and what is left when it no longer does.
+//! Additions of the spec to the Services and pods of a cluster, and their removal when the spec changes.
 
 use std::process::Command;
 
@@ -15,8 +15,8 @@ fn access() -> Value {
     ])
 }
 
-/// A container that reads the log of the server beside it. It fails until the server answers. Numbers, `false` and empty
-/// texts are there because the API server stores them in another form.
+/// A sidecar that reads the log of its server. It fails until the server answers. It contains numbers, `false` and empty strings
+/// because the API server normalizes those.
 fn log_reader() -> Value {
     json!({
         "name": "log", "image": image("agent"), "args": ["monitor", "-http-addr=https://127.0.0.1:8501"], "env": access(),
@@ -72,7 +72,7 @@ fn open_ports(policy: &Value) -> Vec<i64> {
         .collect()
 }
 
-/// Changes the CPU request of the only server. Its pod stays, unless the node cannot change it: then it is replaced.
+/// Changes the CPU request of the only server. The pod is resized in place if the node supports that, and replaced otherwise.
 fn change_cpu_request(env: &TestEnv, mut spec: Value) {
     let before = env.server_uids("c");
     spec["resources"] = json!({"requests": {"cpu": "0.02"}});
@@ -131,7 +131,7 @@ fn services_policies_and_sidecars_follow_the_spec() {
         assert!(ports.contains(&port), "no rule for {port}: {ports:?}");
     }
 
-    // The lowest addresses for Services are kept free for those that are chosen by hand.
+    // Kubernetes reserves the lowest Service addresses for manual assignment.
     let first = env
         .kube
         .get("/api/v1/namespaces/default/services/kubernetes")
@@ -186,7 +186,7 @@ fn services_policies_and_sidecars_follow_the_spec() {
     change_cpu_request(&env, spec);
 }
 
-/// Addresses of Services can only be reached from a node. With the provider `bare`, the tests run on one, and have CoreDNS.
+/// Service addresses are only reachable from a node. With the provider `bare`, the tests run on a node, and CoreDNS is installed.
 #[test]
 #[ignore = "make test-all"]
 fn coredns_with_the_documented_configuration_resolves_services() {

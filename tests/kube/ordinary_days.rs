@@ -1,5 +1,5 @@
-//! Good edits during the disturbances of a healthy Kubernetes, on three nodes. `MINUTES=60` runs for an hour, and
-//! `SEED` repeats the edits and disturbances of a run.
+//! Valid spec edits during the routine disturbances of a healthy Kubernetes cluster with three nodes. `MINUTES=60` runs for an
+//! hour, and `SEED` repeats the edits and disturbances of a run.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ const MINUTES: u64 = 3;
 /// Longest time between an edit and its disturbance. A rollout takes about as long.
 const OFFSET_MAX: Duration = Duration::from_secs(30);
 
-/// Longest disturbance. Kubernetes' back-off may double it, and that is still far from the default deadline.
+/// Maximum length of a disturbance. Even if Kubernetes' back-off doubles it, it stays well below the default deadline.
 const DISTURBANCE_MAX: Duration = Duration::from_secs(90);
 
 /// Pause before each write, so that the keys of an hour fit into one response.
@@ -38,7 +38,7 @@ enum Edit {
 enum Disturbance {
     Drain,
     Cordon,
-    /// The edit also moves the pods to a pool whose nodes are late.
+    /// The edit also moves the pods to a node pool that gets its nodes only after a delay.
     LateNodes,
     Quota,
     UnreachableWebhook,
@@ -58,7 +58,7 @@ struct Round {
     length: Duration,
 }
 
-/// A label that stands for a pool of an autoscaler. The nodes lose it when this value is dropped.
+/// A node label that simulates a node pool of an autoscaler. Dropping this value removes the label from the nodes.
 pub(crate) struct NodePool {
     label: String,
     _clean_up: CleanUp,
@@ -118,7 +118,7 @@ impl Round {
         }
     }
 
-    /// Returns when the disturbance is over. The sleeps are part of the scenario, and wait for nothing.
+    /// Runs the disturbance and returns when it is over. The sleeps are part of the scenario, and do not wait for a condition.
     fn disturb(&self, env: &TestEnv, pools: &[NodePool]) {
         std::thread::sleep(self.offset);
 
@@ -129,7 +129,7 @@ impl Round {
         };
         match self.disturbance {
             Disturbance::Drain => {
-                // Also after a failure, because other tests need this node.
+                // Uncordon even after a failure, because other tests need this node.
                 let _uncordon = CleanUp(format!("kubectl uncordon {node}"));
                 let flags = "--ignore-daemonsets --delete-emptydir-data --timeout=9m";
                 run(env, &format!("kubectl drain {node} {flags}"));

@@ -65,7 +65,7 @@ impl<'a> Plugin<'a> {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// Waits until a command line prints a remedy that starts with `start`, and returns that.
+    /// Waits until a command line prints a remedy that starts with `start`, and returns the line of the remedy.
     fn remedy(&self, line: &str, start: &str) -> String {
         wait_for(&format!("a remedy with {start}"), || {
             let text = self.shell(line);
@@ -74,7 +74,7 @@ impl<'a> Plugin<'a> {
         })
     }
 
-    /// Runs it. Returns its stdout, or its stderr if it failed.
+    /// Runs the plugin. Returns its stdout, or its stderr if it failed.
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
         stdout_or_stderr(&mut self.command(arguments))
     }
@@ -122,6 +122,7 @@ fn the_plugin_shows_status_bootstrap_log_logs_and_a_report() {
             "no {expected}: {status_text}"
         );
     }
+
     let log = plugin.run_ok(&["bootstrap-log"]);
     let last: Vec<&str> = log.lines().rev().take(2).collect();
     assert!(
@@ -140,6 +141,7 @@ fn the_plugin_shows_status_bootstrap_log_logs_and_a_report() {
         let prefix = format!("c-server-{number}: ");
         assert!(all.lines().any(|line| line.starts_with(&prefix)), "{all}");
     }
+
     for server in ["2", "c-server-2"] {
         let one = plugin.run_ok(&["logs", "c", "--server", server, "--tail", "2"]);
         assert_eq!(one.lines().count(), 2, "{one}");
@@ -166,7 +168,7 @@ fn the_remedies_of_the_status_work_as_printed() {
         )
     };
     let status = format!("kubectl consulcluster status -n {}", env.namespace);
-    // The operator creates the agent token right before Ready, and agents use it with their next retry.
+    // The operator creates the agent token just before the cluster becomes Ready, and agents only use it at their next retry.
     wait_for("a diagnosis without remedies", || {
         let text = plugin.shell(&status);
         let is_sound = text.contains("failure tolerance 1") && !text.contains("kubectl exec");
@@ -183,6 +185,7 @@ fn the_remedies_of_the_status_work_as_printed() {
     for number in [1, 2] {
         env.kill_pod(&format!("c-server-{number}"));
     }
+
     let status = plugin.remedy(&agent("status"), "kubectl consulcluster status");
     plugin.shell(&plugin.remedy(&status, "kubectl patch"));
     let after = env.wait_ready("c");
@@ -230,6 +233,7 @@ fn the_plugin_moves_the_leader_replaces_a_server_and_notices_a_dead_operator() {
         status.contains("Burstable") && !status.contains("not running"),
         "{status}"
     );
+
     let scale = [
         "scale",
         "deployment",
@@ -283,7 +287,7 @@ fn check_report(plugin: &Plugin<'_>) {
     assert!(!text.contains(TOKEN), "{text}");
 }
 
-/// The servers only speak HTTPS, and the browser does not have to know their authority.
+/// The servers only serve HTTPS, but the browser does not need to trust their CA.
 #[test]
 #[ignore = "make test-all"]
 fn the_web_interface_stays_at_its_address_when_a_server_goes_away() {

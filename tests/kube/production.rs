@@ -1,4 +1,4 @@
-//! A cluster under the policies of a company: the production sample, deletion protection and init containers.
+//! A cluster under typical corporate policies: the production sample, deletion protection and init containers.
 
 use serde_json::{Value, json};
 use tests::{Options, Resource, TestEnv, image, kubectl, source_path, wait_for};
@@ -13,7 +13,7 @@ const POLICIES: &str = "validatingadmissionpolicies,validatingadmissionpolicybin
 const DELETION_POLICY: &str =
     "--selector=app.kubernetes.io/component=consulcluster-deletion-protection";
 
-/// Commands that remove what a test has left outside of its namespace.
+/// Shell commands that run on drop, to remove what a test has created outside of its namespace.
 pub(crate) struct CleanUp(pub(crate) String);
 
 impl Drop for CleanUp {
@@ -31,7 +31,7 @@ fn change(env: &TestEnv, name: &str, spec: &Value) {
         .expect("a valid spec");
 }
 
-/// Makes admission refuse every object of the operator that lacks this label.
+/// Installs an admission policy that refuses every object of the operator that lacks `label`.
 fn demand_label(env: &TestEnv, label: &str) {
     let namespace = &env.namespace;
     let policy = format!(
@@ -184,7 +184,7 @@ fn the_production_sample_serves_another_namespace_under_admission_policies() {
     );
     run(&env, "kubectl delete consulsnapshotschedule production");
 
-    // The company demands another label. That restarts nothing, and a replaced volume gets it, too.
+    // The policy now requires another label. Adding it restarts no pod, and a replaced volume also gets it.
     change(
         &env,
         NAME,
@@ -211,7 +211,7 @@ fn the_production_sample_serves_another_namespace_under_admission_policies() {
     assert_eq!(agents(",consulcluster.dev/role=client-agent"), node_agents);
 }
 
-/// Only the account of the binding rule logs in, and only with the cluster's audience.
+/// Checks that only the service account of the binding rule can log in, and only with the cluster's audience.
 fn check_logins(env: &TestEnv, shop: &str) {
     let own = format!("{NAME}.{}.svc", env.namespace);
     run(env, "kubectl create serviceaccount web");
@@ -247,7 +247,7 @@ fn check_logins(env: &TestEnv, shop: &str) {
 #[test]
 fn a_protected_cluster_is_only_deleted_with_its_namespace() {
     let env = TestEnv::new("protected");
-    // The chart of another test keeps its policy.
+    // Remove the policy that the chart of another test may have left behind.
     let remove_policy = format!("kubectl delete {POLICIES} {DELETION_POLICY}");
     run(&env, &remove_policy);
     let _clean_up = CleanUp(remove_policy);

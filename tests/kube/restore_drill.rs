@@ -8,7 +8,7 @@ use tests::{Kube, KubeLoad, Resource, TestEnv, wait_for};
 use crate::backup::{has, put};
 use crate::bad_days::{nth_block, run};
 
-/// The volume of a claim: its node, and its directory there.
+/// Returns the node of a claim's volume, and the volume's directory on that node.
 fn volume(env: &TestEnv, claim: &str) -> (String, String) {
     wait_for(&format!("{claim} has a volume"), || -> Result<_, String> {
         let claim = env.kube.get(&Resource::CLAIMS.one(&env.namespace, claim));
@@ -27,7 +27,7 @@ fn volume(env: &TestEnv, claim: &str) -> (String, String) {
 /// Annotation of a claim that makes the provisioner create its volume on that node.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
-/// An object as a backup tool creates it in another namespace.
+/// Returns a copy of an object, as a backup tool would restore it into another namespace.
 fn restored(from: &TestEnv, kind: Resource, name: &str) -> Value {
     let mut object = from.kube.get(&kind.one(&from.namespace, name)).expect(name);
     let mut notes = object["metadata"]["annotations"].clone();
@@ -72,7 +72,7 @@ fn copy_files(node: &str, source: &str, target: &str) {
 
 fn request(env: &TestEnv, method: &str, body: &str) -> String {
     let path = Kube::agent_path(&env.namespace, "c-server-0", "/v1/kv/key?raw&consistent");
-    // A busy machine can cost a cluster its leader for a moment.
+    // Retry, because a busy machine can briefly leave the cluster without a leader.
     wait_for("the request is answered", || {
         match env.kube.raw(method, &path, body.as_bytes()) {
             Ok(reply) if reply.status == 200 => Ok(reply.text()),
@@ -109,13 +109,13 @@ fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
     request(&original, "PUT", "original");
     let pods = original.server_uids("c");
 
-    // As Velero does: with the StatefulSet, whose pods start before the operator knows of them.
+    // Restore as Velero does, including the StatefulSet, whose pods start before the operator manages them.
     let claim = |number: usize| {
         let name = format!("data-c-server-{number}");
         restored(&original, Resource::CLAIMS, &name)
     };
     (0..3).for_each(|number| restore_volume(&original, &whole, claim(number)));
-    // As from a volume snapshot: nothing but the files says whose they are.
+    // Restore as from a volume snapshot: only the files on the volume identify the original cluster.
     let mut plain = claim(0);
     plain["metadata"] = json!({"name": "data-c-server-0"});
     restore_volume(&original, &bare, plain);
@@ -177,7 +177,7 @@ fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
     load.check(&original.kube, "c-server-1");
 }
 
-/// The volume also has the gossip keyring of the other cluster.
+/// The foreign data on the volume includes the gossip keyring of the other cluster.
 #[test]
 #[ignore = "make test-all"]
 fn the_data_of_another_cluster_is_set_aside_as_the_manual_says() {

@@ -24,20 +24,22 @@ fn start_three_servers(name: &str) -> (TestEnv, Invariants, Watch) {
     (env, rules, watch)
 }
 
-/// Every pod is replaced, one at a time. The leader hands over its leadership first. After that, an
-/// image that does not exist replaces none.
+/// Every pod is replaced, one at a time, and the leader transfers its leadership first. A later change to a nonexistent image
+/// replaces no pod.
 #[test]
 fn writes_fail_only_at_the_server_that_is_replaced() {
     let (env, rules, watch) = start_three_servers("rolling");
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
     writers.wait_for_progress(100);
     let before = env.server_uids("c");
+
     let begun = Instant::now();
     let spec = json!({"servers": 3, "podMetadata": {"annotations": {"changed": "once"}}});
     env.apply("c", spec.clone());
     env.wait_replaced("c", &before);
     let took = begun.elapsed();
     writers.wait_for_progress(100);
+
     let updated = env.server_uids("c");
     let mut refused = spec.clone();
     refused["image"] = json!("localhost/agent:no-such-tag");
@@ -51,11 +53,13 @@ fn writes_fail_only_at_the_server_that_is_replaced() {
     env.apply("c", spec);
     env.wait_ready("c");
     assert_eq!(env.server_uids("c"), updated, "a server was replaced");
+
     let attempts = writers.check(&env.kube, &env.namespace, "c-server-0");
     let outages = outages(&watch.stop(), "c");
     assert_eq!(outages.len(), 3, "every server was replaced: {outages:?}");
     let failed = unexpected_failures(&attempts, &outages);
     assert!(failed.is_empty(), "{failed:#?}");
+
     println!(
         "rolling change of 3 servers: {:.1} s, {} writes; longest time without an acknowledged write: {} ms; a pod was unavailable for {:.1?}",
         took.as_secs_f64(),
@@ -70,8 +74,8 @@ fn writes_fail_only_at_the_server_that_is_replaced() {
     rules.finish();
 }
 
-/// Forms a cluster with the agents of the last release, and lets the operator replace them with today's under load. Returns the
-/// new spec.
+/// Forms a cluster with the agents of the last release, and lets the operator upgrade them to the current build under load.
+/// Returns the new spec and the writers.
 fn upgrade_agents(env: &TestEnv) -> (Value, Writers) {
     let mut spec = json!({"servers": 3, "image": format!("localhost/agent:{LAST_RELEASE}")});
     env.apply("c", spec.clone());
@@ -97,7 +101,7 @@ fn agents_of_the_release_before_are_upgraded() {
     rules.finish();
 }
 
-/// The operator of the last release upgrades the agents. After that, today's operator takes over.
+/// The operator of the last release upgrades the agents. After that, the current operator takes over.
 #[test]
 #[ignore = "make test-all"]
 fn the_operator_of_the_release_before_is_upgraded_after_the_agents() {
@@ -111,7 +115,7 @@ fn the_operator_of_the_release_before_is_upgraded_after_the_agents() {
     let upgraded = env.server_uids("c");
 
     env.helm("upgrade", &[]);
-    // A change that restarts no server. Once it is Ready, an operator has reconciled since the upgrade.
+    // Make a change that restarts no server. Once the cluster is Ready, an operator has reconciled since the upgrade.
     spec["service"] = json!({"labels": {"team": "a"}});
     env.apply("c", spec);
     let status = env.wait_ready("c")["status"].take();
@@ -122,7 +126,7 @@ fn the_operator_of_the_release_before_is_upgraded_after_the_agents() {
     rules.finish();
 }
 
-/// The restart of a follower only fails writes that were sent to itself.
+/// The restart of a follower only fails writes that were sent to that follower.
 #[test]
 #[ignore = "make test-all"]
 fn a_follower_restart_fails_no_write_at_other_servers() {
@@ -132,6 +136,7 @@ fn a_follower_restart_fails_no_write_at_other_servers() {
         .map(|number| format!("c-server-{number}"))
         .find(|name| *name != leader)
         .expect("there are two followers");
+
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
     writers.wait_for_progress(100);
     let uids = env.server_uids("c");
@@ -139,6 +144,7 @@ fn a_follower_restart_fails_no_write_at_other_servers() {
     env.kube.delete(&path).expect("deleted");
     env.wait_one_replaced("c", &uids);
     writers.wait_for_progress(100);
+
     let attempts = writers.check(&env.kube, &env.namespace, &follower);
     let outages = outages(&watch.stop(), "c");
     let failed = unexpected_failures(&attempts, &outages);
@@ -156,7 +162,8 @@ fn a_follower_restart_fails_no_write_at_other_servers() {
     rules.finish();
 }
 
-/// `kubectl scale` changes `spec.servers` and is subject to its validation. `lifecycle.rs` scales further, and down.
+/// `kubectl scale` changes `spec.servers` and is subject to its validation. `lifecycle.rs` tests larger clusters and scaling
+/// down.
 #[test]
 #[ignore = "make test-all"]
 fn kubectl_scale_changes_the_number_of_servers() {
@@ -166,6 +173,7 @@ fn kubectl_scale_changes_the_number_of_servers() {
     env.wait_ready("c");
     let load = KubeLoad::start(&env.kube, &env.namespace, "c", 1);
     load.wait_for_progress(20);
+
     let scale = |servers: usize| {
         let replicas = format!("--replicas={servers}");
         tests::kubectl(&[
@@ -179,6 +187,7 @@ fn kubectl_scale_changes_the_number_of_servers() {
     scale(3).expect("it is accepted");
     let object = env.wait_ready("c");
     assert_eq!(object["status"]["voters"], 3, "{object:#}");
+
     // `kubectl scale` and autoscalers read this subresource.
     let path = format!("{}/scale", Resource::CLUSTERS.one(&env.namespace, "c"));
     let read = env.kube.get(&path).expect("the subresource");
@@ -191,6 +200,7 @@ fn kubectl_scale_changes_the_number_of_servers() {
     );
     assert_eq!(selected.len(), 3, "{selector}");
     load.wait_for_progress(10);
+
     for (invalid, expected) in [(4, "must be 1, 3, 5 or 7"), (7, "at most two at a time")] {
         let message = scale(invalid).expect_err("it is accepted");
         assert!(message.contains(expected), "{invalid}: {message}");
@@ -199,7 +209,7 @@ fn kubectl_scale_changes_the_number_of_servers() {
     rules.finish();
 }
 
-/// `ROUNDS=100` repeats it.
+/// Set `ROUNDS=100` to repeat the scaling 100 times.
 #[test]
 #[ignore = "make test-all"]
 fn scaling_between_three_servers_and_one_loses_no_write_and_needs_no_repair() {

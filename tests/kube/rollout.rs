@@ -1,4 +1,4 @@
-//! No edit of the spec costs the quorum. With `OPERATOR_TAG=0.6.0`, these tests use the last release.
+//! No edit of the spec causes a loss of quorum. With `OPERATOR_TAG=0.6.0`, these tests use the last release.
 
 use std::process::Command;
 
@@ -45,7 +45,7 @@ fn wait_stalled(env: &TestEnv, cause: &str) {
     });
 }
 
-/// Waits until the cluster is stalled because of this cause, or waits for its end.
+/// Waits until the `Stalled` condition, or otherwise the `Reconciling` condition, mentions `cause`.
 pub(crate) fn wait_reported(env: &TestEnv, cause: &str) {
     wait_for(&format!("a report of {cause}"), || {
         let text = env
@@ -62,7 +62,7 @@ fn crash(env: &TestEnv, pod: &str) {
     testbed(&["kill", &env.namespace, pod]).expect("the agent is killed");
 }
 
-/// Harms a server that is ready, and waits until a new container of it accepts a write.
+/// Applies `harm` to a ready server, and waits until a new container of that server accepts a write.
 fn comes_back(env: &TestEnv, harm: impl Fn(&str)) {
     let agent = |pod: &Value| pod["status"]["containerStatuses"][0].clone();
     let servers = env.servers("c");
@@ -89,7 +89,7 @@ fn comes_back(env: &TestEnv, harm: impl Fn(&str)) {
     });
 }
 
-/// Makes a mistake, lets a second server crash and be deleted while no operator runs, and reverts the mistake.
+/// Applies a faulty spec, crashes a second server and deletes its pod while no operator runs, and then reverts the spec.
 fn survives(env: &TestEnv, mistake: Value, cause: &str) {
     env.apply("c", mistake);
     wait_reported(env, cause);
@@ -112,7 +112,7 @@ fn survives(env: &TestEnv, mistake: Value, cause: &str) {
     env.wait_ready("c");
 }
 
-/// A sidecar that is ready at once, and that its liveness probe ends after this time. The image has no shell.
+/// A sidecar that is ready immediately, and that its liveness probe kills after `seconds`. The image has no shell.
 fn short_lived_sidecar(seconds: u32) -> Value {
     let ports = "-hcl=ports { http = 18500, server = 18300, serf_lan = 18301, serf_wan = -1, dns = -1, grpc = -1, grpc_tls = -1 }";
     json!({
@@ -150,7 +150,7 @@ fn a_refused_template_stops_no_server_and_a_sidecar_that_exits_is_rolled_back() 
     let nodes =
         json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
 
-    // What is missing may still be created, so the cluster is only stalled at the deadline.
+    // The missing object may still be created, so the cluster only becomes stalled at the deadline.
     for (field, missing) in [
         ("priorityClassName", "no-such-class"),
         ("serviceAccountName", "no-such-account"),
@@ -167,7 +167,7 @@ fn a_refused_template_stops_no_server_and_a_sidecar_that_exits_is_rolled_back() 
     wait_stalled(&env, "node affinity");
     assert_eq!(env.server_uids("c"), before);
 
-    // A longer trial leaves a slow kubelet time for the probe.
+    // A longer trial gives a slow kubelet time to run the probe.
     let policy = json!({"minReadySeconds": 30});
     env.apply(
         "c",
@@ -205,7 +205,7 @@ fn a_server_that_waits_for_a_node_is_rolled_back_when_another_node_dies() {
     env.wait_pods_ready("c", 3);
     put(&env, "c-server-0", "before");
 
-    // The deadline is beyond that of the test.
+    // The progress deadline is longer than the timeout of the test.
     let policy = json!({"progressDeadlineSeconds": 3600});
     env.apply(
         "c",
@@ -239,7 +239,7 @@ fn a_server_that_waits_for_a_node_is_rolled_back_when_another_node_dies() {
     });
     assert!(has(&env, waiting, "before"));
 
-    // Nothing proves that the change is bad, so the operator will try it again by itself.
+    // There is no evidence that the change is bad, so the operator retries it automatically.
     drop(disconnected);
     wait_reported(&env, "Insufficient cpu");
     assert_eq!(env.condition("c", "Stalled", "True"), None);
@@ -264,7 +264,7 @@ fn an_upgrade_of_the_operator_in_a_rollout_restarts_no_server_twice() {
     env.wait_pods_ready("c", 3);
     let before = env.server_uids("c");
 
-    // The first changed pod is not ready until this Secret exists, which holds the rollout.
+    // The first changed pod is not ready until this Secret exists, so the rollout waits.
     let mut sidecar = short_lived_sidecar(86_400);
     sidecar["envFrom"] = json!([{"secretRef": {"name": "go-on"}}]);
     spec["sidecars"] = json!([sidecar]);
@@ -281,7 +281,7 @@ fn an_upgrade_of_the_operator_in_a_rollout_restarts_no_server_twice() {
     assert_eq!(half_way.difference(&before).count(), 1);
 
     env.helm("upgrade", &[]);
-    // A new generation, which only the new operator can have observed.
+    // Create a new generation, which only the new operator can have observed.
     spec["updatePolicy"]["progressDeadlineSeconds"] = json!(3600);
     env.apply("c", spec.clone());
     wait_for("the new operator has reconciled", || {
@@ -317,7 +317,7 @@ fn a_template_that_is_on_trial_reaches_no_server_that_restarts() {
     survives(&env, unchecked_image(), "no-such-tag");
 }
 
-/// A spec whose trial lasts, because the pod waits for its image.
+/// A spec whose trial does not finish, because the pod waits for its image.
 fn unchecked_image() -> Value {
     json!({"servers": 3, "image": "localhost/agent:no-such-tag", "updatePolicy": {"checkImage": false}})
 }

@@ -60,7 +60,8 @@ fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
     let before = env.wait_ready("c");
     let load = KubeLoad::start(&env.kube, &env.namespace, "c", 1);
     load.wait_for_progress(20);
-    // Paused, so that the operator does not interfere.
+
+    // Pause the cluster, so that the operator does not interfere.
     env.apply("c", json!({"servers": 1, "paused": true}));
     let first = Resource::PODS.one(&env.namespace, "c-server-0");
     start_rogue_pod(&env, &env.kube.get(&first).expect("the first server"));
@@ -70,6 +71,7 @@ fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
         let reply = reply.map_err(|e| e.to_string())?;
         (reply.status == 200).then_some(()).ok_or(reply.text())
     });
+
     let cluster_id = |pod: &str| {
         let reply = env
             .kube
@@ -82,6 +84,7 @@ fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
         cluster_id(ROGUE),
         "there are two clusters"
     );
+
     let rogue = Resource::PODS.one(&env.namespace, ROGUE);
     env.kube.delete(&rogue).expect("deleted");
     wait_for("it is deleted", || match env.kube.get(&rogue) {
@@ -98,6 +101,7 @@ fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
         reason == "RepairSecondBootstrap" && message.contains("c-server-1")
     });
     assert!(repaired, "{:#?}", env.events("c"));
+
     for number in 0..3 {
         let pod = format!("c-server-{number}");
         assert_eq!(cluster_id(&pod), after["status"]["clusterID"], "{pod}");

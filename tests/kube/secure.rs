@@ -100,12 +100,12 @@ fn assert_no_secret_is_logged(env: &TestEnv, token: &str) {
     assert!(!output.contains(token), "a token was logged");
 }
 
-/// A resource for one of Consul's own objects.
+/// Returns the resource kind for a type of Consul object, such as ACL policies.
 pub(crate) const fn consul_objects(plural: &'static str) -> Resource {
     Resource::new("apis/consulcluster.dev/v1alpha1", plural)
 }
 
-/// Creates a resource for an object in Consul, and waits until the object is there.
+/// Creates a resource for a Consul object, and waits until the object is synced to Consul.
 pub(crate) fn make_object(env: &TestEnv, resource: Resource, kind: &str, name: &str, spec: &Value) {
     env.make(resource, kind, name, spec);
     wait_for(&format!("{kind} {name} is synced"), || {
@@ -118,7 +118,7 @@ pub(crate) fn make_object(env: &TestEnv, resource: Resource, kind: &str, name: &
     });
 }
 
-/// Policies, roles, tokens and intentions follow their resources. Returns the secret ID of the token.
+/// Checks that policies, roles, tokens and intentions are synced with their resources. Returns the secret ID of the token.
 fn check_consul_objects(env: &TestEnv, token: &str) -> String {
     const ENTRIES: Resource = consul_objects("consulconfigentries");
     let policies = consul_objects("consulaclpolicies");
@@ -149,7 +149,7 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
     let path = Kube::secure_path(&env.namespace, "c-server-0", "/v1/config", token);
     let reply = env.kube.raw("PUT", &path, by_hand.to_string().as_bytes());
     assert_eq!(reply.expect("an answer").status, 200);
-    // Any change of the resource leads to a look at once.
+    // Any change of the resource triggers a reconcile immediately.
     let touched = json!({"metadata": {"annotations": {"touched": "once"}}});
     let path = ENTRIES.one(&env.namespace, "web-to-db");
     env.kube.patch(&path, &touched).expect("an annotation");
@@ -165,7 +165,7 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
         (roles, "readers", "/v1/acl/role/name/readers"),
         (policies, "read-keys", "/v1/acl/policy/name/read-keys"),
     ];
-    // Together, because each deletion takes some seconds.
+    // Delete all resources before waiting, because each deletion takes some seconds.
     for (resource, name, _) in &all {
         let own = resource.one(&env.namespace, name);
         env.kube.delete(&own).expect("deleted");
@@ -207,7 +207,7 @@ fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
         "{anonymous:?}"
     );
 
-    // Agents register themselves, the client among them.
+    // All agents, including the client, register themselves.
     let nodes = ["c-client-0", "c-server-0", "c-server-1", "c-server-2"];
     wait_for("every agent is in the catalog", || {
         let found = names(
@@ -272,8 +272,8 @@ fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
     assert_no_secret_is_logged(&env, &own_token);
 }
 
-/// Deletes the security Secret. The operator rebuilds it from the agents' files, except the key of the CA, which is
-/// replaced by a new CA.
+/// Deletes the security Secret. The operator rebuilds it from the agents' files. These lack the CA's private key, so the operator
+/// creates a new CA.
 fn delete_the_security_secret(env: &TestEnv) {
     let all = |keys: [&str; 2]| keys.map(|key| secret(env, key));
     let kept = all(["token", "gossip.key"]);
@@ -344,7 +344,7 @@ fn security_can_be_enabled_on_a_running_cluster() {
         "c",
         json!({"servers": 3, "clients": 1, "gossip": {"enabled": true}, "tls": {"mode": "Generated"}, "acl": acl}),
     );
-    // Security is not required while an agent may not have the keys.
+    // The operator does not enforce security while an agent may lack the keys.
     wait_for("the operator waits for the unmanaged agent", || {
         let status = env.get("c").map_err(|e| e.to_string())?["status"].take();
         let message = status["security"]["message"].as_str().unwrap_or_default();
@@ -364,7 +364,7 @@ fn security_can_be_enabled_on_a_running_cluster() {
         let alive = all.filter(|member| member["Status"] == 1).count();
         (alive == 4).then_some(()).ok_or(members.to_string())
     });
-    // An apply removes the port of HTTP, although the Service was created with it.
+    // Server-side apply removes the HTTP port, although the Service was created with it.
     let service = Resource::SERVICES.one(&env.namespace, "c");
     wait_for("the Service only has the port of HTTPS", || {
         let service = env.kube.get(&service).map_err(|e| e.to_string())?;
@@ -452,7 +452,7 @@ fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
     let both = json!({"stringData": {"ca.crt": first.pem() + &second.pem()}});
     let path = Resource::SECRETS.one(&env.namespace, "mine");
     env.kube.patch(&path, &both).expect("a second CA");
-    // Secrets are not watched. A change of the resource saves the wait for the next periodic reconcile.
+    // Secrets are not watched. Change the resource to avoid waiting for the next periodic reconcile.
     let touched = json!({"metadata": {"annotations": {"touched": "once"}}});
     let path = Resource::CLUSTERS.one(&env.namespace, "c");
     env.kube.patch(&path, &touched).expect("an annotation");
@@ -476,7 +476,8 @@ fn store_certificates(env: &TestEnv, ca: &Authority, valid: Duration) {
     }
 }
 
-/// A cluster that was ready before its certificates expired. A slow machine starts again with a longer validity.
+/// Starts a cluster and waits until its certificates expire. If the cluster was not ready by then, as on a slow machine, retries
+/// with a longer validity.
 fn start_and_expire(ca: &Authority) -> TestEnv {
     for seconds in [150, 450, 1350] {
         let env = TestEnv::new(&format!("expired-{seconds}"));

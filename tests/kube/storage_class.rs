@@ -1,4 +1,4 @@
-//! A resource with another StorageClass adopts the running servers of an earlier one.
+//! A new ConsulCluster with a different StorageClass adopts the running servers of a deleted ConsulCluster.
 
 use serde_json::json;
 use tests::TestEnv;

@@ -1,4 +1,4 @@
-//! The manual's move of a cluster's volumes to another StorageClass.
+//! Tests the manual's procedure for moving a cluster's volumes to another StorageClass.
 
 use serde_json::json;
 use tests::{KubeLoad, TestEnv, cluster, wait_for};
@@ -22,7 +22,7 @@ fn the_servers_move_to_another_storage_class_and_lose_no_write() {
     class["metadata"] = json!({"name": "fast"});
     env.kube.apply(&fast, &class).expect("a second class");
 
-    // With this policy, an ordinary deletion of the resource would take the volumes and the Secret along.
+    // With this policy, an ordinary deletion of the resource would also delete the volumes and the Secret.
     let mut spec = json!({"servers": 3, "storage": {"retain": {"whenDeleted": "Delete"}}});
     env.apply(NAME, spec.clone());
     let identity = || {

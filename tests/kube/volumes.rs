@@ -1,5 +1,4 @@
-//! Volume expansion of a running cluster, which has the name of another application in its namespace, and a full
-//! volume.
+//! Full volumes, and volume expansion of a running cluster that has the same name as another application in its namespace.
 
 use serde_json::{Value, json};
 use tests::{Kube, KubeLoad, Resource, TestEnv, wait_for};
@@ -10,7 +9,7 @@ fn spec(servers: usize, size: &str) -> Value {
     json!({"servers": servers, "storage": {"size": size}})
 }
 
-/// Creates a Service and a ServiceAccount with the names of the cluster's own.
+/// Creates a Service and a ServiceAccount whose names collide with those of the cluster's objects.
 fn create_other_application(env: &TestEnv) {
     let service = json!({
         "apiVersion": "v1", "kind": "Service", "metadata": {"name": "c", "labels": {"app": "shop"}},
@@ -33,7 +32,8 @@ fn other_application(env: &TestEnv) -> [Value; 2] {
     })
 }
 
-/// Waits until the condition `ObjectsApplied` of the current spec mentions `part`, or does not. Returns its message.
+/// Waits until the condition `ObjectsApplied` is false and its message contains `part`, or lacks it if `expected` is false.
+/// Returns the message.
 fn wait_for_problem(env: &TestEnv, part: &str, expected: bool) -> String {
     let what = format!("ObjectsApplied mentions {part:?}: {expected}");
     wait_for(&what, || -> Result<String, String> {
@@ -57,9 +57,9 @@ fn sizes(env: &TestEnv, number: usize) -> Result<[Value; 2], String> {
     Ok([requests, capacity].map(|sizes| sizes["storage"].clone()))
 }
 
-/// Every claim grows without a restart, and an added server gets the new size. If the storage class does not allow
-/// expansion, a condition has the message of the API server, everything else goes on, and the size in the spec can go
-/// back. Objects of another application with the same name are reported, and neither changed nor deleted.
+/// Every claim grows without a restart, and an added server gets the new size. If the storage class does not allow expansion, a
+/// condition reports the API server's message, other changes continue, and the size in the spec can be reverted. Objects of
+/// another application with the same name are reported, and neither changed nor deleted.
 #[test]
 #[ignore = "make test-all"]
 fn volumes_are_expanded_without_a_restart() {
@@ -70,10 +70,12 @@ fn volumes_are_expanded_without_a_restart() {
     env.wait_ready("c");
     let text = wait_for_problem(&env, "Service c: it belongs to another application", true);
     assert!(text.contains("ServiceAccount c: it belongs to"), "{text}");
+
     let before = env.server_uids("c");
     let load = KubeLoad::start(&env.kube, &env.namespace, "c", 1);
     load.wait_for_progress(10);
     env.apply("c", spec(1, "2Gi"));
+
     let classes = env
         .kube
         .get("/apis/storage.k8s.io/v1/storageclasses")
@@ -113,8 +115,10 @@ fn volumes_are_expanded_without_a_restart() {
             assert_eq!(requested, "1Gi", "{number}");
         }
     }
+
     load.wait_for_progress(10);
     load.check(&env.kube, "c-server-0");
+
     let cluster = Resource::CLUSTERS.one(&env.namespace, "c");
     env.kube.delete(&cluster).expect("deleted");
     for own in [
@@ -158,7 +162,7 @@ fn a_cluster_with_a_majority_of_full_volumes_is_not_available() {
     let labels = json!({"labels": {"inject": "true"}});
     env.apply("c", json!({"servers": 3, "podMetadata": labels}));
     env.wait_ready("c");
-    // Random, so that snapshots cannot compress it.
+    // Use random bytes, so that snapshots cannot compress the value.
     let value: Vec<u8> = (0..500_000).map(|_| rand::random()).collect();
     let mut number = 0;
     wait_for("the status says to grow the volumes", || {

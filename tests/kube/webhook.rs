@@ -102,7 +102,7 @@ fn review(
     let patch = STANDARD.encode(mutation(&request["object"]).to_string());
     review["response"] =
         json!({"uid": request["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch});
-    // The test may not be interested in the pods.
+    // Ignore the error: the test may have dropped the receiver.
     let _ = pods.send(request["object"].take());
     let body = review.to_string();
     let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close";

@@ -56,7 +56,7 @@ fn a_killed_operator_removes_nothing_that_is_alive_and_its_instances_turn_critic
     wait_reason(&env, "c", "Synced");
     let after = instances(&consul).expect("instances");
     assert_eq!(after.len(), SERVICES * ENDPOINTS + 1);
-    // With their indexes, so none was removed or changed in between.
+    // The comparison includes the indexes, so no instance was removed or changed in between.
     assert!(
         before
             .iter()
@@ -77,7 +77,7 @@ fn a_killed_operator_removes_nothing_that_is_alive_and_its_instances_turn_critic
     consul.wait_passing("web", &["10.1.0.1:8080"]);
     assert_eq!(instances(&consul), Ok(after));
 
-    // Somebody removes everything, as the restore of an old snapshot would.
+    // Deregister everything, as the restore of an old snapshot would.
     consul.put("/v1/catalog/deregister", json!({"Node": "k8s-sync"}));
     consul.wait_passing("web", &["10.1.0.1:8080"]);
     env.apply("c", json!({"servers": 1}));

@@ -56,7 +56,7 @@ fn a_sync_reaches_other_namespaces_only_when_the_chart_allows_it() {
         .expect("patched");
     assert!(wait_reason(&env, "c", "MissingPermissions").contains("kube-system"));
 
-    // Also without these permissions, nothing stays behind a deleted cluster.
+    // Even without these permissions, deleting the cluster cleans up the synced objects.
     env.kube.delete(&cluster).expect("deleted");
     wait_field(&env, &SYNCS.one(namespace, "c"), "", Value::Null);
     assert!(env.kube.get(&service).is_err());

@@ -1,4 +1,4 @@
-//! What the API server refuses of `clientPods`, `externalAccess` and `federation`.
+//! Invalid values of `clientPods`, `externalAccess` and `federation` that the API server refuses.
 
 use serde_json::{Value, json};
 use tests::{Options, TestEnv};

@@ -9,8 +9,8 @@ use super::network::{BALANCERS, LoadBalancers, Machine};
 use super::{allow_host_access, forwarder, patch, plugin, put, ready_pod, text, wait_resolved};
 use crate::secure::{get_with_token, secret_value};
 
-/// Starts an agent with the files of `join-config` and the service `db`. Checks that pods find that, that the machine
-/// finds a service of a pod, and that the agent's token may register nothing else.
+/// Starts an agent with the files of `join-config` and the service `db`. Checks that pods find `db`, that the machine finds a
+/// pod's service, and that the agent's token cannot register other services.
 fn check_both_directions(env: &TestEnv, machine: &Machine, token: &str) {
     let directory = tempfile::tempdir().expect("a directory");
     let config = format!("{}/config", directory.path().display());
@@ -78,7 +78,7 @@ fn check_both_directions(env: &TestEnv, machine: &Machine, token: &str) {
         let mut all = members.as_array().expect("a list").iter();
         all.all(is_reached).then_some(()).ok_or(members.to_string())
     });
-    // A busy machine can cost a cluster its leader for a moment.
+    // Retry, because a busy machine can briefly leave the cluster without a leader.
     let bank = wait_for("the catalog is read", || {
         get_with_token(env, pod, "/v1/catalog/service/bank", token)
     });
@@ -187,7 +187,7 @@ fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
     deleted.expect("the Service is deleted");
     wait_advertised(&env, &token, |address| servers[0]["Address"] != address);
 
-    // All of them at once.
+    // Delete all load balancers at once.
     let servers = wait_advertised(&env, &token, |_| true).to_string();
     for number in 0..3 {
         let service = Resource::SERVICES.one(&env.namespace, &format!("c-server-{number}"));
@@ -217,7 +217,7 @@ fn a_load_balancer_carries_hundreds_of_connections_from_one_address() {
     let env = TestEnv::new("one-address");
     let _balancers = LoadBalancers::start(&env);
     let access = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local"});
-    // The connections of this test say nothing.
+    // The connections of this test send no data, so extend the handshake timeout.
     let config = json!({"limits": {"rpc_handshake_timeout": "10m"}});
     let spec = json!({"servers": 1, "externalAccess": access, "config": config});
     env.apply("c", spec);

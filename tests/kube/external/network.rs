@@ -38,7 +38,7 @@ impl LoadBalancers {
                     let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": ip}]}}});
                     let name = super::text(&service["metadata"]["name"]);
                     let path = format!("{}/status", Resource::SERVICES.one(&namespace, name));
-                    // It may have been deleted. Otherwise the next round tries again.
+                    // Ignore errors: the Service may have been deleted, and otherwise the next round tries again.
                     let _ = kube.patch(&path, &status);
                 }
                 std::thread::sleep(Duration::from_millis(300));
