@@ -14,7 +14,7 @@ fn env_without_operator() -> TestEnv {
 }
 
 #[test]
-fn every_invalid_cluster_is_refused_with_a_sentence_that_names_the_field() {
+fn every_invalid_cluster_is_refused_with_a_message_that_names_the_field() {
     let env = env_without_operator();
     for (name, spec, parts) in [
         ("c", json!({"servers": 2}), &["servers", "1, 3, 5 or 7"][..]),

@@ -99,7 +99,7 @@ fn the_operator_sees_changes_after_a_restart_of_the_api_server() {
     let unseen = env.get("during").expect("it exists");
     assert_eq!(
         unseen["status"]["observedGeneration"], -1,
-        "Helm and Flux would take it for ready"
+        "Helm and Flux would treat an unreconciled cluster as ready"
     );
 
     let _server = ApiServer::start(kubeconfig);

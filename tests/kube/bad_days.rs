@@ -98,7 +98,7 @@ fn create_again(env: &TestEnv, kind: Resource, name: &str) {
 
 #[test]
 #[ignore = "make test-all"]
-fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
+fn recreated_snapshots_and_restores_do_not_run_again() {
     let env = TestEnv::new("again");
     env.apply("c", json!({"servers": 1}));
     env.claim("keep");

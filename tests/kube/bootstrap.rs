@@ -22,9 +22,13 @@ fn check_bootstrap(servers: usize) {
     assert_eq!(
         rules.flagged_now(),
         Vec::<String>::new(),
-        "a pod still has the flag"
+        "a pod still has -bootstrap"
     );
-    assert_eq!(rules.flagged_pod_count(), 1, "exactly one pod had the flag");
+    assert_eq!(
+        rules.flagged_pod_count(),
+        1,
+        "exactly one pod must have had -bootstrap"
+    );
     assert_eq!(rules.cluster().as_deref(), status["clusterID"].as_str());
 
     check_status(&env, status, servers);

@@ -203,7 +203,7 @@ fn the_chart_grants_what_the_operator_asks_for() {
 
 /// Like the CRDs, these roles are cluster-scoped, so only one release in a Kubernetes cluster can own them.
 #[test]
-fn roles_for_users_come_with_the_definitions_unless_a_value_says_otherwise() {
+fn user_roles_are_installed_with_the_crds_unless_overridden() {
     for (values, expected) in [
         ("", true),
         ("crds.install=false", false),

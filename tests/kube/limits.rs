@@ -95,7 +95,7 @@ fn one_server_is_evicted_at_a_time() {
             "c-server-0",
             "/v1/operator/raft/configuration?stale",
         )
-        .expect("the first one is back, or the second could not have gone");
+        .expect("the first server must be back before the second is evicted");
     assert_eq!(
         voters["Servers"].as_array().map(Vec::len),
         Some(3),

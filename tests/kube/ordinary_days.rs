@@ -214,7 +214,7 @@ fn wait_arrived(env: &TestEnv, spec: &Value, pool: Option<&NodePool>) {
 
 #[track_caller]
 fn assert_never_stalled(events: &[Event]) {
-    assert!(!events.is_empty(), "the watch has seen nothing");
+    assert!(!events.is_empty(), "the watch received no events");
     for event in events {
         let stalled = find_condition(&event.object, "Stalled");
         assert_ne!(stalled["status"], "True", "{stalled:#}");
@@ -223,7 +223,7 @@ fn assert_never_stalled(events: &[Event]) {
 
 #[test]
 #[ignore = "make test-all"]
-fn good_edits_arrive_on_ordinary_days_without_a_stall() {
+fn valid_edits_are_rolled_out_during_routine_disturbances_without_a_stall() {
     let minutes =
         std::env::var("MINUTES").map_or(MINUTES, |text| text.parse().expect("MINUTES is a number"));
     let options = Options {

@@ -207,7 +207,7 @@ fn the_plugin_moves_the_leader_replaces_a_server_and_notices_a_dead_operator() {
         plugin.run(&["transfer-leader", "--to", "2"])
     });
     assert_eq!(moved, "c-server-2 is the leader\n");
-    wait_for("it leads", || {
+    wait_for("c-server-2 is the leader", || {
         (env.leader("c", 3).as_deref() == Some("c-server-2"))
             .then_some(())
             .ok_or("not yet")
@@ -223,7 +223,7 @@ fn the_plugin_moves_the_leader_replaces_a_server_and_notices_a_dead_operator() {
     );
     env.wait_one_replaced("c", &uids);
     let id = |cluster: &Value| cluster["status"]["members"][2]["nodeID"].clone();
-    wait_for("the server is another node", || {
+    wait_for("the server has a new node ID", || {
         let now = env.wait_ready("c");
         (id(&now) != id(&before)).then_some(()).ok_or(now)
     });
@@ -243,14 +243,17 @@ fn the_plugin_moves_the_leader_replaces_a_server_and_notices_a_dead_operator() {
         &env.namespace,
     ];
     tests::kubectl(&scale).expect("the operator is stopped");
-    let status = wait_for("the plugin misses the operator", || {
-        let status = plugin.run(&["status"])?;
-        if status.contains("not running since") {
-            Ok(status)
-        } else {
-            Err(status)
-        }
-    });
+    let status = wait_for(
+        "the plugin reports that the operator is not running",
+        || {
+            let status = plugin.run(&["status"])?;
+            if status.contains("not running since") {
+                Ok(status)
+            } else {
+                Err(status)
+            }
+        },
+    );
     assert!(
         status.starts_with(&format!("c in {}: unknown", env.namespace)),
         "{status}"

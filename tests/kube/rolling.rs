@@ -90,7 +90,7 @@ fn upgrade_agents(env: &TestEnv) -> (Value, Writers) {
 }
 
 #[test]
-fn agents_of_the_release_before_are_upgraded() {
+fn agents_of_the_previous_release_are_upgraded() {
     let env = TestEnv::new("upgrade");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");
     let (_, writers) = upgrade_agents(&env);
@@ -104,7 +104,7 @@ fn agents_of_the_release_before_are_upgraded() {
 /// The operator of the last release upgrades the agents. After that, the current operator takes over.
 #[test]
 #[ignore = "make test-all"]
-fn the_operator_of_the_release_before_is_upgraded_after_the_agents() {
+fn the_operator_of_the_previous_release_is_upgraded_after_the_agents() {
     let options = Options {
         helm: vec!["--set".into(), format!("image.tag={LAST_RELEASE}")],
         ..Default::default()

@@ -337,7 +337,7 @@ fn servers_that_are_scaled_to_0_in_a_trial_come_back_with_the_former_template() 
 
 #[test]
 #[ignore = "make test-all"]
-fn a_configuration_that_passes_its_check_and_does_not_start_reaches_one_server() {
+fn a_configuration_that_passes_the_check_but_fails_to_start_reaches_only_one_server() {
     let env = start("bad-file", &json!({"servers": 3}));
     survives(
         &env,
@@ -383,7 +383,7 @@ fn the_check_runs_under_a_limit_range_and_finds_mistakes_of_the_template() {
 
 #[test]
 #[ignore = "make test-all"]
-fn one_of_three_replace_commands_at_once_deletes_its_volume() {
+fn only_one_of_three_concurrent_replace_commands_deletes_its_volume() {
     let env = start("replace-all", &json!({"servers": 3}));
     put(&env, "c-server-0", "kept");
     let before = env.server_uids("c");

@@ -65,7 +65,7 @@ fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
     env.apply("c", json!({"servers": 1, "paused": true}));
     let first = Resource::PODS.one(&env.namespace, "c-server-0");
     start_rogue_pod(&env, &env.kube.get(&first).expect("the first server"));
-    wait_for("it leads a cluster of its own", || {
+    wait_for("the rogue server leads its own cluster", || {
         let path = Kube::agent_path(&env.namespace, ROGUE, "/v1/kv/mine");
         let reply = env.kube.raw("PUT", &path, b"rogue");
         let reply = reply.map_err(|e| e.to_string())?;
@@ -115,7 +115,7 @@ fn the_data_of_a_second_bootstrap_server_is_moved_aside_and_it_joins() {
         let args = pod["spec"]["containers"][0]["args"].as_array().cloned();
         args.is_some_and(|args| args.contains(&json!("-bootstrap")))
     });
-    assert!(!flagged, "a pod has the flag");
+    assert!(!flagged, "a pod has -bootstrap");
     load.wait_for_progress(5);
     load.check(&env.kube, "c-server-1");
 }

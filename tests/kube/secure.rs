@@ -153,7 +153,7 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
     let touched = json!({"metadata": {"annotations": {"touched": "once"}}});
     let path = ENTRIES.one(&env.namespace, "web-to-db");
     env.kube.patch(&path, &touched).expect("an annotation");
-    wait_for("the manual change is put back", || {
+    wait_for("the manual change is reverted", || {
         let found = get_with_token(env, "c-server-0", INTENTION, token)?;
         let action = &found["Sources"][0]["Action"];
         (action == "allow").then_some(()).ok_or(found.to_string())
@@ -179,7 +179,7 @@ fn check_consul_objects(env: &TestEnv, token: &str) -> String {
         let left = get_with_token(env, "c-server-0", path, token);
         assert!(path.is_empty() || left.is_err(), "{name}: {left:?}");
     }
-    wait_for("the token is void", || {
+    wait_for("the token is revoked", || {
         match get_with_token(env, "c-server-0", "/v1/kv/none", &own) {
             Err(why) if why.contains("403") => Ok(()),
             other => Err(format!("{other:?}")),

@@ -44,7 +44,7 @@ fn a_replaced_management_token_stays_revoked_under_new_leaders() {
         assert_eq!(
             tokens.matches("global-management").count(),
             2,
-            "the new one and the operator's"
+            "expected the new token and the operator's token"
         );
     }
 }
