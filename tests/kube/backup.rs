@@ -249,7 +249,9 @@ fn a_schedule_takes_snapshots_and_deletes_old_ones() {
     wait_for_verified(&first);
     wait_for("the first one is gone", || {
         let all = env.kube.list(Resource::SNAPSHOTS, &env.namespace, "");
-        let there = all.iter().any(|one| one["metadata"]["name"] == first);
+        let there = all
+            .iter()
+            .any(|snapshot| snapshot["metadata"]["name"] == first);
         (!there).then_some(()).ok_or(first.to_string())
     });
 }

@@ -68,7 +68,7 @@ fn health(object: &Value) -> String {
             Value::Object(fields) => table(
                 fields
                     .iter()
-                    .map(|(key, one)| format!("[{key:?}]={}", lua(one)))
+                    .map(|(key, field)| format!("[{key:?}]={}", lua(field)))
                     .collect(),
             ),
             other => other.to_string(),

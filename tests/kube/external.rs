@@ -75,7 +75,7 @@ fn wait_resolved(server: SocketAddr, name: &str, expected: IpAddr) {
         let answers = resolve_at(server, name, RecordType::A).answers;
         let found = answers
             .iter()
-            .any(|one| one.data.ip_addr() == Some(expected));
+            .any(|record| record.data.ip_addr() == Some(expected));
         found.then_some(()).ok_or(format!("{answers:?}"))
     });
 }

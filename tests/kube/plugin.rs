@@ -143,9 +143,9 @@ fn the_plugin_shows_status_bootstrap_log_logs_and_a_report() {
     }
 
     for server in ["2", "c-server-2"] {
-        let one = plugin.run_ok(&["logs", "c", "--server", server, "--tail", "2"]);
-        assert_eq!(one.lines().count(), 2, "{one}");
-        assert!(!one.contains("c-server-2: "), "{one}");
+        let tail = plugin.run_ok(&["logs", "c", "--server", server, "--tail", "2"]);
+        assert_eq!(tail.lines().count(), 2, "{tail}");
+        assert!(!tail.contains("c-server-2: "), "{tail}");
     }
     plugin.assert_fails_with(
         &["logs", "c", "--server", "9"],

@@ -158,7 +158,7 @@ fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
     let addresses = |list: &Value, pointer: &str| {
         let all = list.as_array().expect("a list").iter();
         let mut all: Vec<_> = all
-            .map(|one| one.pointer(pointer).map(Value::to_string))
+            .map(|entry| entry.pointer(pointer).map(Value::to_string))
             .collect();
         all.sort();
         all

@@ -54,7 +54,7 @@ pub(crate) fn get_with_token(
 
 fn names(list: &Value, key: &str) -> BTreeSet<String> {
     let all = list.as_array().into_iter().flatten();
-    all.filter_map(|one| one[key].as_str().map(str::to_owned))
+    all.filter_map(|entry| entry[key].as_str().map(str::to_owned))
         .collect()
 }
 
@@ -78,7 +78,10 @@ fn stop_and_check(writers: Writers, env: &TestEnv, token: &str) {
         Kube::secure_path(&env.namespace, "c-server-0", path, token)
     });
     let longest = longest_gap(&attempts).as_secs_f64();
-    let done = attempts.iter().filter(|one| one.failure.is_none()).count();
+    let done = attempts
+        .iter()
+        .filter(|attempt| attempt.failure.is_none())
+        .count();
     println!("{done} writes, at most {longest:.2} s between two");
 }
 

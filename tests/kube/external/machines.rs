@@ -201,7 +201,7 @@ fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
         let services = env.kube.list(Resource::SERVICES, &env.namespace, "");
         let left = services
             .iter()
-            .filter(|one| one["spec"]["type"] == "LoadBalancer")
+            .filter(|service| service["spec"]["type"] == "LoadBalancer")
             .count();
         (left == 0).then_some(()).ok_or(left)
     });
