@@ -1,4 +1,4 @@
-//! Removes what a sync has created, when a direction or the whole sync goes.
+//! Removes what a sync has created, when a direction is turned off or the sync is deleted.
 
 use k8s_openapi::api::core::v1::Service;
 use kube::api::ListParams;
@@ -20,7 +20,7 @@ use operator_runtime::publish;
 use operator_runtime::removal::is_crd_deleted;
 
 impl Task {
-    /// Cleans up after a deleted resource, and lets it go.
+    /// Cleans up after a deleted resource, and removes its finalizer.
     pub(super) async fn finalize(&self) -> Result<(), Blocker> {
         if is_crd_deleted(&self.client(), &ConsulCatalogSync::plural(&()))
             .await
@@ -28,12 +28,14 @@ impl Task {
         {
             return self.set_finalizer(false).await;
         }
+
         let status = locked(&self.stored).clone();
         if self.spec.deletion_policy == DeletionPolicy::Retain {
-            // Only the token is left to remove, and that must not keep the resource.
+            // Only the token is left to remove. Ignore errors, so that they do not block the deletion.
             let _ = self.leave_consul(None, status.owner).await;
             return self.set_finalizer(false).await;
         }
+
         let cleaned = async {
             if let Some(namespace) = &status.service_namespace {
                 self.remove_services(namespace).await?;
@@ -43,7 +45,7 @@ impl Task {
         };
         match cleaned.await {
             Ok(()) => {}
-            // The Secret goes first when a namespace is deleted, and never comes back.
+            // When a namespace is deleted, the Secret is deleted first, so waiting for it would block forever.
             Err(blocker) if blocker.reason == SECRET_MISSING => {
                 let note = format!(
                     "a Secret of spec.external is gone, so the instances stay: deregister the node {:?} in Consul",
@@ -68,8 +70,8 @@ impl Task {
         publish(&self.worker.recorder, &self.reference, &event).await;
     }
 
-    /// Removes the instances on a node, and the token. `recorded` is the identity in the status, which
-    /// is there before the first write.
+    /// Removes the instances on a node, and the sync's token. `recorded` is the owner in the status, which is stored before the
+    /// first write.
     async fn leave_consul(
         &self,
         node: Option<&str>,
@@ -82,8 +84,8 @@ impl Task {
         let Some(recorded) = recorded.filter(|_| has_work) else {
             return Ok(());
         };
-        // A backup may have brought the status from another Kubernetes cluster. It only counts if
-        // sync was turned off in the operator, which then cannot know better.
+        // Recompute the owner, because a backup may have brought the status from another Kubernetes cluster. Use the recorded one
+        // only if the operator lacks the permission, because sync was turned off.
         let owner = match self.owner().await {
             Err(blocker) if blocker.reason == MISSING_PERMISSIONS => recorded,
             other => other?,
@@ -106,7 +108,8 @@ impl Task {
         owner: &str,
     ) -> Result<(), Blocker> {
         let mut registered = consul.read_node(node).await?;
-        // Otherwise the token is a management token.
+        // Only an external cluster's token can have instances hidden from it. For a ConsulCluster, cleanup uses a management
+        // token.
         if self.spec.external.is_some() {
             let path = format!("/v1/catalog/node/{}", escaped(node));
             registered.is_filtered = consul.get(&path).await?.is_filtered;
@@ -124,7 +127,7 @@ impl Task {
         Ok(())
     }
 
-    /// Kubernetes deletes the EndpointSlices with their Services.
+    /// Deletes the sync's Services in a namespace. Kubernetes deletes their EndpointSlices with them.
     pub(super) async fn remove_services(&self, namespace: &str) -> Result<(), Blocker> {
         let api: Api<Service> = Api::namespaced(self.client(), namespace);
         let own =

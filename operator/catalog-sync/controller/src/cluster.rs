@@ -1,7 +1,7 @@
-//! `spec.catalogSync` of a `ConsulCluster`: keeps a `ConsulCatalogSync` of the same name in line with it,
-//! and shows that one's state in the cluster's status.
+//! Handles `spec.catalogSync` of a `ConsulCluster`: keeps a `ConsulCatalogSync` of the same name in line with it, and shows the
+//! sync's state in the cluster's status.
 //!
-//! So a cluster needs no finalizer, and a sync that was turned off is still known until it has cleaned up.
+//! With a separate resource, the cluster needs no finalizer, and a sync that was turned off still exists until it has cleaned up.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -24,16 +24,17 @@ use operator_plan::common_metadata;
 use operator_runtime::publish;
 use operator_runtime::runner::{ObjectMetadata, Runner, Scope};
 
-/// Between two reconciles of a cluster that has a sync. The sync's task reports its changes itself.
+/// Reconcile interval of a cluster that has a sync. The sync's task reports its own changes in between.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Delay after an error.
 const RETRY: Duration = Duration::from_secs(2);
-/// Most clusters that are remembered as having no sync. Deleted ones go when it is reached.
+/// Maximum number of clusters that are cached as having no sync. At the limit, the cache is cleared, which also drops deleted
+/// clusters.
 const WITHOUT_SYNC_MAX: usize = 10_000;
 
 struct Context {
     worker: Arc<Worker>,
-    /// UID and generation of clusters without a sync. Changes of their status cost no request.
+    /// UID and generation of the clusters without a sync, so that their status changes cause no API request.
     without_sync: Mutex<BTreeMap<Option<String>, Option<i64>>>,
 }
 
@@ -84,8 +85,9 @@ pub(super) async fn reconcile(worker: &Worker, key: &Key) -> Result<bool, Error>
     let Some(mut cluster) = cluster.filter(|it| it.metadata.deletion_timestamp.is_none()) else {
         return Ok(false);
     };
+
     let is_wanted = cluster.spec.catalog_sync.is_some();
-    // The first status is that of the cluster's own controller.
+    // Wait until the cluster's own controller has written the first status.
     let status = cluster.status.as_ref();
     let Some(status) = status.filter(|status| status.observed_generation != Some(UNOBSERVED))
     else {
@@ -95,7 +97,8 @@ pub(super) async fn reconcile(worker: &Worker, key: &Key) -> Result<bool, Error>
     if !is_wanted && shown.is_none() {
         return Ok(false);
     }
-    // The status notes a sync before it exists, so that none is ever forgotten.
+
+    // Record the sync in the status before creating it, so that it is never left untracked.
     let state = match shown {
         None => Some(starting()),
         Some(_) => match converge(worker, &cluster).await {
@@ -111,6 +114,7 @@ pub(super) async fn reconcile(worker: &Worker, key: &Key) -> Result<bool, Error>
             other => other?,
         },
     };
+
     if state != shown {
         cluster.status.get_or_insert_default().catalog_sync = state.clone();
         worker.shared.check_leadership()?;
@@ -158,12 +162,14 @@ async fn converge(
         api.create(&post_params(), &sync).await?;
         return Ok(Some(starting()));
     };
+
     if !names::marks(sync.labels(), &name) {
         let message = format!(
             "the ConsulCatalogSync {name} exists and does not belong to this cluster: delete it, or remove spec.catalogSync"
         );
         return Ok(wanted.map(|_| state("NameInUse", message)));
     }
+
     let status = sync.status.as_ref();
     let current = status.filter(|status| status.observed_generation == sync.metadata.generation);
     let current = current.and_then(summary);
@@ -173,6 +179,7 @@ async fn converge(
         &cluster.spec.common_metadata,
         &PodMetadata::default(),
     );
+
     let removing = || state("Removing", "the sync removes what it has created");
     match wanted {
         _ if sync.metadata.deletion_timestamp.is_some() => Ok(current.or_else(|| Some(removing()))),
@@ -181,7 +188,7 @@ async fn converge(
             api.delete(&name, &params).await?;
             Ok(Some(removing()))
         }
-        // A sync that a backup has restored has no owner.
+        // Also update a sync that was restored from a backup and has no owner reference.
         Some(spec)
             if spec != sync.spec
                 || before != sync.metadata

@@ -24,10 +24,10 @@ use operator_kube::find_server;
 /// Reason while a Secret of `spec.external` cannot be used.
 pub(super) const SECRET_MISSING: &str = "SecretMissing";
 
-/// What the Secrets of an external cluster held.
+/// The credentials that were read from the Secrets of an external cluster.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Credentials {
-    /// They are never sent to another address.
+    /// The cluster that the credentials belong to. They are never sent to another address.
     source: ExternalCluster,
     token: Option<String>,
     authorities: Option<String>,
@@ -54,8 +54,8 @@ impl Task {
         self.client_of(server)
     }
 
-    /// A client that may remove what the sync has registered under any former spec, and whether it
-    /// has the management token of a ConsulCluster.
+    /// A client that may remove what the sync registered under any earlier spec. Also returns whether the client has the
+    /// management token of a ConsulCluster.
     pub(super) async fn connect_to_clean_up(&self) -> Result<(Consul, bool), Blocker> {
         let retrying = |consul: Consul| match self.meters().next() {
             Some(meter) => meter.retrying(&consul),
@@ -66,7 +66,7 @@ impl Task {
             let has_acls = server.credentials.management.is_some();
             return Ok((retrying(self.client_of(server)?), has_acls));
         };
-        // The address may have changed since the namespace was last trusted.
+        // Check the policy again, because the address may have changed after the namespace lost its trust.
         self.worker.policy.permit(&self.key.namespace, &self.spec)?;
         let credentials = match self.read_credentials(external).await {
             Err(blocker) if blocker.reason == SECRET_MISSING => {
@@ -86,7 +86,7 @@ impl Task {
                     "Syncing",
                     "a Secret of spec.external has changed",
                 )),
-                // A Secret that cannot be read does not end a connection that works.
+                // Keep a working connection even if a Secret cannot be read.
                 _ => Ok(()),
             },
             None => self.serving_cluster().await.map(drop),
@@ -161,14 +161,15 @@ impl Task {
         client.map(Transport::Direct).map(Consul::new)
     }
 
-    /// The secret ID of the sync's token. It stays in Consul and in memory: no Secret holds it.
+    /// Creates or updates the sync's policy and token, and returns the secret ID. It is kept only in Consul and in memory, never
+    /// in a Secret.
     async fn token(
         &self,
         admin: &Consul,
         owner: &str,
         datacenter: &str,
     ) -> Result<String, Blocker> {
-        // Both directions connect at the same time.
+        // Lock, because both directions connect at the same time.
         let _only_one = self.token_lock.lock().await;
         let names = AclNames::of(owner);
         let description = format!("Catalog sync {}, managed by the operator", self.key);
@@ -176,6 +177,7 @@ impl Task {
             "Name": names.policy, "Description": description,
             "Rules": acl_rules(&self.spec), "Datacenters": [datacenter],
         });
+
         let policy: Value = match find_policy(admin, &names).await? {
             Some(found)
                 if found["Rules"] == policy["Rules"]
@@ -192,6 +194,7 @@ impl Task {
                 admin.put(&path, &policy).await?.json()?
             }
         };
+
         let token: Value = match find_token(admin, &names).await? {
             Some(found) if found["Policies"][0]["ID"] == policy["ID"] => found,
             found => {
@@ -259,6 +262,7 @@ impl Task {
             );
             return Err(Blocker::stalled("InvalidSpec", message));
         }
+
         let value = secret.and_then(|secret| secret.data?.remove(key));
         let value = value.ok_or_else(|| {
             let message = format!(
@@ -283,6 +287,7 @@ fn connect_external(
     };
     let mut client =
         Client::new(external.address.trim_end_matches('/')).map_err(invalid("address"))?;
+
     let server_name = external.tls_server_name.clone();
     if let Some(authorities) = &credentials.authorities {
         let name = server_name.unwrap_or_else(|| host(&external.address));
@@ -320,7 +325,7 @@ async fn find_token(admin: &Consul, names: &AclNames) -> Result<Option<Value>, B
     find(admin, &format!("/v1/acl/token/{}", names.accessor_id)).await
 }
 
-/// None if the ACL object does not exist, for which Consul has two statuses.
+/// Reads an ACL object. `None` if it does not exist, which Consul reports as 403 or 404.
 async fn find(admin: &Consul, path: &str) -> Result<Option<Value>, Blocker> {
     let reply = admin.send(Method::GET, path, String::new()).await?;
     match reply.status.as_u16() {

@@ -17,16 +17,16 @@ use operator_kube::agents::{Target, proxy_request};
 const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Time limit for a read, which may be large, or block for [`WAIT`].
 const READ_TIME_MAX: Duration = Duration::from_secs(30);
-/// Limit for a response. It is above what a sync registers, and below the memory limit of the chart.
+/// Size limit of a response. It is above what a sync may register, and below the chart's memory limit.
 const BODY_BYTES_MAX: usize = 48 << 20;
 /// Longest wait of a blocking query.
 const WAIT: &str = "20s";
 /// Pause before a request that a rate limit refused is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Time after which such a request fails, so that the sync tries another server or a changed token.
+/// Time after which a rate-limited request fails, so that the sync tries another server or a changed token.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Is told of each refusal by a rate limit, and returns whether to send the request again.
+/// Callback for each refusal by a rate limit. Returns whether to send the request again.
 type OnRateLimit = dyn Fn(&Blocker) -> bool + Send + Sync;
 
 /// A client of one agent, with a token.
@@ -53,15 +53,15 @@ pub(super) struct Reply {
     pub(super) body: Bytes,
 }
 
-/// A name as a part of a path or query.
+/// Percent-encodes a name for a path or a query.
 pub(super) fn escaped(name: &str) -> String {
     percent::encode(name, percent::COMPONENT).to_string()
 }
 
-/// What Consul's refusal means for the sync.
+/// Converts an error text from Consul into a [`Blocker`].
 pub(super) fn refusal(text: &str) -> Blocker {
     let text = excerpt(text);
-    // A leader refuses with 503, which from a proxy means an unknown outcome.
+    // Match on the text: a leader refuses with 503, but a 503 from a proxy means an unknown outcome.
     if text.contains("rate limit exceeded") {
         let message = format!(
             "Consul refused a request: {text}. Raise the limit, or limit the client that uses it up"
@@ -97,7 +97,7 @@ async fn within<T>(
 }
 
 fn unreadable(error: &serde_json::Error) -> Blocker {
-    // Without the parser's message, which quotes whatever answered at that address.
+    // Omit the parser's message, which would quote the response of an arbitrary server at that address.
     let line = error.line();
     let column = error.column();
     refusal(&format!(
@@ -132,8 +132,8 @@ impl Consul {
         }
     }
 
-    /// The same client, which waits for rate limits. A sequence of requests that started over after each refusal would
-    /// never get beyond the limit's burst.
+    /// A copy of the client that retries rate-limited requests. If a sequence of requests started over after each refusal, it
+    /// would never get beyond the limit's burst.
     pub(super) fn retrying(
         &self,
         on_rate_limit: impl Fn(&Blocker) -> bool + Send + Sync + 'static,
@@ -144,7 +144,7 @@ impl Consul {
         }
     }
 
-    /// Pauses before the next attempt of a request, or returns its error if there is none.
+    /// Pauses before a rate-limited request is retried, or returns the error if it should not be retried.
     async fn pause_or_fail(&self, error: Blocker, began: Instant) -> Result<(), Blocker> {
         if !error.is_rate_limited
             || began.elapsed() >= RETRY_TIME_MAX
@@ -235,10 +235,10 @@ impl Consul {
         }
     }
 
-    /// Everything on a node.
+    /// Reads a node with its services and checks.
     pub(super) async fn read_node(&self, node: &str) -> Result<Registered, Blocker> {
         let node = escaped(node);
-        // One response at a time is in memory.
+        // Parse each response before fetching the next, so that only one is in memory.
         let registered =
             Registered::read(&self.get_large(&format!("/v1/catalog/node/{node}")).await?);
         let checks = self.get_large(&format!("/v1/health/node/{node}")).await?;
@@ -246,7 +246,7 @@ impl Consul {
         registered.map_err(|error| unreadable(&error))
     }
 
-    /// The body of a response of many megabytes. [`Consul::get`] would hold it twice for a moment.
+    /// Streams a response of many megabytes into one buffer. [`Consul::get`] would briefly hold it twice.
     async fn get_large(&self, path: &str) -> Result<Bytes, Blocker> {
         let Transport::Direct(client) = &self.transport else {
             return Ok(self.get(path).await?.body);

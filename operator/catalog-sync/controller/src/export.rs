@@ -22,10 +22,10 @@ use operator_catalog_sync::export::{Objects, Planner, Step};
 use operator_catalog_sync::sources::{Node, Routes, Service, Slice};
 use operator_catalog_sync::{Blocker, Change};
 
-/// Between two checks whether somebody else has changed the node, for example by a restore. A blocking
-/// query would return all instances after each of the sync's own writes.
+/// Interval for checking whether another client has changed the node, for example by a restore. A blocking query is not used,
+/// because it would return all instances after each of the sync's own writes.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
-/// Pause after a rate limit has refused a request. Bad news waits for at most this long.
+/// Pause after a rate limit has refused a request. It also bounds the delay of failed health checks.
 const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(500);
 
 struct Export<'a> {
@@ -36,7 +36,7 @@ struct Export<'a> {
     changed: Notify,
 }
 
-/// Runs for ever.
+/// Runs the export until the task is aborted.
 pub(super) async fn run(task: &Task, settings: &ToConsul, owner: &str, meter: &Arc<Meter>) {
     let planner = Planner::new(settings.clone(), owner.to_owned(), task.spec.adopt_existing);
     let export = Export {
@@ -103,8 +103,7 @@ impl Export<'_> {
         }
     }
 
-    /// Carries out the planner's steps until something is in the way. Changes that arrive during one
-    /// transaction share the next.
+    /// Carries out the planner's steps until one is blocked. Changes that arrive during a transaction are batched into the next.
     async fn write(&self, owner: &str, failures: &mut u32) -> Result<Infallible, Blocker> {
         let consul = &self.task.connect(owner, self.meter).await?;
         let node = &self.settings.node_name;
@@ -115,6 +114,7 @@ impl Export<'_> {
             .map(|seconds| Heartbeat::new(node, seconds));
         let mut indexes = [0; 2];
         let mut verify_at = Instant::now() + VERIFY_INTERVAL;
+
         loop {
             if Instant::now() >= verify_at {
                 self.task.check_cluster(credentials.as_ref()).await?;
@@ -122,6 +122,7 @@ impl Export<'_> {
                 self.unless_limited(self.verify(&consul, &mut indexes).await)?;
                 verify_at = Instant::now() + VERIFY_INTERVAL;
             }
+
             let step = locked(&self.planner).step();
             if step != Step::Done {
                 self.meter.fall_behind();
@@ -176,7 +177,7 @@ impl Export<'_> {
         }
     }
 
-    /// A client that waits for rate limits until there is something to write, or the session is due for renewal.
+    /// A client that retries rate-limited requests, until there is something to write or the session is due for renewal.
     fn retrying_while_idle(&self, consul: &Consul, renewal: Option<Instant>) -> Consul {
         let meter = Arc::clone(self.meter);
         let planner = Arc::clone(&self.planner);
@@ -186,7 +187,8 @@ impl Export<'_> {
         })
     }
 
-    /// Reports a refusal by a rate limit, and returns None for it. Connection, session and known catalog stay valid.
+    /// Reports a refusal by a rate limit and turns it into `None`. The connection, the session and the known catalog state stay
+    /// valid.
     fn unless_limited<T>(&self, result: Result<T, Blocker>) -> Result<Option<T>, Blocker> {
         match result {
             Err(blocker) if blocker.is_rate_limited => {
@@ -210,7 +212,7 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Sends changes of health one by one. Returns their number.
+    /// Sends health updates one by one. Returns their number.
     async fn write_health(&self, consul: &Consul) -> Result<usize, Blocker> {
         let updates = locked(&self.planner).health_updates();
         for update in &updates {
@@ -222,7 +224,8 @@ impl Export<'_> {
         Ok(updates.len())
     }
 
-    /// Keeps the node healthy. Only a sync that is up to date may begin a session.
+    /// Renews or starts the heartbeat session, and ties the node's check to it. Only a sync that is up to date may start a
+    /// session.
     async fn beat(&self, consul: &Consul, heartbeat: &mut Heartbeat) -> Result<(), Blocker> {
         self.task.check_leadership()?;
         if !heartbeat.renew(consul).await? {

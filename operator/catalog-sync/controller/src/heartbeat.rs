@@ -1,7 +1,7 @@
-//! The session whose end turns the instances of a sync critical.
+//! The heartbeat session. When it expires, the instances of a sync turn critical.
 //!
-//! The node has no agent that could run a TTL check. A check of type `session` fails on the servers when
-//! its session expires, and a renewal is no write.
+//! The node has no agent that could run a TTL check. A check of type `session` fails on the servers when its session expires, and
+//! renewing a session needs no Raft write.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use operator_catalog_sync::Blocker;
 /// The session of one node.
 pub(super) struct Heartbeat {
     node: String,
-    /// It has the TTL, so that the end of a session with a former one fails no check.
+    /// Name of the session. It contains the TTL, so that the expiry of a session with an earlier TTL does not fail the check.
     pub(super) name: String,
     ttl: Duration,
     /// None until a live session is known.

@@ -32,7 +32,7 @@ use operator_catalog_sync::{Blocker, Change, Key, excerpt};
 use operator_kube::{delete_params, ignore_not_found, patch_params, post_params};
 use operator_plan::common_metadata;
 
-/// Between two attempts to write what the API server has refused, and two checks of the cluster.
+/// Interval for retrying writes that the API server refused, and for checking the cluster.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Time after which the sync plans again, so that its writes follow a recent state of the catalog.
 const PLAN_AGE_MAX: Duration = Duration::from_millis(500);
@@ -41,16 +41,16 @@ struct Import<'a> {
     task: &'a Task,
     meter: &'a Arc<Meter>,
     planner: Planner,
-    /// Each is None while its list is incomplete.
+    /// The catalog's services. Like `services` and `slices`, `None` while its list is incomplete.
     catalog: Mutex<Option<BTreeMap<String, CatalogService>>>,
     services: Mutex<Option<BTreeMap<Key, LiveService>>>,
     slices: Mutex<Option<BTreeMap<Key, LiveSlice>>>,
-    /// From the ConsulCluster of the sync, for new objects.
+    /// `commonMetadata` of the sync's ConsulCluster, for new objects.
     common_metadata: Mutex<CommonMetadata>,
     changed: Notify,
 }
 
-/// Runs for ever.
+/// Runs the import until the task is aborted.
 pub(super) async fn run(task: &Task, owner: &str, meter: &Arc<Meter>) {
     let report = |blocker| meter.set_blocker("Consul", Some(blocker));
     let domain = until_ok(|| task.domain().map_err(report)).await;
@@ -67,6 +67,7 @@ pub(super) async fn run(task: &Task, owner: &str, meter: &Arc<Meter>) {
         common_metadata: Mutex::default(),
         changed: Notify::new(),
     };
+
     let own = format!("{OWNER_LABEL}={}", label_value(&task.key));
     let read = |service| Some(LiveService::read(&service));
     let sink = |change| import.update(&import.services, change);
@@ -74,6 +75,7 @@ pub(super) async fn run(task: &Task, owner: &str, meter: &Arc<Meter>) {
     let read = |slice| Some(LiveSlice::read(&slice));
     let sink = |change| import.update(&import.slices, change);
     let slices = follow(import.api(), &own, meter, read, sink);
+
     let catalog = async {
         let mut failures = 0;
         loop {
@@ -144,7 +146,7 @@ impl Import<'_> {
         })
     }
 
-    /// None while a list is incomplete.
+    /// The current plan. `None` while a list is incomplete.
     fn plan(&self) -> Option<Plan> {
         let catalog = locked(&self.catalog);
         let services = locked(&self.services);
@@ -155,7 +157,7 @@ impl Import<'_> {
         )
     }
 
-    /// Carries out plans, for ever.
+    /// Carries out plans in an endless loop.
     async fn write(&self) {
         let mut refused: Vec<(Write, String)> = Vec::new();
         let mut retry_at = Instant::now();
@@ -165,6 +167,7 @@ impl Import<'_> {
                 refused.clear();
                 retry_at = Instant::now() + RETRY_INTERVAL;
             }
+
             let Some(mut plan) = self.plan() else {
                 self.meter.fall_behind();
                 self.changed.notified().await;
@@ -177,6 +180,7 @@ impl Import<'_> {
                 let _ = timeout_at(retry_at, self.changed.notified()).await;
                 continue;
             }
+
             self.meter.fall_behind();
             self.read_common_metadata(&plan).await;
             let mut is_outdated = false;
@@ -187,7 +191,8 @@ impl Import<'_> {
                 }
                 match self.carry_out(write).await {
                     Ok(()) => {}
-                    // The watch brings the newer version. If it never does, the name is somebody else's.
+                    // On a conflict, wait for the watch to deliver the newer version. If conflicts persist, the name belongs to
+                    // another owner.
                     Err(kube::Error::Api(status)) if status.code == 409 && failures < 4 => {
                         is_outdated = true
                     }
@@ -202,6 +207,7 @@ impl Import<'_> {
                     }
                 }
             }
+
             failures = if is_outdated { failures + 1 } else { 0 };
             if is_outdated {
                 tokio::time::sleep(retry_delay(failures - 1)).await;
@@ -209,7 +215,7 @@ impl Import<'_> {
         }
     }
 
-    /// Reads the cluster's `commonMetadata` if the plan creates objects. After an error, the last one stays.
+    /// Reads the cluster's `commonMetadata` if the plan creates objects. After an error, the previous value is kept.
     async fn read_common_metadata(&self, plan: &Plan) {
         let creates = plan
             .writes
@@ -223,7 +229,7 @@ impl Import<'_> {
         }
     }
 
-    /// Sends one request. Its result counts at once, or the next plan would repeat it.
+    /// Sends one write and records its result immediately, so that the next plan does not repeat it.
     async fn carry_out(&self, write: &Write) -> Result<(), kube::Error> {
         let leads = self.task.worker.shared.check_leadership();
         leads.map_err(|error| kube::Error::Service(error.to_string().into()))?;
@@ -251,6 +257,7 @@ impl Import<'_> {
         let key = Key::new(self.planner.namespace(), &write.name);
         let row = || locked(table).as_ref()?.get(&key).cloned();
         let before = row();
+
         let result = match &write.verb {
             Verb::Create(object) => {
                 let mut object: K =
@@ -269,7 +276,8 @@ impl Import<'_> {
                 None
             }
         };
-        // Otherwise the watch was faster, and may know more.
+
+        // Skip the update if the watch has changed the row in the meantime, because its data may be newer.
         if row() == before {
             self.update(table, Change::Set(key.clone(), result.as_ref().map(read)));
         }

@@ -1,6 +1,6 @@
 //! Runs one task for each `ConsulCatalogSync`. `operator_catalog_sync` makes the decisions.
 //!
-//! A task may end at any moment without harm, so a changed spec simply replaces it.
+//! A task can be aborted safely at any point, so a changed spec simply replaces the task.
 
 mod clean_up;
 mod cluster;
@@ -35,7 +35,7 @@ use operator_runtime::{Context, Metrics, locked};
 /// Reason while the API server forbids a request of the operator.
 const MISSING_PERMISSIONS: &str = "MissingPermissions";
 
-/// What all syncs share.
+/// Clients and settings that all syncs share.
 pub struct Worker {
     shared: Arc<Shared>,
     reach: Reach,
@@ -62,7 +62,7 @@ struct Running {
     uid: Option<String>,
     generation: Option<i64>,
     is_deleted: bool,
-    /// Outlives the task, because a Secret is often deleted together with its sync.
+    /// The last credentials that were read. They outlive the task, because a Secret is often deleted together with its sync.
     credentials: Arc<Mutex<Option<Credentials>>>,
     task: JoinHandle<()>,
 }
@@ -73,7 +73,7 @@ impl Drop for Running {
     }
 }
 
-/// Runs until `shutdown` completes. Nothing is removed then: the next leader goes on.
+/// Runs until `shutdown` completes. Synced objects are left in place for the next leader.
 pub async fn run(
     worker: Worker,
     shutdown: impl Future<Output = ()> + Clone + Send + Sync + 'static,
@@ -114,7 +114,7 @@ async fn supervise(worker: &Arc<Worker>) {
     }
 }
 
-/// Starts the task of a resource, unless it runs for this spec.
+/// Starts the task of a resource, unless one is already running for this spec.
 fn start(worker: &Arc<Worker>, running: &mut BTreeMap<Key, Running>, object: &ObjectMetadata) {
     let key = Key::of(object);
     let meta = &object.metadata;
@@ -137,7 +137,7 @@ fn start(worker: &Arc<Worker>, running: &mut BTreeMap<Key, Running>, object: &Ob
     running.insert(key, new);
 }
 
-/// Delay before the next attempt, after that many failed in a row.
+/// Delay before the next attempt, after `failures` consecutive failures.
 fn retry_delay(failures: u32) -> Duration {
     agent_env::doubled(Duration::from_millis(100), Duration::from_secs(5), failures)
 }
@@ -173,7 +173,7 @@ fn api_blocker(error: &kube::Error) -> Blocker {
     }
 }
 
-/// What a failed request means for the sync.
+/// Converts the error of a request into a [`Blocker`].
 fn blocker(error: impl Into<Error>) -> Blocker {
     match error.into() {
         Error::Api(error) => api_blocker(&error),

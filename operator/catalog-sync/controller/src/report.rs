@@ -19,19 +19,19 @@ use operator_catalog_sync::{Blocker, Failure, Key, Subject};
 use operator_kube::events;
 use operator_runtime::publish;
 
-/// Between two comparisons of the progress with the status.
+/// Interval for comparing the progress with the status.
 const TICK: Duration = Duration::from_millis(500);
-/// Shortest time between two writes of a status of which only the numbers change.
+/// Minimum interval between status writes if only the numbers have changed.
 const NUMBERS_INTERVAL: Duration = Duration::from_secs(5);
-/// Most Events about failed services in one tick.
+/// Maximum number of Events about failed services in one tick.
 const EVENTS_PER_TICK: usize = 10;
-/// After this time the Events of failures that last are published again. Kubernetes keeps one for an hour.
+/// Interval for republishing the Events of lasting failures. Kubernetes keeps an Event for an hour.
 const EVENT_INTERVAL: Duration = Duration::from_secs(50 * 60);
 
 /// Collects the progress of one direction.
 pub(super) struct Meter {
     progress: Mutex<Progress>,
-    /// By the part of the sync that reported them.
+    /// Current blockers, by the part of the sync that reported them.
     blockers: Mutex<BTreeMap<String, Blocker>>,
     lag: Gauge,
     objects: Gauge,
@@ -59,7 +59,7 @@ impl Meter {
         meter
     }
 
-    /// Notes why a part does not work, or that it does again.
+    /// Records why a part of the sync is blocked, or clears its blocker with `None`.
     pub(super) fn set_blocker(&self, part: &str, blocker: Option<Blocker>) {
         let Some(blocker) = blocker else {
             self.clear_blocker(part);
@@ -70,12 +70,12 @@ impl Meter {
         locked(&self.blockers).insert(part.to_owned(), blocker);
     }
 
-    /// Notes that a part works. Returns whether it had a blocker.
+    /// Clears the blocker of a part. Returns whether it had one.
     pub(super) fn clear_blocker(&self, part: &str) -> bool {
         locked(&self.blockers).remove(part).is_some()
     }
 
-    /// A client that waits for rate limits, and reports them here.
+    /// A client that retries rate-limited requests and reports them to this meter.
     pub(super) fn retrying(self: &Arc<Self>, consul: &Consul) -> Consul {
         let meter = Arc::clone(self);
         consul.retrying(move |blocker| {
@@ -84,14 +84,14 @@ impl Meter {
         })
     }
 
-    /// Notes that there is work to do.
+    /// Records that there is pending work.
     pub(super) fn fall_behind(&self) {
         locked(&self.progress)
             .behind_since
             .get_or_insert_with(Timestamp::now);
     }
 
-    /// Notes that nothing is left to do.
+    /// Records that the direction is up to date.
     pub(super) fn catch_up(&self, count: usize, failures: BTreeSet<Failure>) {
         let subjects: BTreeSet<&Subject> =
             failures.iter().map(|failure| &failure.subject).collect();
@@ -116,7 +116,7 @@ impl Meter {
     }
 }
 
-/// Runs for ever.
+/// Reports the sync's progress until the task is aborted.
 pub(super) async fn run(task: &Task) {
     let mut published: BTreeSet<Failure> = BTreeSet::new();
     let mut written = Instant::now();
@@ -130,6 +130,7 @@ pub(super) async fn run(task: &Task) {
         let progress = progress.each_ref().map(Option::as_ref);
         let next =
             |before: &ConsulCatalogSyncStatus| status(before, task.generation, progress, now);
+
         let before = locked(&task.stored).clone();
         let after = next(&before);
         let reason = |status: &ConsulCatalogSyncStatus| summary(status).map(|it| it.reason);
@@ -150,9 +151,11 @@ pub(super) async fn run(task: &Task) {
             }
             is_mirrored &= !is_urgent && summary(&before) == summary(&after);
         }
+
         if !is_mirrored && task.spec.cluster.as_ref() == Some(&task.key.name) {
             is_mirrored = cluster::reconcile(&task.worker, &task.key).await.is_ok();
         }
+
         if repeated.elapsed() >= EVENT_INTERVAL {
             (published, repeated) = (BTreeSet::new(), Instant::now());
         }

@@ -48,6 +48,7 @@ pub(super) async fn run(
     let Some(object) = until_ok(|| api.get_opt(&key.name).map_err(show)).await else {
         return;
     };
+
     let metrics = &worker.metrics.catalog_sync;
     let meter = |is_on: bool, direction: &str| {
         if !is_on {
@@ -68,6 +69,7 @@ pub(super) async fn run(
         worker,
         key,
     };
+
     let work = async {
         if object.metadata.deletion_timestamp.is_some() {
             let left = time_to_settle(&object.metadata, Timestamp::now());
@@ -107,7 +109,7 @@ impl Task {
         Api::namespaced(self.client(), &self.key.namespace)
     }
 
-    /// Repeats something that both directions wait for, and shows why it fails.
+    /// Retries a step that both directions depend on until it succeeds, and reports each failure as their blocker.
     async fn until_done<T, F>(&self, attempt: impl Fn() -> F) -> T
     where
         F: Future<Output = Result<T, Blocker>>,
@@ -119,20 +121,21 @@ impl Task {
         until_ok(|| attempt().inspect(show)).await
     }
 
-    /// Removes what a former spec has left, and records where this one writes before it does, so that
-    /// this can be removed in turn. Returns the identity of the sync.
+    /// Removes what an earlier spec has left behind. Then records this spec's node and namespace in the status before any write,
+    /// so that they can be cleaned up later. Returns the identity of the sync.
     async fn prepare(&self) -> Result<String, Blocker> {
         self.worker.policy.permit(&self.key.namespace, &self.spec)?;
         let owner = self.owner().await?;
         let node = self.spec.to_consul.as_ref().map(|to| to.node_name.clone());
         let import = self.spec.to_kubernetes.as_ref();
         let namespace = import.map(|to| target_namespace(to, &self.key.namespace).to_owned());
+
         let before = locked(&self.stored).clone();
         if before.node_name != node
             && let Some(former) = before.node_name
         {
             let (consul, _) = self.connect_to_clean_up().await?;
-            // The instances stay where they are if the new node is somebody else's.
+            // Keep the instances on the old node if the new node has another owner.
             if let Some(settings) = &self.spec.to_consul {
                 let planner =
                     Planner::new(settings.clone(), owner.clone(), self.spec.adopt_existing);
@@ -140,11 +143,13 @@ impl Task {
             }
             self.remove_instances(&consul, &former, &owner).await?;
         }
+
         if before.service_namespace != namespace
             && let Some(former) = before.service_namespace
         {
             self.remove_services(&former).await?;
         }
+
         self.set_finalizer(true).await?;
         self.update_status(|status| ConsulCatalogSyncStatus {
             owner: Some(owner.clone()),
@@ -156,7 +161,7 @@ impl Task {
         Ok(owner)
     }
 
-    /// The identity of the sync. Kubernetes has no ID of a cluster; this UID commonly stands for one.
+    /// The identity of the sync. Kubernetes has no cluster ID, so the UID of `kube-system` is used, as is common.
     pub(super) async fn owner(&self) -> Result<String, Blocker> {
         let system = Api::<Namespace>::all(self.client())
             .get("kube-system")
@@ -165,7 +170,7 @@ impl Task {
         Ok(owner(&system.uid().unwrap_or_default(), &self.key))
     }
 
-    /// The resource, unless this task is about to be replaced.
+    /// Reads the resource. Fails if its UID or spec has changed, because this task is then about to be replaced.
     async fn current(&self) -> Result<ConsulCatalogSync, Blocker> {
         let object = self.api().get(&self.key.name).await.map_err(blocker)?;
         if (&object.metadata.uid, object.metadata.generation)
@@ -184,7 +189,7 @@ impl Task {
         written.await.map_err(blocker)
     }
 
-    /// Changes the status, if `change` does.
+    /// Writes the status that `change` returns, if it differs from the stored one.
     pub(super) async fn update_status(
         &self,
         change: impl Fn(&ConsulCatalogSyncStatus) -> ConsulCatalogSyncStatus,

@@ -12,8 +12,8 @@ use super::report::Meter;
 use operator_catalog_sync::{Blocker, Change};
 use operator_runtime::watch::{changes, events};
 
-/// Passes what `read` keeps of each object to `sink`, for ever. Until a list is complete, `meter` has
-/// the reason why it is not.
+/// Watches objects and passes the value that `read` extracts from each to `sink`. Never returns. While a list is incomplete
+/// because of an error, `meter` has that error as a blocker.
 pub(super) async fn follow<K, T>(
     api: Api<K>,
     labels: &str,

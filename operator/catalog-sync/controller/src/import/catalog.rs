@@ -1,7 +1,7 @@
 //! Follows the services of the catalog.
 //!
-//! Two blocking queries notice every change, whatever the number of services: one for each service
-//! would exceed the 200 connections that an agent allows a client.
+//! Two blocking queries detect every change, regardless of the number of services. One query per service would exceed the 200
+//! connections that an agent allows a client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,17 +17,16 @@ use operator_catalog_sync::import::{Backend, CatalogService, Planner, Visibility
 
 const NAMES: &str = "/v1/catalog/services";
 const CRITICAL: &str = "/v1/health/state/critical";
-/// Services whose instances are read at the same time.
+/// Maximum number of services whose instances are read concurrently.
 const CONCURRENCY: usize = 8;
-/// Between two reads of all instances. A check that flaps during a read leaves no trace in the list of
-/// critical ones.
+/// Interval for reading all instances again. A check that flaps during a read does not show in the list of critical checks.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Shortest pause between two reads of the catalog.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// Longest pause. A read that a rate limit has slowed down must not delay the next one, too.
+/// Maximum pause between two reads, so that a read that a rate limit has slowed down does not delay the next one too.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// The selected services, and what they were read from.
+/// The selected services, and the state of the queries that they were read from.
 #[derive(Default)]
 pub(super) struct Catalog {
     pub(super) services: BTreeMap<String, CatalogService>,
@@ -38,7 +37,7 @@ pub(super) struct Catalog {
     names_index: u64,
     critical_index: u64,
     critical: BTreeSet<CriticalCheck>,
-    /// A busy catalog is read for about a quarter of the time.
+    /// Pause before the next read, chosen so that a busy catalog is read about a quarter of the time.
     pause: Duration,
     /// When the instances of all services were last read.
     refreshed: Option<Instant>,
@@ -55,7 +54,7 @@ struct CriticalCheck {
 }
 
 impl Catalog {
-    /// Waits for a change, for at most one blocking query, and reads what it may affect.
+    /// Waits for a change, for at most one blocking query, and then reads the services that it may affect.
     pub(super) async fn advance(
         &mut self,
         consul: &Consul,
@@ -66,6 +65,7 @@ impl Catalog {
             names = next_names(consul, planner, self.names_index) => (Some(names?), None),
             critical = consul.get_after(CRITICAL, self.critical_index), if planner.needs_backends() => (None, Some(critical?)),
         };
+
         let began = Instant::now();
         let names = match names {
             Some(names) => names,
@@ -124,20 +124,22 @@ impl Catalog {
         Ok(hidden)
     }
 
-    /// Returns the services whose instances may have changed. The index does not tell which, so all.
+    /// Records the list of services, and returns those whose instances may have changed. The index does not say which, so after
+    /// any change it returns all.
     fn read_names(
         &mut self,
         reply: &Reply,
         planner: &Planner,
     ) -> Result<BTreeSet<String>, Blocker> {
         let names: BTreeMap<String, Option<Vec<String>>> = reply.json()?;
-        // Consul hides what a token may not read. Taken at its word, that would delete all Services.
+        // Consul hides what a token may not read. Trusting an empty list would delete all Services.
         if names.is_empty() {
             return Err(Blocker::blocked(
                 "TokenRefused",
                 "the catalog shows no service at all, not even \"consul\": use a token with service_prefix \"\" { policy = \"read\" }",
             ));
         }
+
         self.is_filtered = reply.is_filtered;
         // A change of the token's permissions changes the list, but not its index.
         let visible: BTreeSet<String> =
@@ -145,6 +147,7 @@ impl Catalog {
         if reply.index == self.names_index && reply.index != 0 && visible == self.names {
             return Ok(BTreeSet::new());
         }
+
         self.names = visible;
         let all = names
             .into_iter()
@@ -175,8 +178,9 @@ impl Catalog {
     }
 }
 
-/// Waits for a change of the services, or of their instances if the planner needs those. Our agents end a blocking query
-/// early only for other names or tags. A changed instance shows in the index at the end of the wait.
+/// Waits for a change of the services, or of their instances if the planner needs those. Our agents end a blocking query early
+/// only if names or tags change. A changed instance only shows in the index when the wait ends, so the wait is short in that
+/// case.
 async fn next_names(consul: &Consul, planner: &Planner, index: u64) -> Result<Reply, Blocker> {
     if !planner.needs_backends() {
         return consul.get_after(NAMES, index).await;
