@@ -224,7 +224,7 @@ mod tests {
     use operator_catalog_sync::Key;
 
     #[tokio::test]
-    async fn endpoints_do_not_wait_for_a_change_of_the_names() {
+    async fn cluster_ip_services_use_short_blocking_queries() {
         for (kind, wait) in [("ClusterIP", "wait=1s"), ("ExternalName", "wait=20s")] {
             let server = ScriptedServer::start(&[(200, "{}")]).await;
             let consul = Consul::new(Transport::Direct(
