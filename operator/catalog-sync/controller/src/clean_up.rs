@@ -81,7 +81,10 @@ impl Task {
             Some(_) => node.is_some(),
             None => remains(self.cluster().await?.as_ref()),
         };
-        let Some(recorded) = recorded.filter(|_| has_work) else {
+        if !has_work {
+            return Ok(());
+        }
+        let Some(recorded) = recorded else {
             return Ok(());
         };
         // Recompute the owner, because a backup may have brought the status from another Kubernetes cluster. Use the recorded one

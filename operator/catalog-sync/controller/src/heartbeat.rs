@@ -39,7 +39,9 @@ impl Heartbeat {
 
     /// Renews the session if that is due. Returns whether there is a live one.
     pub(super) async fn renew(&mut self, consul: &Consul) -> Result<bool, Blocker> {
-        if let Some(id) = self.id.as_ref().filter(|_| Instant::now() >= self.due) {
+        if let Some(id) = &self.id
+            && Instant::now() >= self.due
+        {
             let path = format!("/v1/session/renew/{}", escaped(id));
             let reply = consul.send(Method::PUT, &path, String::new()).await?;
             if reply.status == StatusCode::NOT_FOUND {
