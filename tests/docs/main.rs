@@ -1,7 +1,7 @@
 //! Checks the commands in README.md and docs/, and the links between pages.
 //!
-//! The blocks of a page run in order, in an empty folder and a network namespace of their own. This needs `ip`, and root or
-//! user namespaces. docs/contributing.md describes how blocks are marked.
+//! The blocks of a page run in order, in an empty directory and their own network namespace. This needs `ip`, and root or user
+//! namespaces. docs/contributing.md describes how blocks are marked.
 
 mod named_pages;
 mod page;
@@ -25,7 +25,7 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// Environment variable with the path of the page, in the process that runs its commands.
 const PAGE: &str = "DOCS_PAGE";
 
-/// Creates a folder for `PATH` that contains the programs under all their names.
+/// Creates a directory for `PATH` that contains the programs under all their names.
 fn programs(folder: &Path) -> PathBuf {
     let bin = folder.join("bin");
     fs::create_dir(&bin).expect("a new folder");
@@ -43,7 +43,7 @@ fn programs(folder: &Path) -> PathBuf {
 /// Runs the blocks of a page.
 ///
 /// # Panics
-/// When one fails, with its line and what was printed.
+/// If a block fails. The message contains its line number and its output.
 fn run(page: &Page) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let bin = programs(folder.path());
@@ -51,6 +51,7 @@ fn run(page: &Page) {
     let work = folder.path().join("work");
     fs::create_dir(&work).expect("a new folder");
     surroundings::prepare(&page.name, &bin, &work);
+
     let mut terminals = BTreeMap::new();
     let mut last = String::new();
     for Block { line, kind, text } in &page.blocks {
@@ -80,7 +81,7 @@ fn run(page: &Page) {
                     .args(["validate", "base.hcl", "block.hcl"])
                     .current_dir(&work);
                 let output = output.output().expect("the program runs");
-                // Files that a block names are the reader's.
+                // A block may refer to files that only exist on the reader's machine.
                 let lacks_file =
                     String::from_utf8_lossy(&output.stderr).contains("No such file or directory");
                 assert!(
@@ -93,7 +94,7 @@ fn run(page: &Page) {
     }
 }
 
-/// The full name of the next test, also when this file is a module of a larger test program.
+/// The full name of the test `commands_of_every_page_work`, even if this file is a module of a larger test binary.
 fn test_name() -> String {
     let module = module_path!().split_once("::");
     let module = module.map(|(_, module)| format!("{module}::"));
@@ -108,7 +109,8 @@ fn commands_of_every_page_work() {
         tests::ip("link set lo up");
         return run(pages.iter().find(|page| page.name == name).expect("a page"));
     }
-    // It cannot be downloaded from a page's network namespace.
+
+    // Download Envoy now, because that is impossible from a page's network namespace.
     envoy_binary();
     let mut failures = Vec::new();
     for page in pages.iter().filter(|page| page.has_commands()) {
@@ -116,7 +118,7 @@ fn commands_of_every_page_work() {
         if !rustix::process::geteuid().is_root() {
             command.args(["--user", "--map-root-user"]);
         }
-        // With a process namespace of its own, nothing that a block left running outlives the page.
+        // A separate PID namespace ensures that no process started by a block outlives the page.
         command.args([
             "--net",
             "--pid",

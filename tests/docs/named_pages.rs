@@ -1,4 +1,4 @@
-//! Checks that every page can be found: in the index, and where messages, samples and comments name it.
+//! Checks that the index links to every page, and that the pages named in messages, samples and comments exist.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ const DIRECTORY: &str = "docs/";
 const INDEX: &str = "docs/README.md";
 const GENERATED: [&str; 3] = [".git", "node_modules", "target"];
 
-/// The pages that a text names by their path in the repository, each with its anchor or an empty one.
+/// Returns the pages that `text` names by their path in the repository, each with its anchor, which may be empty.
 fn named_pages(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
     let words = text.split(move |c: char| !is_in_name(c) && !"/.#:".contains(c));
@@ -27,7 +27,7 @@ fn named_pages(text: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The files below a directory, without what tools have put there. A source archive has no git to ask.
+/// Lists the files below a directory, except generated ones. Does not use git, because a source archive is not a repository.
 fn source_files(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).expect("a directory") {

@@ -1,4 +1,4 @@
-//! A Markdown page as its fenced blocks, headings and links.
+//! Parses a Markdown page into fenced blocks, headings and links.
 
 use std::fs;
 use std::path::Path;
@@ -47,7 +47,7 @@ impl Kind {
 /// A fenced block.
 #[derive(Debug)]
 pub(crate) struct Block {
-    /// Line of its fence, from 1.
+    /// Line number of the opening fence, starting at 1.
     pub(crate) line: usize,
     pub(crate) kind: Kind,
     pub(crate) text: String,
@@ -67,7 +67,7 @@ impl Page {
     /// README.md and all pages below docs/.
     ///
     /// # Panics
-    /// When they cannot be read.
+    /// If a page cannot be read.
     pub(crate) fn all(root: &Path) -> Vec<Self> {
         let mut names = vec!["README.md".to_owned()];
         find(root, "docs", &mut names);
@@ -109,7 +109,7 @@ impl Page {
         self.blocks.iter().any(run)
     }
 
-    /// The targets of its links within the repository, as they are written.
+    /// Returns the targets of the page's links within the repository, as they are written.
     pub(crate) fn links(&self) -> Vec<String> {
         // Brackets in inline code are not links.
         let text = self
@@ -142,7 +142,7 @@ impl Page {
     }
 }
 
-/// Collects all pages below a folder.
+/// Collects all pages below a directory.
 fn find(root: &Path, folder: &str, names: &mut Vec<String>) {
     let entries = fs::read_dir(root.join(folder)).expect("a folder of pages");
     let mut found: Vec<_> = entries

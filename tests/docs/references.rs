@@ -132,7 +132,7 @@ fn documented_metrics_are_those_of_the_source() {
     );
 
     for name in documented {
-        // The counters of lookups get these endings at run time.
+        // The agent appends these suffixes to the lookup counters at run time.
         let family = name.strip_suffix(".query");
         let literal = family.or(name.strip_suffix(".query-tags")).unwrap_or(name);
         assert!(

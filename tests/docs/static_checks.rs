@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::str::Chars;
 
-/// Folders of the repository whose files appear in commands.
+/// Directories of the repository whose files appear in commands.
 const FOLDERS: [&str; 6] = [
     "charts/",
     "crds/",
@@ -16,7 +16,7 @@ const FOLDERS: [&str; 6] = [
     "tests/",
 ];
 
-/// Replaces a variable or command substitution, whose value is unknown.
+/// Placeholder for a variable or command substitution, whose value is unknown.
 const UNKNOWN: char = '\u{fffd}';
 
 /// The problems of the commands in a block, one sentence each.
@@ -111,6 +111,7 @@ fn invalid_argument(bin: &Path, program: &str, words: &[&str]) -> Option<String>
         let output = output.expect("the program runs");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
+
     // Without a command, `agent` starts the agent.
     let is_plain_agent =
         program == "agent" && words.first().is_none_or(|word| word.starts_with('-'));
@@ -142,6 +143,7 @@ fn invalid_argument(bin: &Path, program: &str, words: &[&str]) -> Option<String>
         rest = &rest[len..];
         text = help(&verbs);
     }
+
     let known: Vec<_> = text
         .split(|c: char| c.is_whitespace() || c == ',')
         .filter(|word| word.starts_with('-'))

@@ -1,4 +1,4 @@
-//! What some pages expect around them, instead of an empty directory.
+//! Sets up the environment of pages that need more than an empty directory.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -9,7 +9,7 @@ use tests::binary;
 
 use crate::ROOT;
 
-/// Variables for `make demo`: the binaries are built, and the output is no terminal.
+/// Variables for `make demo`, for a run in which the binaries are already built and the output is not a terminal.
 pub(crate) const MAKE_FLAGS: &str = "CARGO=true DEMO_WAIT=1";
 
 /// Prepares the working directory and the programs in `bin` for a page.
@@ -21,7 +21,7 @@ pub(crate) fn prepare(page: &str, bin: &Path, work: &Path) {
     }
 }
 
-/// The parts of a checkout that `make demo` reads.
+/// Links the parts of a checkout that `make demo` reads into `work`.
 fn built_checkout(bin: &Path, work: &Path) {
     for name in ["Makefile", "crds", "operator"] {
         symlink(Path::new(ROOT).join(name), work.join(name)).expect("a new link");
@@ -34,7 +34,7 @@ fn built_checkout(bin: &Path, work: &Path) {
     symlink("/bin/true", work.join("tests/scripts/setup")).expect("a new link");
 }
 
-/// Machines with the addresses 10.0.0.1 to 10.0.0.3. They end with the process namespace of the page.
+/// Creates machines with the addresses 10.0.0.1 to 10.0.0.3. They are removed with the PID namespace of the page.
 fn three_machines(bin: &Path) {
     let scripts = Path::new(ROOT).join("tests/docs/machines");
     for name in ["ssh", "scp"] {

@@ -24,7 +24,7 @@ pub(crate) struct Terminal {
 }
 
 impl Terminal {
-    /// Opens one in a folder, with the programs in `bin` on its `PATH`.
+    /// Opens a terminal in the directory `folder`, with the programs in `bin` on its `PATH`.
     pub(crate) fn open(bin: &Path, folder: &Path) -> Self {
         let temporary = tempfile::tempdir_in(bin)
             .expect("a temporary folder")
@@ -63,14 +63,16 @@ impl Terminal {
         format!("[end of block {}]", self.blocks)
     }
 
-    /// Runs a block. `stays`: its last command is expected to stay in the foreground, and Ctrl-C ends the one before.
+    /// Runs a block. If `stays` is true, Ctrl-C first stops the previous command, and the block's last command is expected to
+    /// stay in the foreground.
     ///
     /// # Panics
-    /// When a command fails, with what was printed.
+    /// If a command fails. The message contains its output.
     pub(crate) fn run(&mut self, position: &str, text: &str, stays: bool) {
         if stays && self.blocks > 0 {
             self.press_ctrl_c(position);
         }
+
         self.blocks += 1;
         self.mark = self.printed().len();
         let file = self.folder.join(format!("{}.sh", self.blocks));
@@ -84,8 +86,9 @@ impl Terminal {
         if stays {
             return;
         }
+
         let ended = eventually(&format!("the block at {position} ends"), || {
-            // In this order, so that everything printed before the end is in the log.
+            // Check for the exit before reading the log, so that the log has everything that the shell printed before it exited.
             let gone = matches!(self.shell.try_wait(), Ok(Some(_)));
             match self.printed().contains(&end) {
                 true => Ok(true),
@@ -130,7 +133,7 @@ impl Terminal {
 
     fn press_ctrl_c(&self, position: &str) {
         for pid in foreground(Pid::from_child(&self.shell)) {
-            // It may have ended together with its parent.
+            // Ignore the error: the process may have exited together with its parent.
             let _ = kill_process(pid, Signal::INT);
         }
         eventually(
