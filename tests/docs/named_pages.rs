@@ -42,7 +42,7 @@ fn source_files(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn pages_that_source_files_name_exist() {
+fn pages_named_in_source_files_exist() {
     let root = Path::new(ROOT);
     let mut found = 0;
     let mut broken = Vec::new();

@@ -104,7 +104,7 @@ fn every_exported_metric_is_documented() {
 
 /// Covers the metrics that appear only after a rare event.
 #[test]
-fn documented_metrics_are_those_of_the_source() {
+fn documented_metrics_match_the_source() {
     let page = read("reference/metrics.md");
     let documented = documented_metrics(&page);
     let source = source(&Path::new(ROOT).join("agent")).replace("metrics().", "metrics.");
@@ -160,7 +160,7 @@ fn every_endpoint_that_consul_lacks_is_documented() {
 }
 
 #[test]
-fn documented_filter_fields_are_those_of_the_schemas() {
+fn documented_filter_fields_match_the_schemas() {
     let page = read("reference/filters.md");
     for (entry, schema) in [
         ("node", schema::NODE),

@@ -137,7 +137,7 @@ impl Terminal {
             let _ = kill_process(pid, Signal::INT);
         }
         eventually(
-            &format!("{position}: Ctrl-C ends the program before"),
+            &format!("{position}: Ctrl-C stops the previous program"),
             || {
                 let printed = self.printed();
                 printed
