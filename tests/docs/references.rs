@@ -201,7 +201,9 @@ fn filter_examples_select_what_the_page_says() {
             &format!("/v1/health/service/web?filter={encoded}"),
         );
         let found: Vec<Value> = serde_json::from_str(&text).expect(&text);
-        let ids = found.iter().filter_map(|one| one["Service"]["ID"].as_str());
+        let ids = found
+            .iter()
+            .filter_map(|instance| instance["Service"]["ID"].as_str());
         ids.collect::<Vec<_>>().join(", ")
     };
     eventually("both instances are in the catalog", || {

@@ -90,10 +90,12 @@ impl Terminal {
         let ended = eventually(&format!("the block at {position} ends"), || {
             // Check for the exit before reading the log, so that the log has everything that the shell printed before it exited.
             let gone = matches!(self.shell.try_wait(), Ok(Some(_)));
-            match self.printed().contains(&end) {
-                true => Ok(true),
-                false if gone => Ok(false),
-                false => Err(self.last()),
+            if self.printed().contains(&end) {
+                Ok(true)
+            } else if gone {
+                Ok(false)
+            } else {
+                Err(self.last())
             }
         });
         assert!(ended, "{position} failed:\n{}", self.last());
