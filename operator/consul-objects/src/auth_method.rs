@@ -14,12 +14,12 @@ use super::{Content, Declared, Issuer, ObjectKind, Request, Verdict};
 use operator_api::agent::escape_path;
 use operator_api::crd::{BindingRule, ConsulAuthMethodSpec};
 
-/// The field under which a method carries its rules in the operator. Consul stores them separately.
+/// The field under which the operator attaches the binding rules to an auth method. Consul stores them separately.
 pub const BINDING_RULES: &str = "BindingRules";
 /// The key of the method's `Config` that changes when Kubernetes rotates its keys.
 pub const SIGNING_KEYS: &str = "JWTValidationPubKeys";
 
-/// The method, still without its issuer.
+/// The desired auth method, without its issuer, which is added later.
 pub(super) fn content(
     spec: ConsulAuthMethodSpec,
     namespace: &str,
@@ -77,7 +77,7 @@ fn rules(method: &Value) -> impl Iterator<Item = &Value> {
     method[BINDING_RULES].as_array().into_iter().flatten()
 }
 
-/// Identifies a rule by whom it gives what.
+/// Identifies a binding rule by its selector, bind type and bind name.
 fn grant(rule: &Value) -> [Option<&str>; 3] {
     ["Selector", "BindType", "BindName"].map(|field| rule[field].as_str())
 }
@@ -138,8 +138,8 @@ impl Declared {
         rules(&self.content.body).filter_map(target).collect()
     }
 
-    /// The requests that give a method the rules of the spec. Deletions come first, so that a refused rule keeps no
-    /// revoked one in force.
+    /// The requests that give a method the binding rules of the spec. Deletions come first, so that a revoked rule is removed
+    /// even if a new one is refused.
     pub fn rule_requests(&self, found: Option<&Value>) -> Vec<Request> {
         let wanted = &self.content.body;
         let found = found.unwrap_or(&Value::Null);

@@ -1,4 +1,4 @@
-//! The object that a spec wants, as Consul's API accepts it.
+//! The desired object of a spec, in the format of Consul's API.
 
 use agent_state::entries::intentions::EXTERNAL_SOURCE;
 use agent_types::document::normalize_key;
@@ -30,7 +30,7 @@ pub struct Content {
     pub deletion_policy: DeletionPolicy,
     /// The object in Consul's JSON.
     pub body: Value,
-    /// Why it cannot be sent.
+    /// Why the spec is invalid and cannot be sent to Consul.
     pub problem: Option<String>,
     /// For tokens: name of the Secret.
     pub secret_name: Option<String>,
@@ -65,12 +65,12 @@ impl Content {
     }
 }
 
-/// Description of an ACL object whose spec has none. It also tells which resource made the object.
+/// Default description of an ACL object. It also identifies the resource that created the object.
 pub(super) fn default_description(kind: ObjectKind, owner: &str) -> String {
     format!("{} {owner}", kind.resource().kind)
 }
 
-/// Name of the config entries of a kind that has only one.
+/// The fixed name of a singleton config entry kind.
 fn only_name(kind: &str) -> Option<&'static str> {
     match kind {
         "proxy-defaults" | "rate-limit" => Some("global"),
@@ -103,13 +103,14 @@ fn config_entry_body(
     name: &str,
     owner: &str,
 ) -> Result<Value, String> {
-    // Agents ignore another name of a mesh entry, which would then never be found.
+    // Agents ignore any other name of a mesh entry, so the operator would never find the entry.
     if let Some(only) = only_name(&spec.kind).filter(|only| *only != name) {
         return Err(format!(
             "spec.name is \"{name}\", but the name of a {} entry is always \"{only}\": create a new resource without spec.name",
             spec.kind
         ));
     }
+
     let mut fields = Map::new();
     fields.insert("Kind".to_owned(), json!(spec.kind));
     fields.insert("Name".to_owned(), json!(name));
@@ -139,7 +140,8 @@ fn config_entry_body(
             _ => drop(fields.insert(key.clone(), value.clone())),
         }
     }
-    // Consul's UI shows by this key who manages an entry.
+
+    // Consul's UI uses this key to show what manages an entry.
     meta.entry(EXTERNAL_SOURCE)
         .or_insert_with(|| json!("kubernetes"));
     meta.insert(OWNER.to_owned(), json!(owner));
@@ -192,7 +194,7 @@ fn token(spec: ConsulACLTokenSpec, resource: &str, description: String) -> Conte
         name: String::new(),
         key: String::new(),
         manual_changes: spec.manual_changes,
-        // A token is only known by the accessor ID that the operator chose.
+        // A token cannot be adopted, because it is identified only by the accessor ID that the operator chose.
         adopt: false,
         deletion_policy: spec.deletion_policy,
         body: json!({
@@ -208,7 +210,7 @@ fn token(spec: ConsulACLTokenSpec, resource: &str, description: String) -> Conte
     }
 }
 
-/// References by name.
+/// Links to policies or roles by name.
 fn links(names: &[String]) -> Value {
     names.iter().map(|name| json!({"Name": name})).collect()
 }

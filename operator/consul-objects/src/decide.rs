@@ -1,4 +1,4 @@
-//! Whether an object is written, and who owns it.
+//! Decides whether an object is written, and which resource owns it.
 
 use k8s_openapi::jiff::Timestamp;
 use kube_core::DynamicObject;
@@ -12,24 +12,24 @@ use operator_api::crd::{ConsulCluster, DeletionPolicy, ManualChanges, Stage};
 use operator_backup::{awaiting_cluster, data_copy, initial_restore, not_serving};
 use operator_plan::security;
 
-/// Annotation of a resource: with the value `true`, its object may be deleted from a protected cluster.
+/// Annotation of a resource. With the value `true`, its object may be deleted from a cluster with deletion protection.
 pub(super) const CONFIRM_DELETION: &str = "consulcluster.dev/confirm-deletion";
-/// Reason of the conditions while that annotation is missing.
+/// Reason of the conditions while [`CONFIRM_DELETION`] is missing.
 const NOT_CONFIRMED: &str = "DeletionNotConfirmed";
 
 /// What to do with an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// It matches the spec.
+    /// The object matches the spec.
     Keep,
-    /// Create or replace it.
+    /// Create or replace the object.
     Write {
-        /// Fields that somebody changed in Consul since it was written.
+        /// Fields that were changed manually in Consul since the last write.
         reverted: Vec<String>,
     },
-    /// Leave it as it is, and report why.
+    /// Leave the object unchanged, and report why.
     Report(Verdict),
-    /// It belongs to another resource, or to nobody here: report that.
+    /// The object belongs to another resource or was not created by the operator. Report that.
     Yield(Verdict),
 }
 
@@ -40,9 +40,9 @@ pub struct Claim {
     key: String,
     resource: String,
     created: Option<Timestamp>,
-    /// Whether the object in Consul is the one that it made.
+    /// Whether this resource has written the object in Consul.
     has_object: bool,
-    /// A deleted resource only hands its object over.
+    /// Whether the resource is being deleted. It then only hands its object over.
     is_deleted: bool,
 }
 
@@ -94,7 +94,7 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
     let status = &declared.status;
     let title = declared.title();
     if let Some(older) = older_claim(declared, claims) {
-        // A tool that renames a resource creates the new one before it deletes the old one.
+        // Blocked, not stalled: a tool that renames a resource creates the new one before it deletes the old one.
         return Decision::Yield(Verdict::blocked(
             "Conflict",
             format!(
@@ -104,11 +104,12 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
             ),
         ));
     }
+
     let write = |reverted| Decision::Write { reverted };
     let is_current = declared.is_applied();
     let only_reports = content.manual_changes == ManualChanges::Report;
     let Some(found) = found else {
-        // Tokens also disappear because they expire.
+        // Tokens are exempt, because they also disappear when they expire.
         let was_seen = status.modify_index.is_some();
         if is_current && only_reports && was_seen && kind != ObjectKind::Token {
             return Decision::Report(Verdict::stalled(
@@ -120,6 +121,7 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
         }
         return write(Vec::new());
     };
+
     if !content.adopt && !is_own(declared, found, claims) {
         return Decision::Yield(Verdict::stalled(
             "AlreadyExists",
@@ -128,13 +130,15 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
             ),
         ));
     }
+
     if !is_current {
         return write(Vec::new());
     }
-    // Not for ACL objects: a role keeps its index when one of its policies is deleted.
+    // This shortcut does not apply to ACL objects: a role keeps its index when one of its policies is deleted.
     if kind == ObjectKind::ConfigEntry && status.modify_index == Some(modify_index(found)) {
         return Decision::Keep;
     }
+
     let fields = differences(kind, &content.body, found);
     if fields.is_empty() {
         Decision::Keep
@@ -157,14 +161,14 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
 /// Whether the object in Consul belongs to this resource.
 fn is_own(declared: &Declared, found: &Value, claims: &[Claim]) -> bool {
     match declared.status.applied_generation {
-        // Its creation was interrupted, or somebody was faster.
+        // The creation was interrupted, or another client created the object first.
         Some(0) if declared.kind != ObjectKind::Token => {
             has_mark(declared, found)
                 || differences(declared.kind, &declared.content.body, found).is_empty()
         }
         Some(_) => true,
-        // The mark outlives the status, for example when a backup tool restores the resource. A
-        // younger resource gives way.
+        // The owner mark outlives the status, for example when a backup tool restores the resource. An object that a younger
+        // resource has written is taken over too.
         None => {
             let mut others = claims.iter().filter(|claim| claim.is_for(declared));
             has_mark(declared, found) || others.any(|claim| claim.has_object)
@@ -191,7 +195,7 @@ pub(super) fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool
         return false;
     }
     if let Some(owner) = marked_owner(found) {
-        // It also tells of a write that the status does not know, and of a resource that took over.
+        // Trust the mark: it also reflects a write that the status missed, and a takeover by another resource.
         return owner == declared.owner();
     }
     let mut others = claims.iter().filter(|claim| claim.is_for(declared));
@@ -213,7 +217,7 @@ pub(super) fn handover(declared: &Declared, claims: &[Claim]) -> Option<Verdict>
 /// The cluster, if it can serve requests for a resource now.
 ///
 /// # Errors
-/// What is waited for, or missing.
+/// A verdict that says why the cluster cannot serve requests.
 pub(super) fn ready_cluster<'a>(
     declared: &Declared,
     cluster: Option<&'a ConsulCluster>,
@@ -227,6 +231,7 @@ pub(super) fn ready_cluster<'a>(
             return Err(Verdict::new(awaiting_cluster(cluster), reason, message));
         }
     };
+
     if cluster.metadata.deletion_timestamp.is_some() {
         let message = format!("the cluster \"{name}\" is being deleted");
         return waiting("ClusterDeleted", message);
@@ -249,6 +254,7 @@ pub(super) fn ready_cluster<'a>(
         );
         return waiting("ClusterCopying", message);
     }
+
     if declared.kind == ObjectKind::ConfigEntry {
         return Ok(cluster);
     }
@@ -266,7 +272,7 @@ pub(super) fn ready_cluster<'a>(
     }
 }
 
-/// Whether a cluster exists and stays. Otherwise its data is kept or deleted as a whole.
+/// Whether the cluster exists and is not being deleted. Otherwise its data is kept or deleted as a whole.
 pub fn remains(cluster: Option<&ConsulCluster>) -> bool {
     cluster.is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_none())
 }
@@ -282,14 +288,14 @@ pub(super) fn is_to_delete(declared: &Declared, cluster: Option<&ConsulCluster>)
     may_exist && declared.content.deletion_policy == DeletionPolicy::Delete
 }
 
-/// Why a deleted resource must wait for a confirmation. A prune cannot delete a protected cluster, and would empty it
-/// instead.
+/// Why a deleted resource must wait for a confirmation. A GitOps prune cannot delete a cluster with deletion protection, and
+/// would otherwise delete all its objects instead.
 pub(super) fn unconfirmed_deletion(
     declared: &Declared,
     cluster: Option<&ConsulCluster>,
 ) -> Option<Verdict> {
     let is_protected = cluster.is_some_and(|cluster| cluster.spec.deletion_protection);
-    // Turning the protection off confirms nothing: the cluster may be deleted next, and its volumes kept.
+    // Turning the protection off is not a confirmation: the cluster may be deleted next, with its volumes retained.
     let is_waiting = declared
         .status
         .conditions

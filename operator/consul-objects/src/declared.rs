@@ -1,4 +1,4 @@
-//! A resource for an object in Consul, whatever its kind.
+//! A common form for the resources that manage objects in Consul.
 
 use k8s_openapi::jiff::Timestamp;
 use kube_core::ResourceExt as _;
@@ -68,9 +68,9 @@ pub struct Declared {
     pub created: Option<Timestamp>,
     /// Whether the resource is being deleted.
     pub is_deleted: bool,
-    /// Whether it has the [`FINALIZER`].
+    /// Whether the resource has the [`FINALIZER`].
     pub(super) has_finalizer: bool,
-    /// Whether its object may be deleted from a protected cluster.
+    /// Whether the resource's object may be deleted from a cluster with deletion protection.
     pub(super) is_deletion_confirmed: bool,
     /// The annotation [`TOKEN_RECORD`], or an empty string.
     pub(super) token_record: String,
@@ -84,8 +84,7 @@ impl Declared {
     /// Reads a resource of that kind.
     ///
     /// # Errors
-    /// Its spec or status does not have the fields of its kind, because another version of the CRD
-    /// is installed.
+    /// The spec or status does not match the kind, because another version of the CRD is installed.
     pub fn read(kind: ObjectKind, object: &DynamicObject) -> Result<Self, serde_json::Error> {
         let part = |name: &str| object.data.get(name).cloned().unwrap_or_default();
         let namespace = object.namespace().unwrap_or_default();
@@ -118,7 +117,7 @@ impl Declared {
         format!("{}/{}", self.namespace, self.resource)
     }
 
-    /// The object for messages, such as `ACL policy "web"`.
+    /// The name of the object in messages, such as `ACL policy "web"`.
     pub fn title(&self) -> String {
         let Content { key, name, .. } = &self.content;
         match self.kind {

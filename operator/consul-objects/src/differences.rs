@@ -1,5 +1,5 @@
-//! The fields in which an object in Consul differs from what its resource wants. Defaults that
-//! Consul sets are no differences.
+//! Finds the fields in which an object in Consul differs from its resource. Defaults that Consul sets do not count as
+//! differences.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub(super) fn differences(kind: ObjectKind, wanted: &Value, found: &Value) -> Ve
     let mut fields = Vec::new();
     match (normalized(wanted), normalized(found)) {
         (Some(wanted), Some(found)) => compare("", &wanted, &found, true, &mut fields),
-        // The agent has another version, and so perhaps other fields.
+        // An entry cannot be normalized if the agent has another version with other fields, so compare only the desired fields.
         _ => compare("", wanted, found, false, &mut fields),
     }
     fields
@@ -35,13 +35,13 @@ fn normalized(entry: &Value) -> Option<Value> {
     let entry = entries::read(entry.clone()).ok()?;
     let mut value: Value = serde_json::from_str(&entry.json).ok()?;
     if let Value::Object(fields) = &mut value {
-        // Of gateways and routes; the leader computes it.
+        // Gateways and routes have a `Status`, which the leader computes.
         fields.remove("Status");
     }
     Some(value)
 }
 
-/// What a policy, role or token says, with lists in a fixed order and without duplicates.
+/// The comparable fields of a policy, role or token, with lists sorted and deduplicated.
 fn acl_content(object: &Value) -> [(&'static str, Value); 9] {
     let text = |of: &Value, name: &str| of[name].as_str().unwrap_or_default().to_owned();
     let list = |of: &Value, name: &str| of[name].as_array().cloned().unwrap_or_default();
@@ -71,7 +71,7 @@ fn acl_content(object: &Value) -> [(&'static str, Value); 9] {
         ("Roles", names("Roles")),
         ("ServiceIdentities", sorted(services.collect())),
         ("NodeIdentities", sorted(nodes.collect())),
-        // Resources have none, so these were added in Consul.
+        // Resources cannot set templated policies, so any that exist were added in Consul.
         (
             "TemplatedPolicies",
             json!(list(object, "TemplatedPolicies")),
@@ -79,8 +79,8 @@ fn acl_content(object: &Value) -> [(&'static str, Value); 9] {
     ]
 }
 
-/// Adds the paths at which two values differ. Without `is_whole`, only what is wanted counts, and
-/// an empty value is the same as none.
+/// Adds the paths at which two values differ to `fields`. Without `is_whole`, only the desired fields are compared, and an empty
+/// value equals a missing one.
 fn compare(path: &str, wanted: &Value, found: &Value, is_whole: bool, fields: &mut Vec<String>) {
     let below = |name: &str| match path {
         "" => name.to_owned(),

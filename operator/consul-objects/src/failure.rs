@@ -1,4 +1,4 @@
-//! What a failed request means for a resource.
+//! Turns failed requests into verdicts for a resource.
 
 use agent_acl::Rules;
 use agent_state::entries;
@@ -11,13 +11,13 @@ use operator_plan::problem::one_line;
 /// Why a reconcile ended early.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// Consul refused a request, in these words.
+    /// Consul refused a request with this message.
     RefusedByConsul(String),
     /// The API server refused a request, for example because of a webhook or a quota.
     RefusedByKubernetes(String),
     /// An administrator has to correct the cluster or Kubernetes, as the message says.
     Misconfigured(String),
-    /// Somebody else changed the object between the read and the write.
+    /// Another client changed the object between the read and the write.
     ChangedMeanwhile,
 }
 
@@ -33,13 +33,13 @@ pub enum OutageReaction {
 }
 
 impl Failure {
-    /// What the resource reports.
+    /// The verdict for the resource's conditions.
     pub fn verdict(self, declared: &Declared) -> Verdict {
         match self {
             Failure::RefusedByConsul(refusal) if is_invalid(declared) => {
                 Verdict::stalled(REFUSED, refusal)
             }
-            // The object may need another one, as a role needs its policies.
+            // The object may depend on another that does not exist yet, as a role depends on its policies.
             Failure::RefusedByConsul(refusal) => Verdict::blocked(REFUSED, refusal),
             Failure::RefusedByKubernetes(refusal) => {
                 let message = format!("the API server rejected it: {}", one_line(&refusal));
@@ -62,7 +62,7 @@ pub fn react_to_outage(declared: &Declared, error: &str) -> OutageReaction {
         return OutageReaction::Report(Verdict::waiting("ClusterUnavailable", one_line(error)));
     }
 
-    // Agents that cannot keep up must not be asked more often than necessary.
+    // Do not retry synced resources early, which would add load to agents that may be overloaded.
     let is_at_rest = condition::is_true(&declared.status.conditions, condition::SYNCED)
         && declared.content.expiration_ttl.is_none()
         && !declared.is_deleted;
@@ -73,8 +73,8 @@ pub fn react_to_outage(declared: &Declared, error: &str) -> OutageReaction {
     }
 }
 
-/// Whether the object is invalid whatever else Consul has. This only explains a refusal and prevents no request,
-/// because the agents may be newer than the operator.
+/// Whether the object is invalid regardless of other objects in Consul. This only classifies a refusal and never prevents a
+/// request, because the agents may be newer than the operator.
 fn is_invalid(declared: &Declared) -> bool {
     let body = &declared.content.body;
     match declared.kind {

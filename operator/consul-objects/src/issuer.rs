@@ -85,7 +85,7 @@ fn unsigned(number: &[u8]) -> Vec<u8> {
 
 fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
-    // No key comes near 64 KiB.
+    // Two length bytes suffice, because keys are far smaller than 64 KiB.
     let header = match content.len().to_be_bytes() {
         [.., 0, length @ ..0x80] => vec![tag, length],
         [.., 0, length] => vec![tag, 0x81, length],

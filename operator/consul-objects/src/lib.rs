@@ -1,15 +1,15 @@
 //! Consul's own objects as Kubernetes resources: config entries, ACL policies, roles, tokens and auth methods.
-//! The decisions, as pure functions of the resource and of what Consul has.
+//! This crate makes the decisions, as pure functions of the resource and of the state in Consul.
 //!
 //! - `plan`: the steps of one reconcile
-//! - `declared`: a resource of any kind, in one form
-//! - `content`: the object that its spec wants, as Consul's API accepts it
+//! - `declared`: a common form for resources of all kinds
+//! - `content`: the desired object, in the format of Consul's API
 //! - `requests`: how the object is read, written and deleted
 //! - `differences`: in which fields the object in Consul differs
 //! - `decide`: whether to write it, and who owns it
 //! - `token`: renewal of tokens, and their Secrets
 //! - `auth_method`, `issuer`: logins of pods, and the keys that verify them
-//! - `failure`, `verdict`: what the resource reports
+//! - `failure`, `verdict`: the resource's conditions
 
 mod auth_method;
 mod content;

@@ -17,7 +17,7 @@ use super::token::{self, SecretWrite};
 use super::{Claim, Declared, Failure, ObjectKind, Request, SIGNING_KEYS, Verdict, remains};
 use operator_api::crd::{ConsulCluster, ConsulObjectStatus, DeletionPolicy};
 
-/// What was read for a resource whose cluster serves requests.
+/// The observed state for a resource whose cluster serves requests.
 #[derive(Default)]
 pub struct Observed {
     /// The object in Consul. An auth method includes its binding rules.
@@ -28,11 +28,11 @@ pub struct Observed {
     pub secret: Option<Secret>,
     /// The verdict for a policy or role that a binding rule names and Consul lacks.
     pub missing_target: Option<Verdict>,
-    /// What the resources of this kind and namespace want to manage.
+    /// The claims of all resources of this kind in the namespace.
     pub claims: Arc<Vec<Claim>>,
 }
 
-/// What one reconcile does: first to the finalizer, then the step.
+/// The plan of one reconcile. The finalizer is updated first, and then the step is carried out.
 pub struct Plan {
     /// Whether the resource needs the finalizer. None leaves the finalizer as it is.
     pub needs_finalizer: Option<bool>,
@@ -53,7 +53,7 @@ pub enum Step {
         /// The manual changes that the requests undo.
         reverted: Vec<String>,
     },
-    /// The object matches the spec. Store what a token needs in Kubernetes, and report.
+    /// The object matches the spec. Write a token's Secret and annotation if needed, and report the verdict.
     Record {
         /// The change of the token's Secret.
         secret: Option<Box<SecretWrite>>,
@@ -61,7 +61,7 @@ pub enum Step {
         token_record: Option<String>,
         /// When the token is due to be replaced.
         renewal: Option<Timestamp>,
-        /// What to report.
+        /// The verdict for the conditions.
         verdict: Verdict,
     },
     /// Send these deletions to Consul, and then remove the finalizer.
@@ -70,9 +70,9 @@ pub enum Step {
 
 /// The result of [`check`].
 pub enum Checked<'a> {
-    /// The plan depends on what this cluster has.
+    /// Read the object from this cluster before planning.
     Read(&'a ConsulCluster),
-    /// Consul cannot or need not be asked.
+    /// The plan is complete, because Consul cannot or need not be queried.
     Planned(Box<Plan>),
 }
 
@@ -87,7 +87,7 @@ impl Plan {
     }
 }
 
-/// Plans what can be planned without Consul. `is_crd_deleted` says that the operator is being removed.
+/// Plans the reconcile without reading Consul, if possible. `is_crd_deleted` says that the operator is being removed.
 pub fn check<'a>(
     declared: &Declared,
     cluster: Option<&'a ConsulCluster>,
@@ -109,9 +109,9 @@ pub fn check<'a>(
 
     let mut plan = Plan::new(declared, Step::Report(verdict));
     if !remains(cluster) {
-        // Without the cluster there is nothing to clean up later, when perhaps no operator runs.
+        // Remove the finalizer now: without the cluster there is nothing to clean up, and no operator may be running later.
         plan.needs_finalizer = Some(false);
-        // The next cluster of that name may lack the object without anybody having deleted it.
+        // Forget the index, so that a missing object in a new cluster of that name is not reported as deleted.
         plan.status.modify_index = None;
     }
     Checked::Planned(Box::new(plan))
@@ -150,7 +150,8 @@ pub fn plan(
         Decision::Write { reverted } => reverted,
     };
 
-    // A config entry carries the mark of its owner. An ACL object is only known by this record.
+    // Record a creation in the status first. Unlike a config entry, which has an owner mark, an ACL object is only identified by
+    // this record.
     let is_announced = status.applied_generation == Some(0);
     if found.is_none() && !is_announced && declared.kind != ObjectKind::ConfigEntry {
         status.applied_generation = Some(0);
@@ -166,7 +167,7 @@ pub fn plan(
         requests.push(declared.write_request(previous_token, status.previous_id.as_deref()));
     }
 
-    // Kubernetes rotates its keys without anybody's doing.
+    // Kubernetes rotates its signing keys automatically, so that is not reported as a manual change.
     let is_rotation = reverted == [SIGNING_KEYS];
     let reverted = if is_rotation { Vec::new() } else { reverted };
     Plan {
@@ -190,7 +191,7 @@ pub fn confirm(
     record(declared, cluster, observed, status)
 }
 
-/// Records the object in Consul as the one of this spec.
+/// Records in the status that the object in Consul matches this spec.
 fn record(
     declared: &Declared,
     cluster: &ConsulCluster,
@@ -231,7 +232,7 @@ fn record(
     }
 }
 
-/// Forgets an object that belongs to somebody else, so that it is not deleted with this resource.
+/// Forgets an object that has another owner, so that it is not deleted with this resource.
 fn give_up_object(mut status: ConsulObjectStatus, verdict: Verdict) -> Plan {
     status.applied_generation = None;
     status.consul_id = None;

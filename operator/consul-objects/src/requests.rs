@@ -1,4 +1,4 @@
-//! The requests that read, write and delete an object, and what their answers mean.
+//! Builds the requests that read, write and delete an object, and interprets their responses.
 
 use http::{Method, StatusCode};
 use operator_api::agent::escape_path;
@@ -44,9 +44,9 @@ impl Declared {
     /// The primary datacenter, if the object is read there and not from the local replica.
     pub fn read_datacenter<'a>(&self, cluster: &'a ConsulCluster) -> Option<&'a str> {
         match self.kind {
-            // Writes go to the primary, and a replica has other indexes than `cas` needs.
+            // Writes go to the primary, and `cas` needs the primary's indexes, which differ from a replica's.
             ObjectKind::ConfigEntry => cluster.spec.secondary_of(),
-            // Each datacenter has its own.
+            // Each datacenter has its own auth methods.
             ObjectKind::AuthMethod => None,
             // A replica may not have the object to delete yet.
             _ if self.is_deleted => cluster.spec.secondary_of(),
@@ -54,8 +54,8 @@ impl Declared {
         }
     }
 
-    /// Paths that lead to the object, in the order in which they are tried. `id` is the one on
-    /// record. A name leads to an object that has another ID since a snapshot was restored.
+    /// The paths to try, in order, to read the object. `id` is the recorded ID. The lookup by name finds an object whose ID has
+    /// changed, as after a snapshot restore.
     pub fn read_paths(&self, id: Option<&str>) -> Vec<String> {
         let name = escape_path(&self.content.key);
         let by_id = |kind: &str| id.map(|id| format!("/v1/acl/{kind}/{id}"));
@@ -70,8 +70,8 @@ impl Declared {
         paths.into_iter().flatten().collect()
     }
 
-    /// The request that creates the object, or replaces the one that was found. `id` is the one on
-    /// record, which a new token gets.
+    /// The request that creates the object, or replaces the one that was found. `id` is the recorded ID, which a new token gets
+    /// as its accessor ID.
     pub fn write_request(&self, found: Option<&Value>, id: Option<&str>) -> Request {
         let mut body = self.content.body.clone();
         let found_id = found.and_then(|found| self.id_of(found));
@@ -146,7 +146,7 @@ pub(super) fn modify_index(found: &Value) -> i64 {
 /// The object in an answer to a read; None if Consul has none.
 ///
 /// # Errors
-/// What the agent said instead.
+/// The agent refused the request, or its response cannot be parsed.
 pub fn answer_to_read(status: StatusCode, body: &str) -> Result<Option<Value>, Failure> {
     if status.is_success() {
         let value = serde_json::from_str(body);
@@ -154,7 +154,7 @@ pub fn answer_to_read(status: StatusCode, body: &str) -> Result<Option<Value>, F
             Failure::RefusedByConsul(format!("cannot parse the response: {error}"))
         });
     }
-    // For a missing token the status is that of a refusal.
+    // A missing token is reported with status 403, so check the text too.
     if status == StatusCode::NOT_FOUND || body.contains("does not exist") {
         return Ok(None);
     }

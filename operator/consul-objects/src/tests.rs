@@ -72,7 +72,7 @@ fn defaults_and_spelling_are_no_differences() {
     found["UpstreamConfig"]["Defaults"]["ConnectTimeoutMs"] = json!(6);
     let path = "UpstreamConfig.Defaults.ConnectTimeoutMs";
     assert_eq!(differences(kind, &wanted, &found), [path]);
-    // An agent of a later version: what is wanted is compared, whatever else there is.
+    // With an unknown field from a newer agent, only the desired fields are compared.
     found["LaterField"] = json!(true);
     let path = "upstream_config.defaults.connect_timeout_ms";
     let fields = differences(kind, &wanted, &found);

@@ -16,7 +16,7 @@ use operator_plan::common_metadata;
 /// Annotation of a `ConsulACLToken`: `ACCESSOR:HASH` of its token. Unlike the status, it survives a restore by Velero.
 pub const TOKEN_RECORD: &str = "consulcluster.dev/token";
 
-/// Shortest time between two renewals, whatever the agents' clock says. Tokens are valid for at least a minute.
+/// Minimum time between two renewals, even if the agents' clock is skewed. Tokens are valid for at least a minute.
 const RENEWAL_SECONDS_MIN: i64 = 30;
 
 /// A change of the Secret that holds a token.
@@ -32,8 +32,8 @@ pub enum SecretWrite {
     },
 }
 
-/// Gives a resource that was restored without its status its token back. Returns the object that was read, unless it is
-/// a token that the annotation does not prove to be this resource's.
+/// Reattaches the token to a resource that was restored without its status. Returns the object that was read, or `None` for a
+/// token that does not match the resource's annotation.
 pub(super) fn recover<'a>(declared: &mut Declared, found: Option<&'a Value>) -> Option<&'a Value> {
     if declared.kind != ObjectKind::Token || declared.status.consul_id.is_some() {
         return found;
@@ -64,7 +64,8 @@ pub(super) fn renewal_time(token: &Value) -> Option<Timestamp> {
     Timestamp::from_second(ends.as_second() - valid_seconds / 3).ok()
 }
 
-/// The verdict if the Secret with the wanted name is not this resource's. The same deployment may still delete it.
+/// The verdict if a Secret with the desired name exists but has another owner. It is not stalled at once, because the same
+/// deployment may still delete that Secret.
 pub(super) fn foreign_secret(declared: &Declared, stored: Option<&Secret>) -> Option<Verdict> {
     let secret = stored?;
     if is_owned(secret, declared) || is_restored(secret, declared) {
@@ -141,7 +142,7 @@ fn secret(declared: &Declared, token: &Value) -> Secret {
     typed! { Secret { metadata, data, type_: "Opaque" } }
 }
 
-/// Whether a Secret was created for this resource. No other one is changed.
+/// Whether a Secret was created for this resource. Other Secrets are never changed.
 fn is_owned(secret: &Secret, declared: &Declared) -> bool {
     let mut owners = secret.owner_references().iter();
     owners.any(|owner| owner.uid == declared.uid)
@@ -171,7 +172,8 @@ fn is_restored(secret: &Secret, declared: &Declared) -> bool {
         && record(declared, &text("accessor"), &text("token")) == declared.token_record
 }
 
-/// Only a holder of the secret ID can compute the hash. A copy of the resource with another name or TTL has another one.
+/// Builds the value of [`TOKEN_RECORD`]. Computing the hash needs the secret ID, and a copy of the resource with another name or
+/// TTL gets a different hash.
 fn record(declared: &Declared, accessor_id: &str, secret_id: &str) -> String {
     let ttl = declared
         .content

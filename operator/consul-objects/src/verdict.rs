@@ -1,4 +1,4 @@
-//! What a resource reports, and when it is reconciled again.
+//! The conditions of a resource, and the delay before its next reconcile.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use operator_api::crd::condition;
 use operator_api::readiness::{DEADLINE, Readiness};
 
-/// Between two reconciles of a resource at rest. Agents do not report changes.
+/// Reconcile interval of a synced resource. Polling is needed because agents do not report changes.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// First and maximum delay while a resource is reconciling. No watch reports that its dependency has arrived.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ pub(super) const REFUSED: &str = "Refused";
 /// State of a resource, with reason and message for its conditions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
-    /// How the resource is doing.
+    /// The readiness of the resource.
     pub readiness: Readiness,
     /// Reason of the conditions.
     pub reason: &'static str,
