@@ -25,7 +25,7 @@ fn time(text: &str) -> Timestamp {
 }
 
 #[test]
-fn names_are_those_of_the_resource_unless_the_kind_allows_only_one() {
+fn entry_name_defaults_to_the_resource_name_except_for_singletons() {
     for (kind, key) in [
         ("service-defaults", "service-defaults/web"),
         ("proxy-defaults", "proxy-defaults/global"),
@@ -40,7 +40,7 @@ fn names_are_those_of_the_resource_unless_the_kind_allows_only_one() {
 }
 
 #[test]
-fn what_consul_prints_is_accepted_as_an_entry() {
+fn output_of_consul_config_read_is_accepted_as_an_entry() {
     let printed = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http", "CreateIndex": 7, "ModifyIndex": 9, "Meta": {"team": "a"}});
     let content = entry("service-defaults", printed).content;
     assert_eq!(content.problem, None);
@@ -63,7 +63,7 @@ fn what_consul_prints_is_accepted_as_an_entry() {
 }
 
 #[test]
-fn defaults_and_spelling_are_no_differences() {
+fn defaults_and_key_spelling_are_not_differences() {
     let kind = ObjectKind::ConfigEntry;
     let wanted = json!({"Kind": "service-defaults", "Name": "web", "protocol": "HTTP", "upstream_config": {"defaults": {"connect_timeout_ms": 5}}});
     let mut found = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http", "TransparentProxy": {}, "MeshGateway": {}, "Expose": {},
@@ -135,7 +135,7 @@ fn retries_are_frequent_until_the_deadline() {
 }
 
 #[test]
-fn a_refusal_stalls_at_once_only_an_object_that_is_invalid_by_itself() {
+fn a_refusal_stalls_immediately_only_if_the_object_is_invalid() {
     let policy = |rules: &str| declared(ObjectKind::Policy, "kv", json!({"rules": rules}));
     let routes = json!({"Routes": [{"Match": {"HTTP": {"PathPrefix": "/x"}}}]});
     let role = declared(ObjectKind::Role, "team", json!({"policies": ["kv"]}));
