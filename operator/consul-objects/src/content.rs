@@ -217,12 +217,12 @@ fn links(names: &[String]) -> Value {
 
 fn services(identities: &[ServiceIdentity]) -> Value {
     let all = identities.iter();
-    all.map(|one| json!({"ServiceName": one.service_name, "Datacenters": one.datacenters}))
+    all.map(|identity| json!({"ServiceName": identity.service_name, "Datacenters": identity.datacenters}))
         .collect()
 }
 
 fn nodes(identities: &[NodeIdentity]) -> Value {
     let all = identities.iter();
-    all.map(|one| json!({"NodeName": one.node_name, "Datacenter": one.datacenter}))
+    all.map(|identity| json!({"NodeName": identity.node_name, "Datacenter": identity.datacenter}))
         .collect()
 }

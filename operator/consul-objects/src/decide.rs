@@ -78,7 +78,7 @@ fn oldest_claim<'a>(declared: &Declared, claims: &'a [Claim]) -> Option<&'a Clai
     let same = claims
         .iter()
         .filter(|claim| claim.is_for(declared) && !claim.is_deleted);
-    same.min_by(|one, other| one.age().cmp(&other.age()))
+    same.min_by(|a, b| a.age().cmp(&b.age()))
 }
 
 /// The oldest resource for the same object, if it is older than this one.
@@ -279,7 +279,10 @@ pub fn remains(cluster: Option<&ConsulCluster>) -> bool {
 
 /// Whether the object has to be deleted with its resource.
 pub(super) fn is_to_delete(declared: &Declared, cluster: Option<&ConsulCluster>) -> bool {
-    let Some(cluster) = cluster.filter(|_| remains(cluster)) else {
+    if !remains(cluster) {
+        return false;
+    }
+    let Some(cluster) = cluster else {
         return false;
     };
     let may_exist = declared.kind == ObjectKind::ConfigEntry

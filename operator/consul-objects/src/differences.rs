@@ -58,10 +58,21 @@ fn acl_content(object: &Value) -> [(&'static str, Value); 9] {
         sorted(names.collect())
     };
     let services = list(object, "ServiceIdentities").into_iter();
-    let services =
-        services.map(|one| format!("{} {}", text(&one, "ServiceName"), datacenters(&one)));
+    let services = services.map(|identity| {
+        format!(
+            "{} {}",
+            text(&identity, "ServiceName"),
+            datacenters(&identity)
+        )
+    });
     let nodes = list(object, "NodeIdentities").into_iter();
-    let nodes = nodes.map(|one| format!("{} {}", text(&one, "NodeName"), text(&one, "Datacenter")));
+    let nodes = nodes.map(|identity| {
+        format!(
+            "{} {}",
+            text(&identity, "NodeName"),
+            text(&identity, "Datacenter")
+        )
+    });
     [
         ("Name", json!(text(object, "Name"))),
         ("Description", json!(text(object, "Description"))),
@@ -92,8 +103,10 @@ fn compare(path: &str, wanted: &Value, found: &Value, is_whole: bool, fields: &m
                 let other = field(found, name).unwrap_or(&Value::Null);
                 compare(&below(name), value, other, is_whole, fields);
             }
-            let others = found.keys().filter(|name| field(wanted, name).is_none());
-            fields.extend(others.filter(|_| is_whole).map(|name| below(name)));
+            if is_whole {
+                let others = found.keys().filter(|name| field(wanted, name).is_none());
+                fields.extend(others.map(|name| below(name)));
+            }
         }
         (Value::Array(wanted), Value::Array(found)) if wanted.len() == found.len() => {
             for (at, (wanted, found)) in wanted.iter().zip(found).enumerate() {
