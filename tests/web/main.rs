@@ -1,4 +1,5 @@
-//! The web interface, in a real browser. The pages' own tests are in `agent/ui/tests/`; this starts clusters for them.
+//! Tests the web interface in a real browser. The tests themselves are in `agent/ui/tests/`, and this file starts clusters for
+//! them.
 //!
 //! Files that end in `.acl.test.js` get a server with ACLs, and those that end in `.outage.test.js` a cluster of their own,
 //! because they kill its servers. Tests that are declared with `variant` run only with `--include-ignored`.
@@ -13,13 +14,13 @@ use tests::{Cluster, SERVERS};
 
 const MANAGEMENT_TOKEN: &str = "5c0b8a3c-5f0f-4a0e-9d7f-6d1b1f0c6e11";
 
-/// The page of the manual whose example of a filter is tested.
+/// The manual page that contains the tested filter example.
 const MANUAL: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../docs/start/web-interface.md"
 );
 
-/// A copy of the sources with the tools that they name, so that the tests leave nothing in the folder of the sources.
+/// A temporary copy of the sources with their npm dependencies, so that the tests leave no files in the source directory.
 static SOURCES: LazyLock<TempDir> = LazyLock::new(|| {
     let folder = tempfile::Builder::new()
         .prefix("agent-ui-")
@@ -62,7 +63,7 @@ fn run(command: &mut Command) {
     );
 }
 
-/// The test files whose name ends in `.KIND.test.js`, or those of no kind.
+/// Returns the test files whose name ends in `.KIND.test.js`. With `None`, returns those without a kind in their name.
 fn files(kind: Option<&str>) -> Vec<PathBuf> {
     let folder = SOURCES.path().join("tests");
     let files = fs::read_dir(folder).expect("the folder of the tests");
