@@ -118,7 +118,7 @@ fn pages_work() {
 }
 
 #[test]
-fn pages_offer_what_the_token_allows() {
+fn pages_offer_only_actions_that_the_token_allows() {
     let mut cluster = Cluster::new();
     let acl = format!(
         "acl {{ enabled = true default_policy = \"deny\" \
@@ -130,7 +130,7 @@ fn pages_offer_what_the_token_allows() {
 }
 
 #[test]
-fn pages_say_when_servers_fail() {
+fn pages_report_server_failures() {
     let mut cluster = Cluster::new();
     for name in SERVERS {
         cluster[name].set_common_flags(&["-ui"]);
