@@ -56,7 +56,7 @@ impl<'a> Writer<'a> {
         &self.stored
     }
 
-    /// Carries out a plan. One that was made without Consul has no requests to it, and needs no connection.
+    /// Carries out a plan. `consul` may be `None` for a plan that was made without reading Consul, which has no requests.
     pub(super) async fn apply(
         &mut self,
         plan: &Plan,
@@ -159,7 +159,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// The token works without the annotation, so a refusal is only logged.
+    /// Writes the annotation [`TOKEN_RECORD`]. The token works without it, so a refusal is only logged.
     async fn write_token_record(&mut self, record: &str) -> Result<(), Error> {
         self.worker.shared.check_leadership()?;
         let Declared {

@@ -33,7 +33,7 @@ impl<'a> Consul<'a> {
         })
     }
 
-    /// Reads the object of the resource, which had this ID.
+    /// Reads the resource's object. `id` is its recorded ID.
     pub(super) async fn find(&self, id: Option<&str>) -> Result<Option<Value>, Interruption> {
         for path in self.declared.read_paths(id) {
             let Some(mut found) = self.get(&format!("{path}{}", self.query)).await? else {

@@ -32,10 +32,10 @@ use recent::Recent;
 
 /// Maximum number of concurrent reconciles of each kind.
 const CONCURRENCY: u16 = 8;
-/// Delay after an error, and after one that is expected to pass, such as a conflict.
+/// Requeue delay after an error. `PASSING` applies to transient errors, such as conflicts.
 const FAILED: Duration = Duration::from_secs(10);
 const PASSING: Duration = Duration::from_secs(1);
-/// Between two attempts to read a resource whose CRD does not match this version.
+/// Retry interval for a resource whose CRD does not match this operator version.
 const UNSERVED: Duration = Duration::from_secs(60);
 
 /// Reconciles the resources for Consul's own objects.
@@ -50,7 +50,7 @@ pub struct Worker {
     claims: Recent<Vec<Claim>>,
 }
 
-/// Runs until `shutdown` completes. `namespace` is the one to watch, None for all.
+/// Runs the controllers until `shutdown` completes. Watches `namespace`, or all namespaces if it is `None`.
 pub async fn run(
     worker: Arc<Worker>,
     namespace: Option<String>,
@@ -84,7 +84,7 @@ async fn reconcile(
     }
 
     let delay = match &error {
-        // Only another version of the operator or the CRD changes that.
+        // Only an update of the operator or the CRD can fix this.
         Error::Incomplete(_) => UNSERVED,
         error if error.is_passing() => PASSING,
         _ => FAILED,
@@ -109,7 +109,7 @@ impl Worker {
     /// Reconciles one resource once. Returns the delay before the next reconcile.
     ///
     /// # Errors
-    /// Why it failed; retrying is safe.
+    /// The reconcile failed. Retrying is safe.
     pub async fn reconcile(
         &self,
         kind: ObjectKind,
@@ -121,7 +121,7 @@ impl Worker {
         match Declared::read(kind, &object) {
             Ok(declared) => Box::pin(reconcile::reconcile(self, object, &declared)).await,
             Err(error) => {
-                // It must not keep its namespace from being deleted.
+                // An unreadable resource must not block the deletion of its namespace.
                 let cluster = object.data.pointer("/spec/cluster").and_then(Value::as_str);
                 let cluster = self.cluster(namespace, cluster.unwrap_or_default()).await?;
                 let policy = object.data.pointer("/spec/deletionPolicy");

@@ -38,7 +38,7 @@ impl Worker {
         self.cluster(namespace, name).await
     }
 
-    /// Whether the resource is deleted because its CRD is.
+    /// Whether the resource is being deleted because its CRD is being deleted.
     pub(super) async fn is_crd_deleted(&self, declared: &Declared) -> Result<bool, Error> {
         if !declared.is_deleted {
             return Ok(false);
@@ -46,7 +46,7 @@ impl Worker {
         removal::is_crd_deleted(&self.shared.client, &declared.kind.resource().plural).await
     }
 
-    /// Reads the object of a resource, and what else its plan depends on.
+    /// Reads the resource's object, and the other inputs of its plan.
     pub(super) async fn read(
         &self,
         declared: &Declared,
@@ -137,7 +137,7 @@ impl Worker {
         }
     }
 
-    /// What the resources of one kind in a namespace want to manage.
+    /// The claims of all resources of one kind in a namespace.
     async fn claims(&self, kind: ObjectKind, namespace: &str) -> Result<Arc<Vec<Claim>>, Error> {
         let plural = kind.resource().plural;
         let now = (self.now)();

@@ -1,4 +1,4 @@
-//! Remembers what many reconciles need, so that a thousand resources do not read it a thousand times.
+//! A short-lived cache for values that many reconciles need, so that each resource does not read them again.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -7,10 +7,10 @@ use k8s_openapi::jiff::Timestamp;
 
 use operator_runtime::{Key, locked};
 
-/// How long a value is used. What a decision misses meanwhile is seen by the next reconcile.
+/// How long a cached value is used. The next reconcile corrects a decision that was based on a stale value.
 const AGE_SECONDS_MAX: i64 = 15;
 
-/// Values by namespace and name, for a short time.
+/// A short-lived cache of values by namespace and name.
 pub(super) struct Recent<V>(Mutex<HashMap<Key, (Timestamp, Arc<V>)>>);
 
 impl<V> Default for Recent<V> {
@@ -30,7 +30,7 @@ impl<V> Recent<V> {
         is_recent(*since, now).then(|| Arc::clone(value))
     }
 
-    /// Remembers a value, and forgets old ones.
+    /// Caches a value, and evicts expired ones.
     pub(super) fn insert(&self, namespace: &str, name: &str, now: Timestamp, value: V) -> Arc<V> {
         let value = Arc::new(value);
         let mut all = locked(&self.0);
@@ -40,7 +40,7 @@ impl<V> Recent<V> {
         value
     }
 
-    /// Forgets a value unless it was read in the current second.
+    /// Evicts a value unless it was read in the current second.
     pub(super) fn expire(&self, namespace: &str, name: &str, now: Timestamp) {
         let mut all = locked(&self.0);
         let key = (namespace.to_owned(), name.to_owned());

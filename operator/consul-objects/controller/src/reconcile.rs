@@ -114,7 +114,7 @@ fn verdict_after(
         Interruption::Consul(failure) => failure,
         Interruption::Request(Error::Incomplete(message)) => Failure::Misconfigured(message),
         Interruption::Request(error @ Error::Agent(_)) => {
-            // Another server may answer, or the same one with other credentials.
+            // Drop the connection: another server may respond, or the same server with other credentials.
             let cluster = &declared.content.cluster;
             worker.connections.forget(&declared.namespace, cluster);
             return match react_to_outage(declared, &error.to_string()) {
