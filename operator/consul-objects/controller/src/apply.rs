@@ -119,7 +119,7 @@ impl<'a> Writer<'a> {
         requests: &[Request],
     ) -> Result<(), Interruption> {
         for request in requests {
-            let consul = consul.expect("requests are only planned from what Consul has");
+            let consul = consul.expect("a plan with requests has a Consul connection");
             self.worker.shared.check_leadership()?;
             consul.send(request.clone()).await?;
         }
