@@ -13,13 +13,13 @@ use crate::servers::System;
 use crate::table::{Figure, Row, count, row};
 use crate::{REQUEST_LIMIT, cores, setting};
 
-/// Nodes that register services, each over a connection of its own.
+/// The number of nodes that register services, each over its own connection.
 const NODES: usize = 100;
 
 /// Instances of each service.
 const INSTANCES: usize = 10;
 
-/// Clients that read at once.
+/// The number of clients that read concurrently.
 const READERS: usize = 4;
 
 const ROUNDS: usize = 5;
@@ -66,7 +66,7 @@ fn body(node: usize, service: &str) -> String {
     .to_string()
 }
 
-/// Each node sends its registrations, one after the other, to one of the servers.
+/// Measures the registration rate. Each node sends its registrations sequentially to one of the servers.
 fn register(cluster: &Cluster, per_node: usize) -> Figure {
     let servers = cluster.http_clients(&SERVERS);
     rate(&servers, NODES, per_node * NODES, |node, connection| {
@@ -92,7 +92,7 @@ fn read(leader: Http, reads: usize, services: usize) -> Figure {
     })
 }
 
-/// Requests per second of `clients` threads, which send `requests` together.
+/// Returns the requests per second of `clients` threads that send `requests` requests in total.
 fn rate(
     servers: &[Http],
     clients: usize,

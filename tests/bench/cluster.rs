@@ -12,10 +12,10 @@ use crate::setting;
 use crate::table::{Row, Who, row};
 use crate::usage::memory;
 
-/// How long servers are left alone before their memory counts.
+/// How long the servers are idle before their memory is measured.
 const SETTLE: Duration = Duration::from_secs(3);
 
-/// Rounds of Consul, which takes many times longer.
+/// The maximum number of rounds for Consul, whose rounds take much longer.
 const CONSUL_ROUNDS: usize = 3;
 
 pub(crate) fn measure() -> Vec<Row> {
@@ -46,14 +46,14 @@ pub(crate) fn measure() -> Vec<Row> {
     ]
 }
 
-/// Clusters from their start to the death of their leader.
+/// Measurements of clusters, each from its start until the failover after its leader is killed.
 #[derive(Default)]
 struct Lives {
     /// Seconds to the first write.
     formed: Vec<f64>,
     /// Seconds from the leader's death to the next write.
     failed_over: Vec<f64>,
-    /// Of the largest server, in MB.
+    /// The memory of the largest server, in MB.
     memory: Vec<f64>,
 }
 
@@ -64,12 +64,14 @@ impl Lives {
         let mut cluster = start(consul, &config);
         self.formed.push(begun.elapsed().as_secs_f64());
         cluster.wait_for_voters(&SERVERS);
+
         if self.memory.is_empty() {
             std::thread::sleep(SETTLE);
             let bytes = SERVERS.map(|name| memory(cluster[name].pid()));
             self.memory
                 .push(bytes.into_iter().max().unwrap_or_default() as f64 / 1e6);
         }
+
         let leader = cluster.leader_among(&SERVERS);
         let others: Vec<&str> = SERVERS.into_iter().filter(|name| *name != leader).collect();
         let others = cluster.http_clients(&others);

@@ -1,5 +1,5 @@
-//! Gives servers and load generator processor cores of their own where there are more than two, and measures how much of its
-//! time the generator needs. At all of it, the figure is the generator's and not the server's.
+//! Pins the servers and the load generator to separate cores if there are more than two, and measures the generator's CPU
+//! utilization. If the generator is saturated, a result shows the generator's limit and not the server's.
 
 use std::fs;
 use std::sync::OnceLock;
@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use rustix::time::{ClockId, clock_gettime};
 
-/// The kernel counts the time of ended children in hundredths of a second, on every architecture that Rust knows.
+/// The unit of CPU times in `/proc/PID/stat`. It is a hundredth of a second on every architecture that Rust supports.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Who runs where.
+/// The assignment of cores to the servers and the load generator.
 #[derive(Debug, PartialEq)]
 struct Cores {
     all: Vec<usize>,
@@ -20,7 +20,7 @@ struct Cores {
 }
 
 impl Cores {
-    /// Up to two cores are shared: one alone for three servers would be their limit.
+    /// Splits the cores. With at most two, all are shared, because a single core would be the bottleneck of three servers.
     fn divide(all: Vec<usize>) -> Self {
         let (servers, generator) = match all.len() {
             0..=2 => (all.clone(), all.clone()),
@@ -37,7 +37,7 @@ impl Cores {
     }
 }
 
-/// Those that this process may use, as it was started.
+/// Returns the assignment of the cores that this process was allowed to use at startup.
 fn cores() -> &'static Cores {
     static CORES: OnceLock<Cores> = OnceLock::new();
     CORES.get_or_init(|| {
@@ -47,22 +47,22 @@ fn cores() -> &'static Cores {
     })
 }
 
-/// Leaves this thread the cores of the servers, which inherit them. Call it first.
+/// Pins this thread to the servers' cores, so that the servers it starts inherit them. Call this first.
 pub(crate) fn take_those_of_servers() {
     stay_on(&cores().servers);
 }
 
-/// Whether servers that use so many cores have no CPU to spare. Under a fixed load, such servers are overloaded.
+/// Returns whether servers that use `used_cores` cores have no CPU to spare. Under a fixed load, such servers are overloaded.
 pub(crate) fn are_saturated(used_cores: f64) -> bool {
     used_cores >= 0.9 * cores().servers.len() as f64
 }
 
-/// How many there are.
+/// Returns the number of available cores.
 pub(crate) fn count() -> usize {
     cores().all.len()
 }
 
-/// How many the load generator has for itself.
+/// Returns the number of cores that are reserved for the load generator.
 pub(crate) fn of_generator() -> usize {
     if cores().generator == cores().all {
         0
@@ -71,18 +71,19 @@ pub(crate) fn of_generator() -> usize {
     }
 }
 
-/// Threads of a load generator that has so many connections. On shared cores a second one would only be in the way.
+/// Returns the number of load generator threads for this many connections. On shared cores it is one, because a second thread
+/// would only add contention.
 pub(crate) fn generator_threads(connections: usize) -> usize {
     of_generator().clamp(1, connections.max(1))
 }
 
-/// Does `work` with all cores, for a process that divides them itself.
+/// Runs `work` on all cores. This is for a child process that divides the cores itself.
 pub(crate) fn with_all<T>(work: impl FnOnce() -> T) -> T {
     on(&cores().all, work)
 }
 
-/// Does `work`, which puts a load on servers, on the generator's cores. Returns its result, and which part of the time that up
-/// to `threads` threads have it spent on them. Processes that it starts and waits for count.
+/// Runs `work`, which generates load, on the generator's cores. Returns its result and its CPU utilization, as a fraction of the
+/// time available to `threads` threads. The CPU time of child processes that `work` waits for is included.
 pub(crate) fn generate<T>(threads: usize, work: impl FnOnce() -> T) -> (T, f64) {
     let cores = &cores().generator;
     on(cores, || {
@@ -112,21 +113,22 @@ fn stay_on(cores: &[usize]) {
     sched_setaffinity(None, &set).expect("this process may use them");
 }
 
-/// Processor time of this process and of the children that it has waited for.
+/// Returns the CPU time of this process and of the children that it has waited for.
 fn used() -> Duration {
     let own = clock_gettime(ClockId::ProcessCPUTime);
     let stat = fs::read_to_string("/proc/self/stat").expect("a readable file of the kernel");
     Duration::new(own.tv_sec as u64, own.tv_nsec as u32) + children(&stat)
 }
 
-/// User and system time of ended children in `/proc/PID/stat`.
+/// Returns the user and system time of exited children, from `/proc/PID/stat`.
 fn children(stat: &str) -> Duration {
     cpu_time(stat, 16)
 }
 
-/// The sum of a user time in `/proc/PID/stat` and the system time behind it. Fields are counted from 1, as in proc(5).
+/// Returns the sum of a user time field of `/proc/PID/stat` and the system time field that follows it. Fields are numbered from
+/// 1, as in proc(5).
 pub(crate) fn cpu_time(stat: &str, user_field: usize) -> Duration {
-    // The name of the program comes second, in brackets, and may have spaces.
+    // The second field is the command name in parentheses, which may contain spaces.
     let (_, rest) = stat.rsplit_once(')').expect("a name in brackets");
     let ticks = rest.split_whitespace().skip(user_field - 3).take(2);
     let ticks: u32 = ticks

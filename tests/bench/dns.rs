@@ -1,4 +1,4 @@
-//! DNS under load: 8 clients, each with many questions under way, as dnsperf asks.
+//! DNS under load: 8 clients that each keep many queries in flight, like dnsperf.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,16 +14,16 @@ use crate::{cores, setting};
 
 const CLIENTS: usize = 8;
 
-/// Questions that a client has under way.
+/// The number of queries that each client keeps in flight.
 const UNDER_WAY: usize = 12;
 
 /// Instances of the service.
 const INSTANCES: usize = 10;
 
-/// How often each load is put on, in turns.
+/// How many times each load is run. The systems take turns.
 const ROUNDS: usize = 3;
 
-/// After this without an answer a client asks anew: datagrams get lost.
+/// A client resends its queries after this time without a response, because datagrams can get lost.
 const LOST_AFTER: Duration = Duration::from_millis(500);
 
 pub(crate) fn measure() -> Vec<Row> {
@@ -31,7 +31,7 @@ pub(crate) fn measure() -> Vec<Row> {
     let systems = System::start_all();
     for system in &systems {
         register(&system.cluster["A"]);
-        // Consul's servers answer from their own copy.
+        // Consul's servers answer from their local state, so wait for replication.
         system.cluster.wait_until_equal(&tests::SERVERS);
     }
 
@@ -68,7 +68,7 @@ pub(crate) fn query(kind: RecordType) -> Vec<u8> {
     question.to_vec().expect("short enough")
 }
 
-/// Answers a second.
+/// Runs the load, and returns the responses per second.
 fn load(server: SocketAddr, kind: RecordType, time: Duration) -> f64 {
     let question = query(kind);
     let over = AtomicBool::new(false);
@@ -95,7 +95,7 @@ fn client(server: SocketAddr, question: &[u8], over: &AtomicBool) -> u64 {
     let mut buffer = [0; 4096];
     let fill = || {
         for _ in 0..UNDER_WAY {
-            // What is lost is asked again.
+            // Errors are ignored, because lost queries are sent again.
             let _ = socket.send(question);
         }
     };

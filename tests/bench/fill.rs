@@ -1,4 +1,4 @@
-//! Fills a key-value store by transactions, in a fraction of the time of single writes.
+//! Fills the KV store using transactions, which is much faster than single writes.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -10,14 +10,15 @@ use tests::Connection;
 use crate::REQUEST_LIMIT;
 use crate::value::VALUE;
 
-/// Keys of a transaction. Consul allows twice as many; these leave more entries in the log, as single writes would.
+/// Keys per transaction. Consul allows twice as many, but smaller transactions leave more entries in the log, which is closer to
+/// single writes.
 const BATCH: usize = 64;
 
 /// Connections that write at the same time.
 const WRITERS: usize = 8;
 
-/// Writes keys that consist of `prefix` and seven digits. `path` is that of the transactions of an agent: `/v1/txn`, behind
-/// whatever leads to it.
+/// Writes keys that consist of `prefix` and seven digits. `path` is the agent's transaction endpoint: `/v1/txn`, with a proxy
+/// prefix if one is needed.
 pub(crate) fn fill(server: SocketAddr, path: &str, prefix: &str, keys: Range<usize>) {
     let next = AtomicUsize::new(keys.start);
     std::thread::scope(|scope| {
@@ -48,7 +49,7 @@ fn transaction(prefix: &str, keys: Range<usize>, value: &[u8]) -> String {
     format!("[{}]", operations.join(","))
 }
 
-// Not `tests`: that is the crate of the harness.
+// Not named `tests`, because that is the name of the harness crate.
 #[cfg(test)]
 mod unit_tests {
     use serde_json::Value;

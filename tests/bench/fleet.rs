@@ -1,6 +1,7 @@
-//! Many real agents with services of their own, and what they use.
+//! Runs many real agents, each with its own services, to measure their resource usage.
 //!
-//! They have a network of their own. That needs root, or a kernel that gives everybody namespaces, and `ip`.
+//! They run in a separate network namespace. That requires `ip`, and either root or a kernel that allows unprivileged user
+//! namespaces.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -12,22 +13,23 @@ use crate::cores;
 use crate::servers::servers_with;
 use crate::table::Row;
 
-/// Agents of one block of addresses.
+/// The number of agents per address block.
 const HOSTS: usize = 250;
 
-/// Agents that are started before the servers must know them all: as many as a platform adds at once, and what it
-/// takes to start them does not drown their first probes.
+/// The number of agents that are started before waiting for the servers to register them. A platform adds about this many at
+/// once, and starting this many does not starve their first probes.
 const BATCH: usize = 25;
 
-/// The environment of the process that has a network of its own, which says what it does there.
+/// The environment variable that is set for the process inside the network namespace. Its value names the measurement to run.
 const INSIDE: &str = "BENCH_FLEET_INSIDE";
 
-/// What this process is to do in a network of its own, if it has one.
+/// Returns the measurement to run if this process is inside the network namespace.
 pub(crate) fn inside() -> Option<String> {
     std::env::var(INSIDE).ok()
 }
 
-/// Runs this program again, in a network of its own, to measure `what`. However it ends, its agents end with it.
+/// Runs this binary again in a new network namespace to measure `what`. When that process ends, for any reason, its agents are
+/// killed.
 pub(crate) fn run_inside(what: &str) -> Vec<Row> {
     let program = std::env::current_exe().expect("this program has a path");
     let root = rustix::process::geteuid().is_root();
@@ -52,23 +54,23 @@ pub(crate) fn hand_over(rows: &[Row]) {
     println!("{}", serde_json::json!(rows));
 }
 
-/// Makes the network usable.
+/// Brings up the loopback interface of the network namespace.
 pub(crate) fn bring_up_loopback() {
     tests::ip("link set lo up");
 }
 
 /// Agents and the servers that they belong to.
 pub(crate) struct Fleet {
-    // Before the folder of the cluster, where they have their data.
+    // Declared before `cluster`, so that the agents are dropped before the directory that holds their data.
     pub(crate) agents: Vec<Agent>,
     blocks: Vec<AddressBlock>,
     pub(crate) cluster: Cluster,
-    /// What servers and agents have in their files beside what is needed.
+    /// Additional configuration for the servers and agents.
     config: Value,
 }
 
 impl Fleet {
-    /// Servers alone. `config` is for them and for the agents.
+    /// Starts only the servers. `config` applies to them and to the agents that are added later.
     pub(crate) fn new(config: Value) -> Self {
         Self {
             agents: Vec::new(),
@@ -78,7 +80,7 @@ impl Fleet {
         }
     }
 
-    /// Starts agents until there are so many, each with `s0`, `s1` and so on of its own.
+    /// Starts agents until there are `count`. Each registers `services` services named `s0`, `s1` and so on.
     pub(crate) fn grow(&mut self, count: usize, services: usize) {
         let servers = SERVERS.map(|name| self.cluster.address(name));
         let own: Vec<_> = (0..services)
@@ -89,6 +91,7 @@ impl Fleet {
         config["log_level"] = json!("warn");
         let file = self.cluster.path("fleet.json");
         fs::write(&file, config.to_string()).expect("a file in a temporary folder");
+
         for number in self.agents.len()..count {
             if number / HOSTS == self.blocks.len() {
                 self.blocks.push(AddressBlock::take());
@@ -107,7 +110,7 @@ impl Fleet {
         self.wait_for(services, count);
     }
 
-    /// Waits until the catalog has so many instances of each of so many services.
+    /// Waits until the catalog has `instances` instances of each of the first `services` services.
     pub(crate) fn wait_for(&self, services: usize, instances: usize) {
         let server = self.cluster["A"].http();
         for service in 0..services {
@@ -125,7 +128,7 @@ impl Fleet {
     }
 }
 
-/// How many rows an answer has. Two cores that start many agents at once may not have the time for it.
+/// Returns the number of rows in a response. The request can fail while two cores are busy starting many agents.
 fn rows_at(server: Http, path: &str) -> Result<usize, String> {
     let reply = server.get(path).map_err(|error| error.to_string())?;
     match reply.status {

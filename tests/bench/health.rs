@@ -1,4 +1,4 @@
-//! The services and checks of a client: how soon a failure is known elsewhere.
+//! Measures how soon a failed check on one client is visible on another.
 //!
 //! `BENCH_SERVICES` (default 200) is the number of services on a client.
 
@@ -24,12 +24,12 @@ pub(crate) fn measure() -> Vec<Row> {
     rows
 }
 
-/// The name of a client's service, and the ID of its check. Names sort like their numbers.
+/// Returns the name of a client's service, which is also the ID of its check. Names sort in numeric order.
 fn name(client: &str, number: usize) -> String {
     format!("{client}-{number:06}")
 }
 
-/// Registers so many services, each with a TTL check that has reported once.
+/// Registers `services` services, each with a TTL check that has been updated once.
 fn register(client: &Agent, services: usize) {
     let connection = &mut connect(client);
     for name in (0..services).map(|number| name(&client.name, number)) {
@@ -72,7 +72,7 @@ fn call(connection: &mut Connection, method: &str, path: &str, body: &str) -> Re
 struct Watcher {
     connection: Connection,
     service: String,
-    /// Of the last response.
+    /// The index of the last response.
     index: u64,
 }
 
@@ -85,7 +85,7 @@ impl Watcher {
         }
     }
 
-    /// Waits for a new response with so many instances, which is 0 or 1.
+    /// Waits for a new response that has `instances` instances, which must be 0 or 1.
     fn wait_for(&mut self, instances: usize) {
         loop {
             let path = format!(

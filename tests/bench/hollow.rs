@@ -1,8 +1,8 @@
-//! Three servers and two clients that are real, among thousands of hollow clients: at their start, at rest and in storms.
+//! Measures three real servers and two real clients among thousands of hollow (simulated) clients: at startup, when idle, and
+//! during mass failures.
 //!
-//! `BENCH_HOLLOW` (default 20,000) is the number of clients. `BENCH_HOLLOW_STEPS` (default `rest,restart,outage`) is what
-//! follows their start.
-//! `BENCH_HOLLOW_PERCENT` shortens the times for which these go on.
+//! `BENCH_HOLLOW` (default 20,000) is the number of clients. `BENCH_HOLLOW_STEPS` (default `rest,restart,outage`) lists the steps
+//! that run after startup. `BENCH_HOLLOW_PERCENT` scales the duration of these steps.
 
 pub(crate) mod calibration;
 mod clients;
@@ -30,7 +30,7 @@ pub(crate) fn measure() -> Vec<Row> {
     run_inside("hollow")
 }
 
-/// The part that has a network of its own.
+/// Runs the measurement inside the network namespace.
 pub(crate) fn inside() -> Vec<Row> {
     bring_up_loopback();
     let size = setting("BENCH_HOLLOW", 20_000) as usize;

@@ -15,7 +15,7 @@ fn a_large_pool_forms_and_is_served_again_after_a_restart_of_all_servers() {
         .env("TMPDIR", env!("CARGO_TARGET_TMPDIR"))
         .output()
         .expect("the benchmark runs");
-    // The table is printed only if catalog and member lists became complete.
+    // The table is printed only if the catalog and the member lists became complete.
     let table = String::from_utf8_lossy(&output.stdout);
     let progress = String::from_utf8_lossy(&output.stderr);
     assert!(table.contains("each client was served"), "{progress}");

@@ -1,7 +1,8 @@
-//! Instructions of one server for each request, counted by valgrind. Unlike times, they hardly depend on the machine's load.
+//! Counts the instructions that one server executes per request, using valgrind. Unlike timings, the counts hardly depend on the
+//! machine's load.
 //!
-//! `BENCH_AGENTS=NAME=PATH,...` names other binaries of the agent to compare with. `BENCH_REQUESTS` (default 1,000) is the
-//! number of requests of each kind in a round, and a fifth of the queries for A records.
+//! `BENCH_AGENTS=NAME=PATH,...` names other agent binaries to compare with. `BENCH_REQUESTS` (default 1,000) is the number of
+//! requests of each kind in a round. Five times as many queries are sent for A records.
 //!
 //! Build other binaries with `--release --features rustix/use-libc-auxv`. Without that feature, rustix reads the vDSO, which
 //! valgrind has unmapped.
@@ -28,8 +29,8 @@ const ROUNDS: usize = 5;
 /// Time over which the instructions of an idle server are counted.
 const IDLE_TIME: Duration = Duration::from_secs(5);
 
-/// Pause before each request. Without it, a server finds a varying share of the requests before it goes to sleep, which is
-/// cheaper.
+/// The pause before each request. Without it, a varying share of the requests would arrive before the server goes to sleep, and
+/// those take fewer instructions.
 const PAUSE: Duration = Duration::from_micros(300);
 
 #[derive(Clone, Copy)]
@@ -68,7 +69,7 @@ pub(crate) fn measure() -> Vec<Row> {
     rows
 }
 
-/// The instructions for each of [`REQUESTS`], less those of an idle server in the same time.
+/// Returns the instructions per request for each of [`REQUESTS`], minus those that an idle server executes in the same time.
 fn count(program: &Path) -> [f64; REQUESTS.len()] {
     let requests = setting(SIZE, 1000);
     let mut server = Server::start(program);
@@ -80,7 +81,8 @@ fn count(program: &Path) -> [f64; REQUESTS.len()] {
     std::thread::sleep(IDLE_TIME);
     let (idle, idle_time) = server.take_count();
     REQUESTS.map(|(name, request)| {
-        // Such a round would be too short for the server's periodic work to average out.
+        // Queries for A records are so cheap that a normal round would be too short for the server's periodic work to average
+        // out.
         let is_cheap = matches!(request, Request::Dns(RecordType::A));
         let requests = if is_cheap { requests * 5 } else { requests };
         let rounds = [(); ROUNDS].map(|()| {
@@ -118,7 +120,7 @@ impl Server {
             "--dump-line=no",
             &output_flag,
         ]);
-        // valgrind saturates every thread, so their number would change during a round.
+        // Under valgrind every thread is saturated, so the number of request threads would otherwise change during a round.
         agent.start(&[
             "-server",
             "-bootstrap",
@@ -141,7 +143,7 @@ impl Server {
         }
     }
 
-    /// Sends a request and waits for its response, so that no batch depends on timing.
+    /// Sends a request and waits for its response, so that batching does not depend on timing.
     fn send(&mut self, request: Request) {
         std::thread::sleep(PAUSE);
         let mut value = VALUE;
@@ -172,7 +174,7 @@ impl Server {
         assert_eq!(reply.status, 200, "{}", reply.text());
     }
 
-    /// The instructions of all threads since the last call, and the time for which the server has run.
+    /// Returns the instructions of all threads since the last call, and the time since that call.
     fn take_count(&mut self) -> (f64, Duration) {
         let time = self.dumped_at.elapsed();
         let pid = format!("--pid={}", self.cluster["A"].pid());

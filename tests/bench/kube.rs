@@ -1,10 +1,11 @@
-//! The operator on a real Kubernetes: how long it takes from `kubectl apply` to Ready, what planned changes and a restore
-//! take, and what two hundred clusters cost while nothing happens. Needs a KUBECONFIG: `BENCH=kube make bench` makes a cluster for it.
+//! Measures the operator on a real Kubernetes cluster: the time from `kubectl apply` to Ready, the duration of planned changes
+//! and of a restore, and the cost of two hundred idle clusters. Requires a KUBECONFIG; `BENCH=kube make bench` creates a
+//! Kubernetes cluster for it.
 //!
-//! `BENCH_KUBE_ROUNDS` (default 20) is how many clusters are formed one after the other, `BENCH_FLEET` (default 200) how
-//! many are looked after, `BENCH_CHANGES` (default 3) how often each planned change is made,
-//! `BENCH_RESTORE_KEYS` (default 1,000,000) how large the restored state is, and
-//! `BENCH_SYNC_SERVICES` (default 2,000) how many Services the catalog sync registers. With 0 that part is left out.
+//! `BENCH_KUBE_ROUNDS` (default 20) is the number of clusters that are created sequentially, `BENCH_FLEET` (default 200) the
+//! number of idle clusters, `BENCH_CHANGES` (default 3) the repetitions of each planned change, `BENCH_RESTORE_KEYS` (default
+//! 1,000,000) the size of the restored state, and `BENCH_SYNC_SERVICES` (default 2,000) the number of Services that catalog sync
+//! registers. A value of 0 skips that measurement.
 
 mod catalog_sync;
 mod changes;
@@ -44,14 +45,15 @@ pub(crate) fn measure() -> Vec<Row> {
     if clusters > 0 {
         rows.extend(fleet::measure(clusters));
     }
-    // Last, because Kubernetes is busy for a while with deleting its Services.
+    // Runs last, because deleting its Services keeps Kubernetes busy for a while.
     if services > 0 {
         rows.extend(catalog_sync::measure(services));
     }
     rows
 }
 
-/// One cluster of three servers after the other, the restart of the first server included.
+/// Creates three-server clusters sequentially, and measures the time until each is Ready. That includes the restart of the first
+/// server.
 fn apply_to_ready(rounds: u64) -> [Row; 2] {
     let env = TestEnv::new("bench").without_security();
     wait_for("the operator answers", || {
@@ -68,6 +70,7 @@ fn apply_to_ready(rounds: u64) -> [Row; 2] {
             _ => Err("no metrics"),
         }
     });
+
     let mut took = Vec::new();
     for round in 0..rounds {
         let name = format!("r{round}");
@@ -83,6 +86,7 @@ fn apply_to_ready(rounds: u64) -> [Row; 2] {
         took.push(start.elapsed().as_secs_f64());
         away(&env, &name);
     }
+
     let slowest = took.iter().copied().fold(0.0, f64::max);
     let label = "`kubectl apply` until 3 servers are `Ready`";
     [
@@ -91,7 +95,7 @@ fn apply_to_ready(rounds: u64) -> [Row; 2] {
     ]
 }
 
-/// Takes the cluster away with its volumes, so that the next one has the machine for itself.
+/// Deletes the cluster and its volumes, so that it does not compete with the next one for the machine.
 fn away(env: &TestEnv, name: &str) {
     let delete = |kube: &Kube, path: &str| kube.delete(path).expect("deleted");
     delete(&env.kube, &Resource::CLUSTERS.one(&env.namespace, name));

@@ -1,7 +1,7 @@
 //! The key-value store of this project, etcd and Consul: throughput, latency and memory.
 //!
-//! `BENCH_KV_ROUNDS` (default 3) is how often each load runs, `BENCH_KV_SECONDS` (default 2) for how long.
-//! `BENCH_KV_KEYS` (default 1000000) is how many keys there are in the end. Needs Go.
+//! `BENCH_KV_ROUNDS` (default 3) is how often each load runs, and `BENCH_KV_SECONDS` (default 2) for how long. `BENCH_KV_KEYS`
+//! (default 1000000) is the final number of keys. Requires Go.
 
 mod load;
 mod peer;
@@ -20,7 +20,7 @@ use crate::usage::memory;
 
 pub(crate) use peer::{build_etcd, etcd_version};
 
-/// Number of keys that the loads go through.
+/// The number of keys that the loads cycle through.
 const KEYS: usize = 20_000;
 
 /// A label, an operation and a number of connections. With one connection the figure is the latency, otherwise the throughput.

@@ -1,4 +1,4 @@
-//! One server with a large catalog: what large reads cost, and what they do to small requests beside them.
+//! Measures one server with a large catalog: the cost of large reads, and their effect on concurrent small requests.
 
 mod loads;
 pub(crate) mod production;
@@ -13,7 +13,7 @@ use crate::table::{Row, Who, median, row};
 use crate::usage::memory;
 use loads::{Load, beside};
 
-/// The environment variable with another number of instances, for a quick trial.
+/// The environment variable that overrides the number of instances, for a quick trial.
 const SIZE: &str = "BENCH_LARGE_INSTANCES";
 
 const ALL_CHECKS: &str = "/v1/health/state/any";
@@ -79,7 +79,7 @@ fn catalog() -> LargeCatalog {
     }
 }
 
-/// A cluster whose server A leads and has the catalog.
+/// Starts a cluster with the single server A, and registers the catalog.
 fn one_server(consul: Option<&str>) -> Cluster {
     let mut cluster = Cluster::new();
     let file = cluster.path("server.json");

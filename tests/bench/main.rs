@@ -1,7 +1,8 @@
-//! Measures this project beside etcd and Consul, prints a table, and writes it into `docs/reference/benchmarks.md`.
+//! Benchmarks this project against etcd and Consul, prints a table, and writes it to `docs/reference/benchmarks.md`.
 //!
-//! `BENCH=PART` chooses a part, and `CONSUL=PATH` adds that binary of Consul. `CONSUL_NOTE` is printed after its version. Each
-//! part names its own settings, which start with `BENCH_`. A run with such a variable does not write the page.
+//! `BENCH=PART` selects a part, and `CONSUL=PATH` adds that Consul binary to the comparison. `CONSUL_NOTE` is printed after
+//! Consul's version. Each part documents its own environment variables, which start with `BENCH_`. A run that sets such a
+//! variable does not write the page.
 
 mod catalog;
 mod cluster;
@@ -39,16 +40,16 @@ use tests::binary;
 use release::Program;
 use table::{Row, Who};
 
-/// Bounds a hang of one request.
+/// The timeout of a single request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(20);
 
-/// The name and the measurement of a part.
+/// The name of a benchmark part, and the function that measures it.
 type Part = (&'static str, fn() -> Vec<Row>);
 
-/// The parts of the summary, which run without BENCH.
+/// The parts of the summary table, which run when `BENCH` is not set.
 const SUMMARY: [Part; 7] = [
     ("cluster", cluster::measure),
-    // Early, because it fails without the permission to trace.
+    // Runs early, because it fails without permission to trace processes.
     ("disk", slow_disk::measure),
     ("secure", kv::measure_secure),
     ("kv", kv::measure),
@@ -110,7 +111,7 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The programs that a run starts.
+/// Returns the binaries that a run starts.
 fn programs(part: &str) -> Vec<Program> {
     let mut programs = vec![Program::Ours(binary("agent"))];
     programs.extend(servers::consul().map(|path| Program::Go(path.into())));
@@ -123,7 +124,7 @@ fn programs(part: &str) -> Vec<Program> {
     programs
 }
 
-/// The names and versions of the systems that have figures.
+/// Returns the names and versions of the systems that have results in `rows`.
 fn versions(rows: &[Row], consul: Option<String>) -> Vec<String> {
     let mut versions = vec![format!("consulcluster {}", env!("CARGO_PKG_VERSION"))];
     if table::has(rows, Who::Etcd) {
@@ -154,8 +155,8 @@ fn chosen(part: &str) -> Vec<Part> {
     found
 }
 
-/// The section of the page that a run with these environment variables writes. The page describes the default settings, and
-/// its summary comes from a single run.
+/// Returns the section of the page that a run with these environment variables writes, if any. The page reports only default
+/// settings, and its summary must come from a single run.
 fn section(part: &str, variables: impl IntoIterator<Item = String>) -> Option<&str> {
     if variables.into_iter().any(|name| name.starts_with("BENCH_")) {
         return None;
@@ -174,8 +175,8 @@ fn measured((name, measure): Part) -> Vec<Row> {
     rows
 }
 
-/// A panic ends what this program has started: release programs abort, which drops nothing, and what were left running
-/// would be in the way of the next run.
+/// Installs a panic hook that kills this process's children. Release builds abort on panic without running destructors, and
+/// leftover processes would disturb the next run.
 fn end_children_on_panic() {
     let tell = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -189,7 +190,7 @@ fn end_children_on_panic() {
     }));
 }
 
-/// The children of every thread.
+/// Returns the child processes of all threads of this process.
 fn children() -> Vec<rustix::process::Pid> {
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
     let lists = threads.filter_map(|thread| {
@@ -202,7 +203,7 @@ fn children() -> Vec<rustix::process::Pid> {
         .collect()
 }
 
-/// Allows as many connections as the system lets this process and the servers have: some parts need more than 10,000.
+/// Raises the open-file limit, which the servers inherit, to its maximum. Some parts need more than 10,000 connections.
 fn allow_connections() {
     let limit = getrlimit(Resource::Nofile);
     let most = Rlimit {
@@ -212,12 +213,12 @@ fn allow_connections() {
     setrlimit(Resource::Nofile, most).expect("up to the maximum is allowed");
 }
 
-/// Whether nothing that is written there goes to a disk.
+/// Returns whether the directory is on an in-memory file system.
 fn in_memory(folder: &Path) -> bool {
-    /// `TMPFS_MAGIC` and `RAMFS_MAGIC` of Linux' `magic.h`.
+    /// `TMPFS_MAGIC` and `RAMFS_MAGIC` from Linux's `magic.h`.
     const KINDS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
     let found = rustix::fs::statfs(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
-    // The field's width and sign are the architecture's.
+    // The width and signedness of `f_type` depend on the architecture.
     KINDS.contains(&(found.f_type as u32))
 }
 
@@ -228,7 +229,7 @@ fn setting(name: &str, default: u64) -> u64 {
     })
 }
 
-// Not `tests`: that is the crate of the harness.
+// Not named `tests`, because that is the name of the harness crate.
 #[cfg(test)]
 mod unit_tests {
     use super::*;

@@ -1,6 +1,6 @@
-//! The control plane of the service mesh: three servers with simulated proxies, and one real Envoy.
+//! Measures the control plane of the service mesh, with three servers, simulated proxies and one real Envoy.
 //!
-//! `BENCH_PROXIES` sets another number of proxies, from 100 on.
+//! `BENCH_PROXIES` overrides the number of proxies. The minimum is 100.
 
 mod catalog;
 mod envoy;
@@ -27,15 +27,15 @@ const SIZE: &str = "BENCH_PROXIES";
 
 const GRPC_PORT: u16 = 8502;
 
-/// Changes of each kind.
+/// The number of changes of each kind.
 const CHANGES: usize = 9;
 const RECONNECTS: usize = 3;
 
-/// A series of changes that has taken this long ends with the next odd number of them, from three on.
+/// After this time, a series of changes ends early, as soon as it has an odd number of changes and at least three.
 const SERIES_TIME: Duration = Duration::from_secs(15);
 
-/// Servers are quiet if they use at most so many cores during a pause that is longer than the 200 ms in which Consul gathers
-/// changes.
+/// The servers count as idle if they use at most this many cores during `PAUSE`. The pause is longer than the 200 ms for which
+/// Consul batches changes.
 const QUIET_CORES: f64 = 0.3;
 const PAUSE: Duration = Duration::from_millis(400);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(40);
@@ -43,7 +43,7 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(40);
 /// How long servers are measured at rest.
 const REST: Duration = Duration::from_secs(4);
 
-/// The figures of one product. Times are in milliseconds.
+/// The results of one product. Times are in milliseconds.
 #[derive(Debug, Default)]
 struct Figures {
     first_connection: f64,
@@ -150,7 +150,7 @@ fn figures(consul: Option<&str>, count: usize, envoy: &std::path::Path) -> Figur
     figures.kilobytes_per_proxy = (used() - before) / count as f64 / 1e3;
 
     eprintln!("  {:.1?} ms; all proxies reconnect", figures.intention);
-    // A server need not send anything to a proxy that is up to date, so each has missed a change.
+    // Make each proxy miss a change, because a server need not send anything to a proxy that is up to date.
     let changes = [("critical", INSTANCES - 1), ("passing", INSTANCES)];
     for (status, healthy) in changes.into_iter().cycle().take(RECONNECTS) {
         proxies.disconnect();
@@ -168,7 +168,7 @@ fn figures(consul: Option<&str>, count: usize, envoy: &std::path::Path) -> Figur
     figures
 }
 
-/// The numbers of the changes of a series.
+/// Returns the sequence numbers of the changes in a series.
 fn series() -> impl Iterator<Item = usize> {
     let begun = Instant::now();
     (0..CHANGES).take_while(move |done| *done < 3 || done % 2 == 0 || begun.elapsed() < SERIES_TIME)
@@ -177,7 +177,7 @@ fn series() -> impl Iterator<Item = usize> {
 /// Three servers with gRPC and ACLs.
 fn start(consul: Option<&str>) -> Cluster {
     let mut config: Value = consul.map_or_else(|| json!({}), |_| consul_config());
-    // Consul's default timeouts of Raft: with the short ones, this load makes it lose its leader.
+    // Use Consul's default Raft timeouts. With the short ones, Consul loses its leader under this load.
     config["performance"] = json!({});
     config["ports"] = json!({"grpc": GRPC_PORT});
     config["connect"] = json!({"enabled": true});
@@ -187,7 +187,7 @@ fn start(consul: Option<&str>) -> Cluster {
     cluster
 }
 
-/// The cores that all servers use during the next `time`.
+/// Returns the number of cores that all servers together use during the next `time`.
 fn cores_during(cluster: &Cluster, time: Duration) -> f64 {
     let marks = SERVERS.map(|name| CpuMark::of(cluster[name].pid()));
     sleep(time);
@@ -195,7 +195,7 @@ fn cores_during(cluster: &Cluster, time: Duration) -> f64 {
     used.div_duration_f64(time)
 }
 
-/// Waits until the servers have finished their work, which may go on long after the proxies have what they need.
+/// Waits until the servers are idle, which can be long after the proxies have received their configuration.
 fn settle(cluster: &Cluster, figures: &mut Figures) {
     let begun = Instant::now();
     while cores_during(cluster, PAUSE) > QUIET_CORES {

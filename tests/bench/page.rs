@@ -1,4 +1,4 @@
-//! The sections of the page on benchmarks that this program writes: a sentence about programs and machine, and the table.
+//! Writes the generated sections of the benchmarks page. Each has the table, and a description of the versions and the machine.
 
 use std::fs;
 use std::time::Duration;
@@ -10,22 +10,22 @@ const PAGE: &str = concat!(
     "/../docs/reference/benchmarks.md"
 );
 
-/// What a run was made with.
+/// The date, software and hardware of a run.
 struct Run {
-    /// As `2026-07-01`.
+    /// The date, formatted like `2026-07-01`.
     date: String,
     took: Duration,
     /// Names and versions.
     programs: Vec<String>,
     processor: String,
     cores: usize,
-    /// Those that the load generator has for itself.
+    /// The number of cores that are reserved for the load generator.
     generator_cores: usize,
     memory_bytes: u64,
     kernel: String,
 }
 
-/// Describes a run that took so long on this machine.
+/// Describes a run on this machine. `took` is its duration.
 pub(crate) fn describe(took: Duration, programs: Vec<String>) -> String {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let processor = field(&read("/proc/cpuinfo"), "model name");
@@ -35,7 +35,7 @@ pub(crate) fn describe(took: Duration, programs: Vec<String>) -> String {
         date: jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(),
         took,
         programs,
-        // Some architectures have no name there.
+        // On some architectures, `/proc/cpuinfo` has no model name.
         processor: processor.unwrap_or_else(|| std::env::consts::ARCH.to_owned()),
         cores: cores::count(),
         generator_cores: cores::of_generator(),
@@ -69,7 +69,7 @@ fn sentence(run: &Run) -> String {
         run.programs.join(", "),
         run.processor,
         run.cores,
-        // As machines are sold: what the kernel keeps for itself is missing in its figure.
+        // Round up to the nominal size, because `MemTotal` excludes the memory that the kernel reserves.
         run.memory_bytes.div_ceil(1 << 30),
         run.kernel,
     )
@@ -87,7 +87,7 @@ pub(crate) fn write(section: &str, text: &str) {
     }
 }
 
-/// Replaces what stands between the marks of a section. All else stays as it is.
+/// Replaces the text between the markers of a section, and leaves the rest of the page unchanged.
 fn replace(page: &str, section: &str, text: &str) -> Result<String, String> {
     let [begin, end] = ["begin", "end"].map(|side| format!("<!-- {section}: {side} -->\n"));
     let once = |mark: &str| match page.matches(mark).count() {

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use tests::{DEADLINE, Http};
 
-/// A connection that discards what it reads, so that the load generator takes little of the cores.
+/// A connection that discards response bodies, so that the load generator uses little CPU.
 pub(crate) struct Reader(BufReader<TcpStream>);
 
 impl Reader {

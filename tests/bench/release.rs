@@ -1,4 +1,4 @@
-//! Checks that the programs of a run are release builds. Only such a run may write the page.
+//! Checks that the binaries of a run are release builds. Only such a run may write the page.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-/// A program that takes part in a run.
+/// A binary that takes part in a run.
 pub(crate) enum Program {
     /// The agent, the operator or the benchmark.
     Ours(PathBuf),
@@ -44,7 +44,8 @@ impl Program {
     }
 }
 
-/// `make bench` builds and measures in one environment, so these variables have applied to the build.
+/// Rejects environment variables that change the release build. `make bench` builds and measures in the same environment, so they
+/// also applied to the build.
 fn check_environment(names: impl IntoIterator<Item = OsString>) -> Result<()> {
     for name in names {
         let name = name.to_string_lossy();
@@ -55,9 +56,10 @@ fn check_environment(names: impl IntoIterator<Item = OsString>) -> Result<()> {
     Ok(())
 }
 
-/// Only the release profile strips symbols, which reveals a binary that was copied from another profile.
+/// Returns whether a binary is in the `release` directory and is stripped. Only the release profile strips symbols, so this
+/// detects a binary that was copied from another profile.
 fn is_cargo_release(path: &Path, binary: &[u8]) -> bool {
-    /// A stripped ELF file ends with the names and headers of its sections, which take less than this.
+    /// A stripped ELF file ends with its section names and headers, which take fewer bytes than this.
     const TAIL_BYTES: usize = 8192;
     let tail = String::from_utf8_lossy(&binary[binary.len().saturating_sub(TAIL_BYTES)..]);
     let is_stripped = tail.contains(".shstrtab\0") && !tail.contains(".symtab\0");

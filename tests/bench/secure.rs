@@ -23,7 +23,7 @@ const CA_FILE: &str = "consul-agent-ca.pem";
 /// A CA, and a certificate for all servers.
 pub(crate) struct Certificates {
     directory: TempDir,
-    /// Trusts the CA.
+    /// A client configuration that trusts the CA.
     pub(crate) client: Arc<ClientConfig>,
 }
 
@@ -41,7 +41,7 @@ impl Certificates {
     }
 }
 
-/// Starts the servers, from this binary of Consul if there is one, and creates [`TOKEN`].
+/// Starts the servers and creates [`TOKEN`]. If `consul` is set, the servers run that Consul binary.
 pub(crate) fn start(consul: Option<&str>, certificates: &Certificates) -> Cluster {
     let file = |name| certificates.directory.path().join(name);
     let mut config = consul.map_or_else(|| json!({}), |_| consul_config());

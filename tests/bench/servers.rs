@@ -1,4 +1,4 @@
-//! Clusters of three servers on loopback: this project's, and with CONSUL=PATH that program's.
+//! Starts three-server clusters on loopback, of this project or of the Consul binary in `CONSUL=PATH`.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +15,7 @@ const CONNECTIONS_MAX: u32 = 15_000;
 /// The management token of servers with ACLs.
 const MANAGER: &str = "00000000-0000-4000-8000-100000000000";
 
-/// The servers of one system, among several that are compared.
+/// The servers of one of the compared systems.
 pub(crate) struct System {
     pub(crate) who: Who,
     pub(crate) cluster: Cluster,
@@ -46,26 +46,26 @@ impl System {
     }
 }
 
-/// Three servers that take any number of connections.
+/// Starts three servers with raised connection limits.
 pub(crate) fn servers() -> Cluster {
     servers_with(&json!({}))
 }
 
-/// The same, with more in their file.
+/// Like [`servers`], with additional configuration.
 pub(crate) fn servers_with(config: &Value) -> Cluster {
     let cluster = start(None, config);
     cluster.wait_for_voters(&SERVERS);
     cluster
 }
 
-/// Three servers of Consul, if there is a program to measure.
+/// Starts three Consul servers if `CONSUL` is set.
 pub(crate) fn consul_servers() -> Option<Cluster> {
     let cluster = start(Some(&consul()?), &consul_config());
     cluster.wait_for_voters(&SERVERS);
     Some(cluster)
 }
 
-/// Starts three servers, which find each other, and returns with the first write that they accept.
+/// Starts three servers that join each other, and returns once they have accepted a write.
 pub(crate) fn start(consul: Option<&str>, config: &Value) -> Cluster {
     let mut cluster = Cluster::new();
     let addresses = SERVERS.map(|name| cluster.address(name));
@@ -87,10 +87,11 @@ pub(crate) fn start(consul: Option<&str>, config: &Value) -> Cluster {
     for address in &addresses {
         flags.extend(["-retry-join", address]);
     }
+
     for name in SERVERS {
         let agent = &mut cluster[name];
         choose_program(agent, consul);
-        // A restart has them, too.
+        // Common flags also apply to a restart.
         agent.set_common_flags(&flags);
         agent.start(&[]);
     }
@@ -98,22 +99,22 @@ pub(crate) fn start(consul: Option<&str>, config: &Value) -> Cluster {
     cluster
 }
 
-/// Lets an agent run this binary of Consul, if there is one.
+/// Makes an agent run the Consul binary `consul`, if it is set.
 pub(crate) fn choose_program(agent: &mut Agent, consul: Option<&str>) {
     if let Some(consul) = consul {
-        // Its program wants a verb before the flags: `consul agent -node A`.
+        // Consul needs a subcommand before the flags: `consul agent -node A`.
         agent.start_through(&[consul]);
         agent.set_program(Path::new("agent"));
     }
 }
 
-/// The program that CONSUL names.
+/// Returns the path of the Consul binary from the environment variable `CONSUL`.
 pub(crate) fn consul() -> Option<String> {
     std::env::var("CONSUL").ok().filter(|path| !path.is_empty())
 }
 
-/// What Consul's servers have in their file: no questions to HashiCorp, and elections as quick as it recommends for servers
-/// under load.
+/// Returns the configuration of Consul's servers: no update checks, and the Raft timing that Consul recommends for servers under
+/// load.
 pub(crate) fn consul_config() -> Value {
     json!({
         "disable_update_check": true,
@@ -122,7 +123,8 @@ pub(crate) fn consul_config() -> Value {
     })
 }
 
-/// ACLs that deny by default. Requests without a token, with which the benchmark sets up a cluster, may do everything.
+/// Returns a default-deny ACL configuration. The default token is the management token, because the benchmark sets up the cluster
+/// with requests that carry no token.
 pub(crate) fn acl_config() -> Value {
     json!({
         "enabled": true,
@@ -140,10 +142,10 @@ pub(crate) fn term(cluster: &Cluster) -> u64 {
     terms.into_iter().max().unwrap_or_default()
 }
 
-/// Version of the program that CONSUL names.
+/// Returns the version of the binary that `CONSUL` names.
 ///
 /// # Panics
-/// If it is no Consul.
+/// If the binary is not Consul.
 pub(crate) fn consul_version() -> Option<String> {
     let program = consul()?;
     let output = Command::new(&program).arg("version").output();

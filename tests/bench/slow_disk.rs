@@ -21,7 +21,7 @@ pub(crate) fn measure() -> Vec<Row> {
     );
     let mut row = row(label, "ms");
     for system in System::start_all() {
-        // Not `System::record`: a slow disk is a fault, so an election does not show an overload.
+        // Do not use `System::record`: a slow disk is a fault, so an election does not indicate overload.
         row = row.with(system.who, median_write_millis(system.leader()));
     }
     vec![row]

@@ -1,13 +1,13 @@
-//! The table of figures: this project's beside those of its peers. Pure.
+//! Renders the table that compares this project's results with those of the other systems. Does no I/O.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Share of its processor time from which the load generator may have been the limit.
+/// The CPU utilization at or above which the load generator may have been the bottleneck.
 const BUSY: f64 = 0.9;
 
-/// Whose figure it is, in the order of the columns.
+/// The measured system, in column order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Who {
     Ours,
@@ -27,18 +27,18 @@ impl Who {
     }
 }
 
-/// What was measured of somebody, one value for each round.
+/// The results of one system, with one value per round.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Figure {
     rounds: Vec<f64>,
-    /// Shares of its processor time that the load generator used, where there was one.
+    /// The CPU utilization of the load generator in each round, if there was a load generator.
     generator: Vec<f64>,
     /// The system held an election without a fault, or had no CPU to spare under a fixed load.
     is_overloaded: bool,
 }
 
 impl Figure {
-    /// A figure with the share of the load generator in each round.
+    /// Builds a figure from pairs of a value and the load generator's CPU utilization, one pair per round.
     pub(crate) fn under_load(rounds: impl IntoIterator<Item = (f64, f64)>) -> Self {
         let (rounds, generator) = rounds.into_iter().unzip();
         Self {
@@ -70,16 +70,16 @@ impl From<Option<f64>> for Figure {
     }
 }
 
-/// A line of the table.
+/// A row of the table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Row {
     what: String,
-    /// Written behind each value, such as `ms` or `/s`.
+    /// The unit that follows each value, such as `ms` or `/s`.
     unit: String,
     figures: BTreeMap<Who, Figure>,
 }
 
-/// A line without figures.
+/// Creates a row without figures.
 pub(crate) fn row(what: impl Into<String>, unit: &str) -> Row {
     Row {
         what: what.into(),
@@ -105,7 +105,8 @@ impl Row {
         self.with(Who::Ours, figure)
     }
 
-    /// Marks the figure that was added for `who`. It then gets no ratio, because it does not show a healthy system.
+    /// Marks the figure of `who` as overloaded if `is_overloaded` is set. Such a figure gets no ratio, because it does not
+    /// represent a healthy system.
     pub(crate) fn overloaded_if(mut self, who: Who, is_overloaded: bool) -> Self {
         if let Some(figure) = self.figures.get_mut(&who) {
             figure.is_overloaded |= is_overloaded;
@@ -113,7 +114,7 @@ impl Row {
         self
     }
 
-    /// How many times the figure of `who` ours is, in each round in which both were measured.
+    /// Returns the ratio of this project's value to that of `who`, for each round in which both were measured.
     fn ratios(&self, who: Who) -> Vec<f64> {
         let rounds = |who| {
             self.figures
@@ -189,7 +190,7 @@ pub(crate) fn has(rows: &[Row], who: Who) -> bool {
     rows.iter().any(|row| row.figures.contains_key(&who))
 }
 
-/// The value in the middle; of none, not a number.
+/// Returns the median, or NaN if there are no values.
 pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
@@ -216,12 +217,12 @@ fn amount(value: f64, unit: &str) -> String {
     format!("{}{space}{unit}", number(value))
 }
 
-/// A number of things, for the name of a row.
+/// Formats a count for the label of a row.
 pub(crate) fn count(things: usize) -> String {
     number(things as f64)
 }
 
-/// Two or three digits that count, and commas between thousands.
+/// Formats a number with two or three significant digits, and commas as thousands separators.
 fn number(value: f64) -> String {
     let decimals = match value.abs() {
         _ if value.fract() == 0.0 => 0,

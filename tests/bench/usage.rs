@@ -1,10 +1,11 @@
-//! What processes use, as the kernel counts it.
+//! Reads the resource usage of processes from the kernel.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-/// The CPU time of each thread of a process at one moment. A difference is right also if an idle thread ends.
+/// The CPU time of each thread of a process at one point in time. The difference between two marks stays correct if an idle
+/// thread exits.
 pub(crate) struct CpuMark {
     pid: u32,
     nanos_by_thread: BTreeMap<std::ffi::OsString, u64>,
@@ -23,7 +24,7 @@ impl CpuMark {
         }
     }
 
-    /// CPU time since the mark, of the threads that run now.
+    /// Returns the CPU time that the currently existing threads have used since the mark.
     pub(crate) fn used_since(&self) -> Duration {
         let now = Self::of(self.pid).nanos_by_thread.into_iter();
         let used = now.map(|(thread, nanos)| {
@@ -38,7 +39,7 @@ impl CpuMark {
     }
 }
 
-/// CPU time of a process so far, also of threads that have ended.
+/// Returns the total CPU time of a process, including threads that have exited.
 pub(crate) fn cpu_with_ended_threads(pid: u32) -> Duration {
     crate::cores::cpu_time(&read(&format!("/proc/{pid}/stat")), 14)
 }
@@ -62,7 +63,7 @@ pub(crate) fn memory(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "VmRSS:") * 1024
 }
 
-/// The most that [`memory`] has been.
+/// Returns the peak value of [`memory`].
 pub(crate) fn peak_memory(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "VmHWM:") * 1024
 }
@@ -71,7 +72,7 @@ fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_else(|e| panic!("{path}: {e}"))
 }
 
-/// The number behind a name that begins a line.
+/// Returns the number that follows `name` at the start of a line.
 fn field(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|rest| rest.split_whitespace().next()?.parse().ok())

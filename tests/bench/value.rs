@@ -1,11 +1,12 @@
-//! What the benchmark writes.
+//! The values that the benchmark writes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The value of a key.
 pub(crate) const VALUE: [u8; 128] = [b'x'; 128];
 
-/// Ends `value` with a number that no other had. Agents and Consul skip a write that changes nothing, etcd does not.
+/// Overwrites the end of `value` with a unique number. This agent and Consul skip a write that changes nothing, but etcd does
+/// not.
 pub(crate) fn changed(value: &mut [u8]) -> &[u8] {
     static WRITES: AtomicU64 = AtomicU64::new(0);
     let end = value

@@ -18,21 +18,21 @@ use crate::{cores, setting};
 
 const ROUNDS: usize = 3;
 
-/// A server that used less of a processor than this in [`LOOK`] has dealt with what it was sent.
+/// A server that uses less CPU time than this during [`LOOK`] counts as idle.
 const QUIET: Duration = Duration::from_millis(10);
 const LOOK: Duration = Duration::from_millis(300);
 
-/// Looks after which a server that is never quiet is measured as it is.
+/// After this many checks, a server that never becomes idle is measured anyway.
 const LOOKS_MAX: usize = 20;
 
-/// Longest answer that clients read at once.
+/// The size of the buffer into which clients read a response.
 const ANSWER_MAX: usize = 64 * 1024;
 
-/// What the clients cost.
+/// The cost of the blocking queries.
 struct Waited {
-    /// Bytes of the server's memory for each, its connection included.
+    /// The server's memory per query in bytes, including its connection.
     bytes_each: f64,
-    /// Milliseconds from sending the news until the last one had its answer, and the share of the load generator.
+    /// The milliseconds from sending the write until the last query returned, and the CPU utilization of the load generator.
     awake: (f64, f64),
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn measure() -> Vec<Row> {
     vec![memory, time]
 }
 
-/// Lets `count` clients wait for a key at a server, and writes it.
+/// Starts `count` blocking queries for one key on a server, and then writes the key.
 fn for_a_key(server: &Agent, count: usize) -> Waited {
     let http = server.http();
     let put = |value: &str| {
@@ -90,6 +90,7 @@ fn for_a_key(server: &Agent, count: usize) -> Waited {
     });
     settle(pid);
     let after = memory(pid);
+
     let ((millis, _still_open), generator) = cores::generate(1, || {
         let start = Instant::now();
         let awake = std::thread::scope(|scope| {
@@ -105,8 +106,8 @@ fn for_a_key(server: &Agent, count: usize) -> Waited {
     }
 }
 
-/// Reads one answer into a buffer that all clients share, so that they do little beside the server. Returns its time,
-/// and the connection: a watcher keeps that, and closing it would be work for a server.
+/// Reads one response into a buffer that all clients share, so that they take few resources from the server. Returns the time of
+/// the response and the connection. A real watcher keeps its connection, and closing it would cause work for the server.
 async fn answered(stream: TcpStream, buffer: Arc<Mutex<Vec<u8>>>) -> (Instant, TcpStream) {
     loop {
         stream.readable().await.expect("a server");
@@ -123,7 +124,7 @@ async fn answered(stream: TcpStream, buffer: Arc<Mutex<Vec<u8>>>) -> (Instant, T
     }
 }
 
-/// Waits until a server has nothing to do.
+/// Waits until a server is idle.
 fn settle(pid: u32) {
     for _ in 0..LOOKS_MAX {
         let mark = CpuMark::of(pid);

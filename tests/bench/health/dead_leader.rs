@@ -1,4 +1,5 @@
-//! The leader's machine dies. SIGSTOP stands for that: the process sends nothing more, and closes no connection.
+//! Measures recovery after the leader's machine dies. SIGSTOP simulates that: the process sends nothing more and closes no
+//! connection.
 
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -11,7 +12,8 @@ use crate::table::{Row, Who, row};
 
 const ROUNDS: u32 = 3;
 
-/// The rounds let the watcher wait for one, two and three times this long, which meets the pings at different phases.
+/// The watcher waits one, two or three times this long before the leader stops, so that each round hits a different phase of the
+/// ping interval.
 const PAUSE: Duration = Duration::from_millis(800);
 
 /// Timeout of a write, after which the application sends a new one.
@@ -42,7 +44,7 @@ pub(super) fn measure() -> Vec<Row> {
     .collect()
 }
 
-/// Seconds until the client D has written a key, and until a watcher at the client E has seen a follower's write.
+/// Returns the seconds until client D has written a key, and until a watcher on client E has seen a write sent to a follower.
 fn round(mut cluster: Cluster, consul: Option<&str>, pause: Duration) -> [f64; 2] {
     for client in ["D", "E"] {
         start_client(
@@ -73,7 +75,7 @@ fn round(mut cluster: Cluster, consul: Option<&str>, pause: Duration) -> [f64; 2
     })
 }
 
-/// Repeats a request until it succeeds, and returns that moment.
+/// Repeats a request until it succeeds, and returns the time of the success.
 fn until_success(http: Http, timeout: Duration, method: &str, path: &str) -> Instant {
     eventually(path, || {
         match http.request_within(timeout, method, path, b"") {

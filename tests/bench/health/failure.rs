@@ -1,4 +1,4 @@
-//! From a failed TTL report at the client D until a watcher at the client E knows.
+//! Measures the time from a failed TTL update on client D until a watcher on client E sees it.
 
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ const FAILURES_PER_ROUND: usize = 60;
 /// Time for the watcher's query to reach a server before the report is sent.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// The times of a round in milliseconds, and the share of the load generator.
+/// The latencies of a round in milliseconds, and the CPU utilization of the load generator.
 type Round = (Vec<f64>, f64);
 
 pub(super) fn measure(services: usize) -> Vec<Row> {
@@ -24,6 +24,7 @@ pub(super) fn measure(services: usize) -> Vec<Row> {
     start_client(&mut ours, "D", None, &[]);
     start_client(&mut ours, "E", None, &[]);
     register(&ours["D"], services);
+
     let consuls = consul_servers().map(|mut cluster| {
         for (client, streams) in [("D", true), ("E", true), ("F", false)] {
             let settings =
@@ -33,6 +34,7 @@ pub(super) fn measure(services: usize) -> Vec<Row> {
         register(&cluster["D"], services);
         cluster
     });
+
     let first_term = consuls.as_ref().map(term);
     let mut own = Vec::new();
     let mut streaming = Vec::new();
@@ -45,6 +47,7 @@ pub(super) fn measure(services: usize) -> Vec<Row> {
             querying.push(round(cluster, "F", &service));
         }
     }
+
     let is_overloaded = consuls.as_ref().map(term) != first_term;
     let row = |detail: &str, ours: Figure, consul: Figure| {
         row(format!("failed check reaches a watcher, {detail}"), "ms")
@@ -64,7 +67,7 @@ pub(super) fn measure(services: usize) -> Vec<Row> {
     rows
 }
 
-/// Lets the check of a service fail and recover again and again, with a watcher at this client.
+/// Repeatedly fails and restores the check of a service, while a watcher on `client` waits for each change.
 fn round(cluster: &Cluster, client: &str, service: &str) -> Round {
     let mut watcher = Watcher::new(&cluster[client], service);
     let mut reporter = connect(&cluster["D"]);
@@ -96,7 +99,7 @@ fn medians(rounds: &[Round]) -> Figure {
     )
 }
 
-/// Of all rounds together, because one has too few times.
+/// Returns the 99th percentile over all rounds, because a single round has too few samples.
 fn p99(rounds: &[Round]) -> Option<f64> {
     let mut times: Vec<f64> = rounds
         .iter()

@@ -1,4 +1,5 @@
-//! Checks the method: servers and clients should use as much among hollow clients as among as many real ones.
+//! Validates the hollow-client method: servers and clients should use the same resources among hollow clients as among the same
+//! number of real clients.
 
 use super::clients::SERVICES;
 use super::datacenter::{Datacenter, REAL_CLIENTS, config};
@@ -6,14 +7,14 @@ use super::rest::Rest;
 use crate::fleet::{Fleet, bring_up_loopback, run_inside};
 use crate::table::{Row, row};
 
-/// As many processes as two cores can run at the default rates.
+/// The most agent processes that two cores can run at the default rates.
 const CLIENTS: usize = 400;
 
 pub(crate) fn measure() -> Vec<Row> {
     run_inside("agents")
 }
 
-/// The part that has a network of its own.
+/// Runs the measurement inside the network namespace.
 pub(crate) fn inside() -> Vec<Row> {
     bring_up_loopback();
     let real = {

@@ -1,4 +1,4 @@
-//! Hollow clients: complete nodes in this process, without a disk and an API, that share one member list.
+//! Hollow clients: complete nodes that run in this process, have no disk or API, and share one member list.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,29 +34,29 @@ const PORT: u16 = 7301;
 /// The address of the hub. Client 1 has the next one.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 32, 0, 0);
 
-/// Multiplied by the number of a client: its node id. The golden ratio spreads them evenly.
+/// A client's node ID is its number multiplied by this constant. The golden ratio spreads the IDs evenly.
 const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 
-/// Descriptors that the clients' own connections leave to the rest of this process.
+/// File descriptors that are reserved for the rest of this process, and not used for client connections.
 const RESERVED_DESCRIPTORS: u64 = 5000;
 
-/// Pause of an application after a failed request.
+/// How long a simulated application waits after a failed request.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Clients that start between two looks at the delay of their thread.
+/// The number of clients that start between two checks of their thread's scheduling delay.
 const START_BATCH: usize = 100;
 
-/// Longest delay of that thread at which more clients start.
+/// More clients are started only while the scheduling delay of their thread is at most this.
 const DELAY_MAX: Duration = Duration::from_millis(50);
 
-/// The hollow clients, by their numbers from 1 on.
+/// The hollow clients, numbered from 1.
 pub(super) struct Clients {
     running: BTreeMap<usize, Node>,
     pool: HollowPool,
     templates: Vec<Config>,
     connections: Arc<Semaphore>,
     runtime: Runtime,
-    /// Of the pool, whose responses to probes must not wait for thousands of clients.
+    /// A separate runtime for the gossip pool, whose probe responses must not queue behind thousands of clients.
     _gossip: Runtime,
 }
 
@@ -67,7 +67,8 @@ struct OwnAddress {
 }
 
 impl Clients {
-    /// None yet. `config` has what they have in common with real agents, and `servers` the addresses to join.
+    /// Creates an empty set of clients. `config` is the configuration that they share with the real agents, and `servers` are the
+    /// addresses to join.
     pub(super) fn new(config: &Value, servers: &[String]) -> Self {
         let runtime = || {
             let built = Builder::new_multi_thread()
@@ -90,12 +91,14 @@ impl Clients {
             }),
             ..Settings::lan(name(0), id, bind, "/hub/snapshot".into())
         };
+
         let gossip = runtime();
         let env = environment(Arc::new(RealNet));
         let pool = gossip.block_on(HollowPool::start(env, settings));
         let pool = pool.expect("the port is free in this network");
         let joined = gossip.block_on(pool.hub().join(&servers[0], 8301));
         joined.expect("the servers run");
+
         let descriptors = RealNet.descriptors().limit().min(1 << 20);
         let connections = descriptors
             .saturating_sub(RESERVED_DESCRIPTORS)
@@ -110,8 +113,8 @@ impl Clients {
         }
     }
 
-    /// Starts these clients as fast as their thread can, without waiting for the servers. One that has run before has the
-    /// same name, node id and address again.
+    /// Starts these clients as fast as their thread allows, without waiting for the servers. A restarted client keeps its name,
+    /// node ID and address.
     pub(super) fn start(&mut self, numbers: impl Iterator<Item = usize>) {
         let starts = numbers.enumerate().map(|(position, number)| {
             if position % START_BATCH == 0 {
@@ -137,8 +140,8 @@ impl Clients {
         }
     }
 
-    /// Real clients do not wait for each other's CPU. If these did, their connections would time out before they see the
-    /// servers' responses, and their retries would keep the thread busy.
+    /// Waits until the clients' thread is no longer saturated. Real clients do not compete for CPU. If the hollow clients did,
+    /// their connections would time out before they read the servers' responses, and their retries would keep the thread busy.
     fn wait_for_own_thread(&self) {
         let begun = Instant::now();
         loop {
@@ -161,7 +164,8 @@ impl Clients {
             .block_on(join_all(nodes.iter().map(Node::shutdown)));
     }
 
-    /// Lets an application on each client read a key, at a random moment of `period`, until that succeeds.
+    /// Simulates an application on each client that reads a key at a random time within `period`, and retries until the read
+    /// succeeds. The returned function waits for all reads, and returns the time until the last one finished.
     pub(super) fn read_on_each(&self, period: Duration) -> impl FnOnce() -> Duration {
         let begun = Instant::now();
         let reads = self.running.values().cloned().map(|node| {
@@ -191,7 +195,7 @@ impl Clients {
         }
     }
 
-    /// How often one of them was declared dead while it ran.
+    /// Returns how often a running client was declared dead.
     pub(super) fn false_failures(&self) -> u64 {
         self.pool.false_failures()
     }

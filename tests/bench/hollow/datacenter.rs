@@ -1,4 +1,4 @@
-//! Three servers and two clients that are real, among hollow clients.
+//! A datacenter with three real servers, two real clients and many hollow clients.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -13,24 +13,24 @@ use crate::usage::peak_memory;
 
 pub(super) const REAL_CLIENTS: usize = 2;
 
-/// Longest wait for the catalog, and time between two looks at it.
+/// The longest wait for the catalog, and the polling interval.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Datacenter {
-    // Before the servers, so that it stops first.
+    // Declared before `real`, so that the hollow clients stop before the servers.
     pub(super) hollow: Clients,
     pub(super) real: Fleet,
     /// Number of hollow clients.
     pub(super) size: usize,
 }
 
-/// What the start of all clients took.
+/// The measurements taken while all clients started.
 #[derive(Clone, Copy)]
 pub(super) struct Start {
-    /// Until the catalog had their services.
+    /// The time until the catalog had all their services.
     pub(super) registered: Duration,
-    /// Of the largest server.
+    /// The peak memory of the largest server.
     pub(super) peak_megabytes: f64,
 }
 
@@ -71,7 +71,7 @@ impl Datacenter {
         }
     }
 
-    /// Waits until every real agent lists all members, and so many as failed, and the catalog agrees.
+    /// Waits until every real agent lists all members, `failed` of them as failed, and the catalog agrees.
     pub(super) fn wait_for_health(&self, failed: usize) {
         // The hub is a member, too.
         let all = self.size + 1 + REAL_CLIENTS + SERVERS.len();
@@ -104,7 +104,7 @@ impl Datacenter {
     }
 }
 
-/// Waits for a condition that may take minutes, and reports its state now and then.
+/// Waits for a condition that may take minutes, and prints its state periodically.
 fn wait(what: &str, condition: impl Fn() -> Result<(), String>) {
     let begun = Instant::now();
     for attempt in 1.. {
@@ -120,7 +120,7 @@ fn wait(what: &str, condition: impl Fn() -> Result<(), String>) {
                 begun.elapsed()
             );
         }
-        // A check may read the whole catalog, and must not become a part of the load.
+        // A poll may read the whole catalog, so slow polls run less often to avoid adding to the load.
         sleep((asked.elapsed() * 10).clamp(POLL_INTERVAL, POLL_INTERVAL * 4));
     }
 }
@@ -129,7 +129,7 @@ fn equal(found: &Value, wanted: usize) -> Result<(), String> {
     (*found == wanted).then_some(()).ok_or(found.to_string())
 }
 
-/// A number about an agent's member list.
+/// Returns a `serf_lan` statistic of an agent.
 fn count(agent: &Agent, key: &str) -> Result<usize, String> {
     Ok(agent.info("serf_lan", key)?.parse().expect("a number"))
 }

@@ -1,4 +1,4 @@
-//! What real agents use while nothing happens.
+//! Measures the resource usage of idle real agents.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -11,22 +11,22 @@ use crate::usage::CpuMark;
 
 #[derive(Clone, Copy)]
 pub(super) struct Rest {
-    /// Of the server that uses most.
+    /// The CPU usage of the busiest server.
     pub(super) server_cores: f64,
     pub(super) server_megabytes: f64,
     /// Mean CPU time of a client in a minute.
     pub(super) client_millis: f64,
-    /// Of the largest client.
+    /// The memory of the largest client.
     pub(super) client_megabytes: f64,
 }
 
 impl Rest {
     /// Measures the real agents of a datacenter whose `size` clients have just started.
     pub(super) fn measure(fleet: &Fleet, size: usize) -> Self {
-        // From then on the clients compare their services with the catalog.
+        // After this interval, the clients begin their periodic full syncs with the catalog.
         let first_sync = agent::local::full_sync_interval(size);
         sleep(shortened(first_sync).max(MINUTE / 2));
-        // They do so once in each such time.
+        // Each client syncs once per interval.
         let time = shortened(first_sync.min(MINUTE * 6)).max(MINUTE / 2);
         let mark = |agent: &Agent| CpuMark::of(agent.pid());
         let servers: Vec<_> = fleet.servers().map(mark).collect();

@@ -13,7 +13,7 @@ use crate::table::{Row, row};
 const REQUEST_PERIOD: Duration = Duration::from_secs(20);
 
 impl Datacenter {
-    /// All servers are killed, and start again.
+    /// Kills and restarts all servers.
     pub(super) fn restart(&mut self) -> Row {
         let served = self.hollow.read_on_each(REQUEST_PERIOD);
         let cluster = &mut self.real.cluster;
@@ -26,7 +26,7 @@ impl Datacenter {
         row("all servers restart, until each client was served", "s").ours(served.as_secs_f64())
     }
 
-    /// A third of the clients die at once, and return after five minutes.
+    /// Kills a third of the clients at once, and restarts them after five minutes.
     pub(super) fn outage(&mut self) -> [Row; 2] {
         let third = (1..=self.size).step_by(3);
         let begun = Instant::now();

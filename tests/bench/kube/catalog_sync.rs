@@ -1,8 +1,8 @@
-//! Catalog sync into three servers with TLS and ACLs: the first sync of many Services, how soon DNS follows a pod, and
-//! the operator's memory.
+//! Measures catalog sync into three servers with TLS and ACLs: the first sync of many Services, how soon DNS reflects a pod's
+//! readiness, and the operator's memory.
 //!
-//! The Services are headless and have no selector, so that neither kube-proxy nor a controller works on them. The one pod
-//! is on a node without a kubelet; its status is written here, and Kubernetes' own controller writes its EndpointSlice.
+//! The Services are headless and have no selector, so neither kube-proxy nor a controller processes them. The only pod is on a
+//! node without a kubelet. The benchmark writes its status, and the Kubernetes controller writes its EndpointSlice.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -179,6 +179,7 @@ fn create_services(env: &TestEnv, services: u64) {
 fn delays(env: &TestEnv) -> Vec<f64> {
     let kube = &env.kube;
     let namespace = &env.namespace;
+
     kube.create("/api/v1/nodes", &json!({"metadata": {"name": namespace}}))
         .expect("a node");
     let security = json!({
@@ -194,6 +195,7 @@ fn delays(env: &TestEnv) -> Vec<f64> {
     });
     kube.create(&Resource::PODS.list(namespace), &pod)
         .expect("a pod");
+
     let service = json!({"metadata": {"name": "probe"}, "spec": {"clusterIP": "None", "selector": {"app": "probe"}, "ports": [{"port": 80}]}});
     kube.create(&Resource::SERVICES.list(namespace), &service)
         .expect("a Service");
@@ -202,6 +204,7 @@ fn delays(env: &TestEnv) -> Vec<f64> {
         .as_str()
         .and_then(|ip| ip.parse().ok());
     let dns = SocketAddr::new(server.expect("an address"), 8600);
+
     let change = |ready: &str| {
         let status = json!({"status": {
             "phase": "Running", "podIP": "10.127.0.1", "podIPs": [{"ip": "10.127.0.1"}],
@@ -233,7 +236,8 @@ fn delays(env: &TestEnv) -> Vec<f64> {
         change("False")
     };
     let delays = (0..ROUNDS).map(round).collect();
-    // Kubernetes would delete the pod of a deleted node later, which is a change while the sync should rest.
+    // Deregister the pod now. Kubernetes would delete the pod of a deleted node later, which would cause a change while the sync
+    // should be idle.
     let with_pod = metric("objects");
     kube.delete(&Resource::SERVICES.one(namespace, "probe"))
         .expect("deleted");

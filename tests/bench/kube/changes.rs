@@ -1,5 +1,5 @@
-//! Planned changes of a cluster of three on real pods, under a constant write load: how long they take, and for how long
-//! nobody takes a write meanwhile. And what it takes to bring a large state back.
+//! Measures planned changes of a three-server cluster on real pods under a constant write load: their duration, and the longest
+//! write outage. Also measures the snapshot and restore of a large state.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +13,10 @@ use crate::fill::fill;
 use crate::table::{Row, count, row};
 use crate::value::VALUE;
 
-/// Writes that are waited for before and after a change.
+/// The number of writes to wait for before and after a change.
 const PROGRESS: usize = 100;
 
-/// Planned changes under a write load: the median of their times, and the longest of the gaps.
+/// Runs planned changes under a write load, and reports their median duration and the longest write outage.
 pub(super) fn measure(rounds: u64) -> [Row; 3] {
     let env = TestEnv::new("changes").without_security();
     env.apply("c", json!({"servers": 3}));
@@ -39,7 +39,8 @@ pub(super) fn measure(rounds: u64) -> [Row; 3] {
     ]
 }
 
-/// What was written while `change` took place, whichever servers it concerned.
+/// Runs `change` under a write load. Returns the write attempts, the duration of the change, and the number of unexpected
+/// failures.
 fn under_load(env: &TestEnv, change: impl FnOnce()) -> (Vec<Attempt>, Duration, usize) {
     let watch = Watch::start(
         env.kube.address(),
@@ -55,14 +56,14 @@ fn under_load(env: &TestEnv, change: impl FnOnce()) -> (Vec<Attempt>, Duration, 
     let attempts = writers.check(&env.kube, &env.namespace, "c-server-0");
     let away = outages(&watch.stop(), "c");
     let failed = unexpected_failures(&attempts, &away).len();
-    // The next round's writes are told from these.
+    // Delete the keys, so that they are not mistaken for the next round's writes.
     let path = Kube::agent_path(&env.namespace, "c-server-0", "/v1/kv/writers/?recurse=true");
     let reply = env.kube.raw("DELETE", &path, b"").expect("an answer");
     assert_eq!(reply.status, 200, "{}", reply.text());
     (attempts, took, failed)
 }
 
-/// Every server is replaced, the leader last.
+/// Performs a rolling restart, in which the leader is replaced last. Returns its duration and the longest write outage.
 fn roll(env: &TestEnv, round: u64) -> (Duration, Duration) {
     let before = env.server_uids("c");
     let (attempts, took, failed) = under_load(env, || {
@@ -75,7 +76,7 @@ fn roll(env: &TestEnv, round: u64) -> (Duration, Duration) {
     (took, longest_gap(&attempts))
 }
 
-/// Three become five, until all are voters; and three again, which is not measured.
+/// Measures scaling from three to five voters. Then scales back to three, which is not measured.
 fn scale(env: &TestEnv, round: u64) -> Duration {
     let become_ = |servers: usize| {
         let annotations = json!({"round": round.to_string()});
@@ -96,7 +97,7 @@ fn scale(env: &TestEnv, round: u64) -> Duration {
     took
 }
 
-/// What a saved state of that many keys takes to be written and to be restored into a running cluster.
+/// Measures how long it takes to snapshot a state with this many keys, and to restore it into a running cluster.
 pub(super) fn restore(keys: usize) -> [Row; 2] {
     let env = TestEnv::new("large").without_security();
     env.apply("c", json!({"servers": 3}));
@@ -104,6 +105,7 @@ pub(super) fn restore(keys: usize) -> [Row; 2] {
     let leader = env.leader("c", 3).expect("somebody leads");
     let path = Kube::agent_path(&env.namespace, &leader, "/v1/txn");
     fill(env.kube.address(), &path, "large/", 0..keys);
+
     env.claim("keep");
     let spec =
         json!({"cluster": "c", "destination": {"pvc": {"claimName": "keep", "path": "consul"}}});
@@ -111,12 +113,14 @@ pub(super) fn restore(keys: usize) -> [Row; 2] {
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "large", &spec);
     env.wait_phase_of(Resource::SNAPSHOTS, "large", "Completed");
     let saved = begun.elapsed().as_secs_f64();
+
     let spec = json!({"cluster": "c", "source": {"snapshot": "large"}});
     let begun = Instant::now();
     env.make(Resource::RESTORES, "ConsulRestore", "back", &spec);
     env.wait_phase_of(Resource::RESTORES, "back", "Completed");
     let restored = begun.elapsed().as_secs_f64();
     env.wait_ready("c");
+
     let state = format!("{} keys of {} bytes", count(keys), VALUE.len());
     [
         row(

@@ -1,5 +1,5 @@
-//! Many clusters in steady state: a real API server, a real operator, agents that are played at the HTTP boundary. The
-//! pods are never scheduled; their status is written here, as a kubelet would.
+//! Measures many clusters in steady state, with a real API server, a real operator, and agents that are mocked at the HTTP level.
+//! The pods are never scheduled; the benchmark writes their status in place of a kubelet.
 
 mod agents;
 
@@ -15,7 +15,7 @@ use self::agents::Fleet;
 use crate::table::{Row, row};
 use crate::usage::{CpuMark, memory};
 
-/// Selects no node.
+/// A node selector label that matches no node.
 const NOWHERE: &str = "consulcluster.dev/bench-nowhere";
 
 /// Time without a change after which Kubernetes counts as idle.
@@ -44,6 +44,7 @@ pub(super) fn measure(count: u64) -> [Row; 2] {
             }
         }
     });
+
     let operator = env.start_operator(&[
         "--agents",
         "direct",
@@ -55,7 +56,7 @@ pub(super) fn measure(count: u64) -> [Row; 2] {
         let spec = json!({"servers": 3, "nodeSelector": {NOWHERE: "true"}});
         env.apply(&format!("f{number}"), spec);
     }
-    // On two cores, all of them can take longer than one wait allows.
+    // Wait step by step, because on two cores all clusters together can take longer than the timeout of one wait.
     let mut done = 0;
     while done < count {
         done = wait_for("another cluster is Ready", || {
@@ -65,6 +66,7 @@ pub(super) fn measure(count: u64) -> [Row; 2] {
                 .ok_or(format!("{ready} of {count}"))
         });
     }
+
     stop.store(true, Ordering::Relaxed);
     kubelet.join().expect("the pods were started");
     wait_until_idle(&env);
@@ -73,7 +75,8 @@ pub(super) fn measure(count: u64) -> [Row; 2] {
     rows
 }
 
-/// Kubernetes' controllers lag by minutes after so many bootstraps, and each of their updates causes a full reconcile.
+/// Waits until the objects stop changing. The Kubernetes controllers lag by minutes after this many bootstraps, and each of their
+/// updates causes a full reconcile.
 fn wait_until_idle(env: &TestEnv) {
     let objects = || {
         [Resource::PODS, Resource::STATEFUL_SETS, Resource::BUDGETS]
@@ -92,7 +95,7 @@ fn ready(env: &TestEnv) -> u64 {
     clusters.iter().filter(is_ready).count() as u64
 }
 
-/// The operator's memory and CPU while nothing happens.
+/// Measures the operator's memory and CPU while the clusters are idle.
 fn watch(env: &TestEnv, operator: &Process, count: u64) -> [Row; 2] {
     let mark = CpuMark::of(operator.pid());
     std::thread::sleep(CYCLE);
@@ -107,11 +110,12 @@ fn watch(env: &TestEnv, operator: &Process, count: u64) -> [Row; 2] {
     ]
 }
 
-/// What a kubelet does: pods without an address get one, and run.
+/// Simulates a kubelet: gives each new pod an address and marks it as running.
 fn start_pods(kube: &Kube, namespace: &str, fleet: &Mutex<Fleet>) {
     let pods = kube.list(Resource::PODS, namespace, "");
     let mut running = HashMap::new();
-    // The scheduler would write its condition again if a patch dropped it, so a pod starts once it has one.
+    // Start a pod only once it has the `PodScheduled` condition, and keep that condition in the patch. Otherwise the scheduler
+    // would write it again.
     let mut scheduled = HashMap::new();
     for pod in &pods {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
@@ -124,6 +128,7 @@ fn start_pods(kube: &Kube, namespace: &str, fleet: &Mutex<Fleet>) {
             running.insert(uid.to_owned(), (name.to_owned(), member));
         }
     }
+
     let new = agents::locked(fleet).follow(running);
     for (name, address) in new {
         let state = json!({"running": {"startedAt": "2026-01-01T00:00:00Z"}});
@@ -139,7 +144,7 @@ fn start_pods(kube: &Kube, namespace: &str, fleet: &Mutex<Fleet>) {
         let path = format!("{}/status", Resource::PODS.one(namespace, &name));
         match kube.patch(&path, &status) {
             Ok(_) => {}
-            // It was deleted meanwhile; its successor is seen the next time.
+            // The pod was deleted in the meantime. The next call handles its replacement.
             Err(refused) if refused.status == 404 => {}
             Err(refused) => panic!("{path}: {refused}"),
         }

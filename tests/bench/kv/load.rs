@@ -1,4 +1,4 @@
-//! Loads on one server: HTTP requests for ours and Consul's, etcd's own client for etcd.
+//! Generates load on one server: HTTP requests for this agent and Consul, and etcd's own client for etcd.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -15,17 +15,17 @@ use crate::{cores, secure};
 /// Size of a value.
 pub(crate) const VALUE_BYTES: usize = crate::value::VALUE.len();
 
-/// What is asked for over and over.
+/// The operation that a load repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Op {
     Put,
     /// A write that a follower forwards to the leader.
     ForwardedPut,
-    /// From the leader under its lease. etcd has no such read.
+    /// A read from the leader under its lease. etcd has no such read.
     Default,
-    /// Linearizable, by asking a quorum.
+    /// A linearizable read, confirmed by a quorum.
     Consistent,
-    /// From a follower; etcd calls it serializable.
+    /// A read from a follower, which etcd calls serializable.
     Stale,
 }
 
@@ -36,7 +36,7 @@ impl Op {
     }
 }
 
-/// Who asks, for how long, for which keys.
+/// The operation, concurrency, duration and key count of a load.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) op: Op,
@@ -45,14 +45,14 @@ pub(crate) struct Plan {
     pub(crate) keys: usize,
 }
 
-/// What came of it; times in microseconds.
+/// The results of a load. Latencies are in microseconds.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 pub(crate) struct Reached {
     pub(crate) requests: u64,
     pub(crate) errors: u64,
     pub(crate) seconds: f64,
     pub(crate) p50: f64,
-    /// Share of its processor time that the load generator used.
+    /// The CPU utilization of the load generator.
     #[serde(skip)]
     pub(crate) generator: f64,
 }
@@ -63,14 +63,14 @@ impl Reached {
     }
 }
 
-/// Puts the load on an agent's API. With TLS, requests also carry a token.
+/// Runs the load against an agent's API. With TLS, requests also carry a token.
 pub(crate) fn agent(address: SocketAddr, tls: Option<&Arc<ClientConfig>>, plan: &Plan) -> Reached {
     let query = match plan.op {
         Op::Put | Op::ForwardedPut | Op::Default => "",
         Op::Consistent => "?consistent",
         Op::Stale => "?stale",
     };
-    // In a header, because Consul logs a warning for each token in a query.
+    // Send the token in a header, because Consul logs a warning for each token in a query string.
     let token = tls.map_or_else(String::new, |_| {
         format!("X-Consul-Token: {}\r\n", secure::TOKEN)
     });
@@ -85,6 +85,7 @@ pub(crate) fn agent(address: SocketAddr, tls: Option<&Arc<ClientConfig>>, plan: 
         );
         (head + &body).into_bytes()
     });
+
     let load = Load {
         address,
         tls,
@@ -122,11 +123,11 @@ pub(crate) fn etcd(program: &Path, address: &str, plan: &Plan) -> Option<Reached
         .args(["-seconds", &plan.seconds.to_string()])
         .args(["-keys", &plan.keys.to_string()])
         .args(["-size", &VALUE_BYTES.to_string()]);
-    // It has a thread for each core.
+    // The etcd client uses one thread per core.
     Some(reached(&mut command, usize::MAX))
 }
 
-/// The figures are the last line of the output, as JSON.
+/// Runs the load tool, and parses the results from the last line of its output, which is JSON.
 fn reached(command: &mut Command, threads: usize) -> Reached {
     let (output, generator) = cores::generate(threads, || command.output());
     let output = output.unwrap_or_else(|e| panic!("cannot run {command:?}: {e}"));

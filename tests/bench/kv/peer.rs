@@ -1,5 +1,5 @@
-//! The clusters that are measured against each other: three of our servers, three of etcd's, and three of Consul's if there is
-//! a program, on loopback, with every fsync.
+//! The compared clusters: three servers each of this project, of etcd, and of Consul if its binary is given. All run on loopback
+//! with fsync enabled.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::fill::fill;
 use crate::secure::{self, Certificates, HTTPS_PORT};
 use crate::servers::term;
 
-/// Where the sources of the etcd side are, from the root of the workspace.
+/// The source directory of the etcd server and load tool.
 const ETCD_SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/bench/etcd");
 
 /// A cluster under load.
@@ -27,15 +27,15 @@ pub(super) trait Peer {
     fn load(&self, plan: &Plan) -> Option<Reached>;
     /// Puts a range of keys.
     fn fill(&self, from: usize, to: usize);
-    /// Kills a follower and starts it again, and returns once it answers reads from its own state. The last of that many keys
-    /// must be there.
+    /// Kills and restarts a follower, and returns once it serves reads from its own state. That state must contain the last of
+    /// the `keys` keys.
     fn restart(&mut self, keys: usize);
 }
 
 /// Three agents, of this project or of Consul.
 pub(super) struct Agents {
     cluster: Cluster,
-    /// The leader first.
+    /// The server names, with the leader first.
     names: Vec<&'static str>,
     first_term: u64,
     /// Set if the servers have TLS and ACLs.
@@ -102,7 +102,7 @@ pub(super) struct Etcd {
     program: PathBuf,
     /// Last bytes of their addresses, the leader's first.
     hosts: Vec<u8>,
-    /// In the same order.
+    /// The processes, in the same order as `hosts`.
     processes: Vec<Process>,
     folder: TempDir,
     block: AddressBlock,
@@ -168,13 +168,13 @@ impl Peer for Etcd {
         self.processes.remove(1).kill();
         let process = serve(&self.program, &self.block, self.folder.path(), host);
         self.processes.insert(1, process);
-        // It has read all keys before it answers.
+        // etcd loads all keys before it responds.
         let address: SocketAddr = self.block.socket(host, 2379);
         wait_until_found(Http { address }, "/health?serializable=true");
     }
 }
 
-/// Starts an etcd server, for the first time or again.
+/// Starts or restarts an etcd server.
 fn serve(program: &Path, block: &AddressBlock, folder: &Path, host: u8) -> Process {
     let all = [1, 2, 3].map(|host| format!("e{host}={}", url(block, host, 2380)));
     let mut command = Command::new(program);
@@ -204,11 +204,11 @@ pub(crate) fn etcd_version() -> &'static str {
     versions.next().expect("the module of etcd's server")
 }
 
-/// Builds etcd and its load tool, beside the other programs.
+/// Builds etcd and its load tool into the directory of this binary.
 pub(crate) fn build_etcd() -> PathBuf {
     let here = std::env::current_exe().expect("the running program has a path");
     let program = here.with_file_name("etcd-bench");
-    // Where Go's own package puts it, which not everybody has in PATH.
+    // The official Go package installs into this directory, which is not always in PATH.
     let path = std::env::var("PATH").unwrap_or_default() + ":/usr/local/go/bin";
     let mut command = Command::new("go");
     command
@@ -224,7 +224,7 @@ pub(crate) fn build_etcd() -> PathBuf {
     program
 }
 
-/// Whether this server leads.
+/// Returns whether this server is the leader.
 fn leads(program: &Path, endpoint: &str) -> bool {
     let asked = Command::new(program)
         .args(["leads", "-endpoint", endpoint])

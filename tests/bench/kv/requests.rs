@@ -1,7 +1,7 @@
-//! A load generator for HTTP: each connection sends its next request as soon as it has the answer to the last one.
+//! A closed-loop HTTP load generator: each connection sends its next request as soon as it has the response to the previous one.
 //!
-//! Generator and servers may share cores, so its time is missing for them. It makes two system calls for a request, and a third
-//! for all answers that have arrived meanwhile.
+//! The generator may share cores with the servers, so it must use little CPU. It makes two system calls per request, plus one for
+//! each batch of responses that have arrived.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -17,13 +17,13 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::value::changed;
 
-/// An answer that takes longer is an error.
+/// The timeout for a response.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
-/// More than the bytes of an answer.
+/// An upper bound for the size of a response, in bytes.
 const ANSWER_BYTES: usize = 64 * 1024;
 
-/// More than the headers of an answer.
+/// An upper bound for the number of headers in a response.
 const HEADERS: usize = 64;
 
 /// A name in the certificate of every server.
@@ -32,25 +32,25 @@ const SERVER_NAME: &str = "localhost";
 /// A load on one server.
 pub(crate) struct Load<'a> {
     pub(crate) address: SocketAddr,
-    /// With it, connections are protected.
+    /// If set, connections use TLS.
     pub(crate) tls: Option<&'a Arc<ClientConfig>>,
-    /// Whole requests, at least one for each thread. Each thread sends its share of them over and over, a PUT each time with
-    /// another value.
+    /// Encoded requests, at least one per thread. Each thread cycles through its share, and changes the value of a PUT each time
+    /// it sends it.
     pub(crate) requests: Vec<Vec<u8>>,
     pub(crate) connections: usize,
     pub(crate) threads: usize,
     pub(crate) time: Duration,
 }
 
-/// What came of it.
+/// The results of a load.
 pub(crate) struct Answers {
     /// How long each request took.
     pub(crate) taken: Vec<Duration>,
-    /// From the first request to the last answer.
+    /// The time from the first request to the last response.
     pub(crate) time: Duration,
 }
 
-/// Both directions of a connection, plain or protected.
+/// A plain or TLS connection.
 trait Stream: Read + Write + Send {
     fn socket(&self) -> BorrowedFd<'_>;
 }
@@ -68,10 +68,10 @@ impl Stream for StreamOwned<ClientConnection, TcpStream> {
 }
 
 impl Load<'_> {
-    /// Puts the load on the server.
+    /// Runs the load against the server.
     ///
     /// # Errors
-    /// If a connection fails, or an answer has another status than 200.
+    /// If a connection fails, or a response has a status other than 200.
     pub(crate) fn run(self) -> io::Result<Answers> {
         let mut shares: Vec<Share> = Vec::new();
         shares.resize_with(self.threads, Share::default);
@@ -95,7 +95,7 @@ impl Load<'_> {
         })
     }
 
-    /// Opens a connection, and has a request answered, which does not count.
+    /// Opens a connection, and sends one warm-up request that is not measured.
     fn connect(&self) -> io::Result<Box<dyn Stream>> {
         let socket = TcpStream::connect(self.address)?;
         socket.set_nodelay(true)?;
@@ -113,7 +113,7 @@ impl Load<'_> {
     }
 }
 
-/// The part of one thread.
+/// The connections and requests of one thread.
 #[derive(Default)]
 struct Share {
     streams: Vec<Box<dyn Stream>>,
@@ -130,6 +130,7 @@ impl Share {
             change_value(request);
             stream.write_all(request)
         };
+
         let waiting = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let mut sent = Vec::new();
         for (number, stream) in streams.iter_mut().enumerate() {
@@ -138,13 +139,14 @@ impl Share {
             sent.push(Instant::now());
             send_next(stream)?;
         }
+
         let mut taken = Vec::new();
         let mut buffer = vec![0; ANSWER_BYTES];
         let mut events = Vec::with_capacity(streams.len());
         let mut answered = vec![0];
         let mut open = streams.len();
         while open > 0 {
-            // With one connection, reading waits just as well.
+            // With a single connection, a blocking read is enough.
             if streams.len() > 1 {
                 epoll::wait(&waiting, spare_capacity(&mut events), None)?;
                 answered.clear();
@@ -175,7 +177,7 @@ fn change_value(request: &mut [u8]) {
     }
 }
 
-/// Waits for a whole answer.
+/// Reads a complete response.
 fn read_answer(stream: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
     let mut length = 0;
     loop {
@@ -189,7 +191,7 @@ fn read_answer(stream: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
     }
 }
 
-/// Whether these bytes are a whole answer, rather than its beginning.
+/// Returns whether these bytes are a complete response.
 fn is_whole(bytes: &[u8]) -> io::Result<bool> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS];
     let mut answer = httparse::Response::new(&mut headers);

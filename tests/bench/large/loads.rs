@@ -1,4 +1,4 @@
-//! Readers, watchers and changes of a large catalog, and small requests beside them.
+//! Watchers and writers of a large catalog, and the small requests that are measured concurrently.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ const TIME: Duration = Duration::from_secs(8);
 const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
 const SMALL_REQUEST_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What one client does. It goes on after errors, as during a failover.
+/// The load of one client. The client continues after errors, such as those during a failover.
 #[derive(Clone, Copy)]
 pub(super) enum Load<'a> {
     /// Repeats a blocking query without a pause.
@@ -23,7 +23,7 @@ pub(super) enum Load<'a> {
 }
 
 impl Load<'_> {
-    /// Runs until `stop`, and returns the number of answers.
+    /// Runs until `stop` is set, and returns the number of responses.
     pub(super) fn run(self, server: Http, stop: &AtomicBool) -> usize {
         let mut reader = None;
         let mut index = 0;
@@ -48,7 +48,8 @@ impl Load<'_> {
     }
 }
 
-/// Does `work` while clients put these loads on their servers. Also returns the number of answers of each.
+/// Runs `work` while clients apply these loads to their servers. Returns its result, and the number of responses that each client
+/// received.
 pub(super) fn during<T>(loads: &[(Http, Load<'_>)], work: impl FnOnce() -> T) -> (T, Vec<usize>) {
     let stop = &AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -65,17 +66,17 @@ pub(super) fn during<T>(loads: &[(Http, Load<'_>)], work: impl FnOnce() -> T) ->
     })
 }
 
-/// What small requests took.
+/// The latency of small requests, and the server's CPU usage during them.
 pub(super) struct Seen {
-    /// Of a GET.
+    /// The mean latency of a GET.
     pub(super) mean_ms: f64,
-    /// Of a GET or a DNS query.
+    /// The highest latency of a GET or a DNS query.
     pub(super) longest_ms: f64,
     /// CPU of the server.
     pub(super) cores: f64,
 }
 
-/// Measures small requests to a server beside these loads on it.
+/// Measures small requests to a server while it is under these loads.
 pub(super) fn beside(server: &Agent, loads: &[Load<'_>]) -> Seen {
     let loads: Vec<_> = loads.iter().map(|load| (server.http(), *load)).collect();
     let (seen, answers) = during(&loads, || small_requests(server));

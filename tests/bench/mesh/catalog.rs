@@ -1,18 +1,18 @@
-//! The services of the mesh, registered in the catalog as for consul-dataplane: ten instances on a node, no client agents.
+//! Registers the mesh's services directly in the catalog, as for consul-dataplane: ten instances per node, and no client agents.
 
 use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 use tests::{Connection, DEADLINE, Http, eventually};
 
-/// Instances of each service, and on each node.
+/// The number of instances per service, and per node.
 pub(super) const INSTANCES: usize = 10;
 pub(super) const UPSTREAMS: usize = 10;
 
-/// The upstream of every proxy.
+/// The service that is an upstream of every proxy.
 pub(super) const COMMON: &str = "svc-0";
 
-/// What a proxy tells the server about itself.
+/// The identity that a proxy presents to the server.
 pub(super) struct Identity {
     pub(super) id: String,
     pub(super) node: String,
@@ -27,7 +27,7 @@ impl Catalog {
         Self(Connection::open(leader.address, DEADLINE).expect("a connection"))
     }
 
-    /// Registers so many instances with their sidecars. Each service has a token and an intention.
+    /// Registers `proxies` instances with their sidecars. Each service gets a token and an intention.
     pub(super) fn register(&mut self, proxies: usize) -> Vec<Identity> {
         let defaults =
             json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
@@ -99,7 +99,7 @@ impl Catalog {
         );
     }
 
-    /// Replaces the intentions to a service by this one.
+    /// Replaces all intentions to `destination` with a single one.
     pub(super) fn set_intention(&mut self, destination: &str, source: &str, is_allowed: bool) {
         let source = json!({"Name": source, "Action": if is_allowed { "allow" } else { "deny" }});
         self.put(
@@ -108,7 +108,7 @@ impl Catalog {
         );
     }
 
-    /// Repeats a write that the server could not complete, as during an election.
+    /// Sends a write, and retries it after a server error, such as during an election.
     fn put(&mut self, path: &str, body: &Value) -> Value {
         let path = format!("/v1/{path}");
         let body = body.to_string();
@@ -128,7 +128,7 @@ fn check(node: &str, service_id: &str, status: &str) -> Value {
     json!({"Node": node, "CheckID": service_id, "Name": "ready", "ServiceID": service_id, "Status": status})
 }
 
-/// The common service, and those that follow this one.
+/// Returns the numbers of a service's upstreams: the common service, and the services that follow this one.
 fn upstreams(service: usize, services: usize) -> impl Iterator<Item = usize> {
     let others = (0..UPSTREAMS - 1).map(move |step| 1 + (service + step) % (services - 1));
     std::iter::once(0).chain(others)

@@ -23,10 +23,11 @@ pub(super) struct RealProxy {
 }
 
 impl RealProxy {
-    /// Returns once it carries requests.
+    /// Starts Envoy, and returns once it proxies requests.
     pub(super) fn start(binary: &Path, cluster: &Cluster, catalog: &mut Catalog) -> Self {
         let ip = cluster.block.ip(20);
-        // With TCP, each request has a new connection to the public listener. An old one would keep the old intentions.
+        // With the TCP protocol, each request opens a new connection to the public listener. A reused connection would keep the
+        // old intentions.
         let upstream = json!({
             "DestinationName": SERVICE, "LocalBindAddress": ip, "LocalBindPort": UPSTREAM_PORT, "Config": {"protocol": "tcp"},
         });
@@ -34,12 +35,14 @@ impl RealProxy {
         let id = catalog.add_instance(SERVICE, SERVICE, 0, ip, proxy);
         let token = catalog.new_token(SERVICE);
         catalog.set_intention(SERVICE, SERVICE, true);
+
         let leader = cluster.leader_among(&SERVERS);
         let follower = SERVERS.into_iter().find(|name| *name != leader);
         let server = (cluster[follower.expect("three servers")].ip, GRPC_PORT).into();
         let config = bootstrap(&id, &token, (ip, ADMIN_PORT).into(), server);
         let file = cluster.path("envoy.json");
         std::fs::write(&file, config.to_string()).expect("a file in a temporary directory");
+
         let mut command = Command::new(binary);
         command
             .args([
@@ -61,7 +64,7 @@ impl RealProxy {
         proxy
     }
 
-    /// The time from the request that changes the intention to the first response that follows it.
+    /// Changes the intention, and returns the time until the first response that reflects the change.
     pub(super) fn change_intention(&self, catalog: &mut Catalog, is_allowed: bool) -> Duration {
         let (old, new) = if is_allowed { (403, 200) } else { (200, 403) };
         self.wait_for_status(old);

@@ -1,4 +1,4 @@
-//! Runs the simulated proxies on one thread, each with its own HTTP/2 connection, and records when they learn what.
+//! Runs the simulated proxies on one thread, each with its own HTTP/2 connection, and records when they receive each update.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,10 +17,10 @@ use super::catalog::Identity;
 use super::proxy::Proxy;
 use crate::cores;
 
-/// Consul retries a certificate that its CA has refused after up to 30 s, 60 s and 90 s.
+/// The longest wait for a proxy. Consul retries a certificate request that its CA has refused after up to 30 s, 60 s and 90 s.
 const WAIT_MAX: Duration = Duration::from_secs(240);
 
-/// The proxies record their own times, so this interval is in no figure.
+/// The polling interval. It does not affect the results, because the proxies record their own timestamps.
 const POLL: Duration = Duration::from_millis(20);
 
 /// Envoy's first pause after a stream has failed.
@@ -29,7 +29,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Envoy's default for HTTP/2's flow control.
 const WINDOW_BYTES: u32 = 16 << 20;
 
-/// A flag and a length precede each message of gRPC.
+/// The size of the flag and the length that precede each gRPC message.
 const PREFIX_BYTES: usize = 5;
 
 /// All simulated proxies. They stop when this is dropped.
@@ -43,7 +43,7 @@ pub(super) struct Proxies {
 struct Status {
     is_connected: bool,
     configured_at: Option<Instant>,
-    /// Healthy endpoints of the common upstream, and since when.
+    /// The number of healthy endpoints of the common upstream, and the time at which it last changed.
     healthy: Option<(usize, Instant)>,
     failures: usize,
     last_failure: String,
@@ -57,7 +57,7 @@ struct Client {
 }
 
 impl Proxies {
-    /// Spreads them evenly over the servers. They do not connect yet.
+    /// Creates the proxies, and distributes them evenly over the servers. They do not connect yet.
     pub(super) fn start(identities: Vec<Identity>, servers: Vec<SocketAddr>) -> Self {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let (runtime, _) = cores::generate(1, || builder.worker_threads(1).enable_all().build());
@@ -95,14 +95,15 @@ impl Proxies {
         });
     }
 
-    /// When the last proxy had its first complete configuration.
+    /// Waits until every proxy has its first complete configuration, and returns the time at which the last one got it.
     pub(super) fn wait_until_configured(&self) -> Instant {
         last(&self.statuses, "is configured", |status| {
             status.configured_at
         })
     }
 
-    /// When the last proxy learned that the common upstream has so many healthy endpoints.
+    /// Waits until every proxy sees `wanted` healthy endpoints of the common upstream, and returns the time at which the last one
+    /// did.
     pub(super) fn wait_for_healthy(&self, wanted: usize) -> Instant {
         last(
             &self.statuses,
@@ -122,7 +123,7 @@ impl Proxies {
     }
 }
 
-/// Waits until each proxy has a time, and returns the latest.
+/// Waits until `time` returns a value for every proxy, and returns the latest value.
 fn last(
     statuses: &[Arc<Mutex<Status>>],
     what: &str,
@@ -150,7 +151,7 @@ fn lock(status: &Mutex<Status>) -> MutexGuard<'_, Status> {
 }
 
 impl Client {
-    /// After a failure it tries the next server, as consul-dataplane does.
+    /// Keeps the proxy connected while it is online. After a failure it tries the next server, as consul-dataplane does.
     async fn run(mut self, mut servers: Vec<SocketAddr>, mut online: watch::Receiver<bool>) {
         while online.wait_for(|is_online| *is_online).await.is_ok() {
             lock(&self.status).is_connected = true;

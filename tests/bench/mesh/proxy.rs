@@ -1,7 +1,8 @@
-//! What Envoy does on a delta ADS stream. Pure.
+//! Simulates Envoy's behavior on a delta ADS stream, without any I/O.
 //!
-//! It subscribes to all clusters, then to their endpoints and secrets, and once it has those to all listeners, and to their
-//! routes and secrets. It acknowledges every response, and tells a new stream the versions that it has.
+//! The proxy subscribes to all clusters, and then to their endpoints and secrets. Once it has those, it subscribes to all
+//! listeners, and then to their routes and secrets. It acknowledges every response, and reports its resource versions on a new
+//! stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use super::catalog::{COMMON, UPSTREAMS};
 use super::wire;
 
-/// The configuration of a proxy. Its arrays are by [`Kind`].
+/// The configuration of a proxy. The arrays are indexed by [`Kind`].
 #[derive(Default)]
 pub(super) struct Proxy {
     resources: [BTreeMap<String, Resource>; 5],
@@ -76,6 +77,7 @@ impl Proxy {
                 },
             );
         }
+
         let mut requests = Vec::new();
         if matches!(kind, Kind::Cluster | Kind::Listener) {
             let referred = [Kind::Secret, Kind::Endpoints, Kind::Route];
@@ -92,14 +94,14 @@ impl Proxy {
         requests
     }
 
-    /// Whether it could carry requests to all upstreams, and to its application.
+    /// Returns whether the proxy could forward requests to all upstreams and to its application.
     pub(super) fn is_configured(&self) -> bool {
         self.of(Kind::Listener).len() > UPSTREAMS
             && self.of(Kind::Endpoints).len() >= UPSTREAMS
             && self.is_warm()
     }
 
-    /// Whether it has every resource that another one refers to.
+    /// Returns whether the proxy has every resource that another resource refers to.
     fn is_warm(&self) -> bool {
         let mut all = self.subscribed.iter().zip(&self.resources);
         all.all(|(names, resources)| names.iter().all(|name| resources.contains_key(name)))
@@ -109,7 +111,7 @@ impl Proxy {
         &self.resources[kind as usize]
     }
 
-    /// The change of a subscription, if the references have changed.
+    /// Returns the request that updates the subscription of this kind, if the references have changed.
     fn subscribe(&mut self, kind: Kind) -> Option<DeltaDiscoveryRequest> {
         let users = self
             .of(Kind::Cluster)

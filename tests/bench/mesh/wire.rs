@@ -1,4 +1,5 @@
-//! Reads the few fields of Envoy's resources that a simulated proxy needs. Decoding them whole would take CPU from the servers.
+//! Reads the few fields of Envoy's resources that a simulated proxy needs. Decoding entire resources would take CPU away from the
+//! servers.
 //!
 //! A path is a list of field numbers, from Envoy's v3 API.
 

@@ -22,7 +22,7 @@ fn a_ratio_is_the_median_of_rounds_and_not_the_ratio_of_medians() {
     let one = row("GET", "/s")
         .ours(vec![100.0, 10.0, 50.0])
         .with(Who::Consul, vec![50.0, 10.0, 10.0]);
-    // 2, 1 and 5; the medians are 50 and 10.
+    // The ratios of the rounds are 2, 1 and 5. The medians are 50 and 10.
     assert_eq!(one.ratio(Who::Consul), Some(2.0));
 }
 

@@ -56,7 +56,7 @@ impl List {
         }
     }
 
-    /// Changes one row, and returns the index of that write. Each change must have another number.
+    /// Changes one row, and returns the index of that write. Each change must have a different `number`.
     pub(super) fn change(self, server: &Agent, number: usize) -> u64 {
         let operation = self.set_row(number % self.rows(), &format!("change{number}"));
         let results = commit(server, &[operation]);

@@ -1,4 +1,4 @@
-//! Client agents, each with a program that watches a list through the HTTP API.
+//! Real client agents, each with an application that watches a list through the HTTP API.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,9 +27,9 @@ pub(super) struct RealClients {
 
 /// The mean cost of one change.
 pub(super) struct Cost {
-    /// Sent by the server to each client.
+    /// The data that the server sent to each client.
     pub(super) kilobytes: f64,
-    /// Used by the server, the write included.
+    /// The server's CPU time, including the write.
     pub(super) cpu_millis: f64,
 }
 

@@ -29,7 +29,7 @@ struct Event {
     time: Instant,
 }
 
-/// What the clients and the writer share.
+/// The state that the clients and the writer share.
 struct Progress {
     /// The number of clients that have the list.
     started_clients: AtomicU64,
@@ -85,7 +85,7 @@ pub(super) fn measure(server: &Agent) -> [Row; 2] {
     ]
 }
 
-/// Changes the list at a fixed rate. Each change has the time at which it was due.
+/// Changes the list at a fixed rate. Each change is recorded with its scheduled time.
 fn make_changes(server: &Agent) -> Vec<Event> {
     let begun = Instant::now();
     let change = |number: usize| {
@@ -103,7 +103,7 @@ fn delay(change: Event, responses: &[Event]) -> Duration {
     responses[first].time.saturating_duration_since(change.time)
 }
 
-/// Watches the list on a connection of its own, and returns its responses in order.
+/// Watches the list on its own connection, and returns the responses in order.
 async fn watch(server: SocketAddr, progress: Arc<Progress>) -> Vec<Event> {
     let env = Env::real();
     let pool = Pool::new(env.net, env.random, Arc::default(), Purpose::Call);

@@ -1,4 +1,4 @@
-//! Agents as far as an operator sees them: three questions over HTTP, answered by one listener for all addresses.
+//! Mock agents that answer the operator's HTTP requests. A single listener serves all addresses.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -10,10 +10,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Runtime;
 
-/// Where agents speak HTTP.
+/// The HTTP port of agents.
 const PORT: u16 = 8500;
 
-/// What is known of a server from its pod.
+/// The properties of a server that are derived from its pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Member {
     cluster: String,
@@ -21,7 +21,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// None: it is no server's pod, or it is about to go.
+    /// Returns `None` if the pod is not a server pod or is being deleted.
     pub(super) fn of(pod: &Value) -> Option<Self> {
         let name = pod["metadata"]["name"].as_str()?;
         let (cluster, _) = name.rsplit_once("-server-")?;
@@ -35,7 +35,7 @@ impl Member {
     }
 }
 
-/// One agent that answers.
+/// A mock agent.
 struct Agent {
     address: Ipv4Addr,
     name: String,
@@ -50,7 +50,7 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    /// Takes over which pods there are; names and addresses of those that are new.
+    /// Updates the agents to match the existing pods. Returns the names and addresses of the new ones.
     pub(super) fn follow(
         &mut self,
         pods: HashMap<String, (String, Member)>,
@@ -74,7 +74,7 @@ impl Fleet {
         new
     }
 
-    /// The answer of the agent at that address to one of the questions of the operator.
+    /// Returns the response of the agent at this address to a request of the operator.
     fn answer(&self, address: IpAddr, path: &str) -> Option<Value> {
         let own = self
             .agents
@@ -99,7 +99,8 @@ impl Fleet {
     }
 }
 
-/// The one with the flag while there is one, and then the one that was never restarted.
+/// Returns the leader: the server with the `-bootstrap` flag if there is one, and otherwise the last server, which was never
+/// restarted.
 fn leader<'a>(servers: &BTreeMap<&str, &'a Agent>) -> Option<&'a Agent> {
     let flagged = servers.values().find(|agent| agent.member.flagged);
     flagged.or(servers.values().next_back()).copied()
@@ -135,7 +136,7 @@ fn cluster_id(name: &str) -> String {
     uuid::Uuid::from_u128(number(name)).to_string()
 }
 
-/// The same for the same name, and another for every other of at most 16 bytes.
+/// Maps a name to a number. Different names of at most 16 bytes get different numbers.
 fn number(name: &str) -> u128 {
     name.bytes()
         .fold(0, |sum, byte| (sum << 8) | u128::from(byte))
@@ -145,7 +146,7 @@ pub(super) fn locked(fleet: &Mutex<Fleet>) -> MutexGuard<'_, Fleet> {
     fleet.lock().expect("no panic while it is held")
 }
 
-/// Listens on the loopback interface alone: with kind, the benchmark runs in the host's network namespace.
+/// Listens only on the loopback interface, because with kind the benchmark runs in the host's network namespace.
 fn listen() -> io::Result<TcpListener> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
@@ -167,14 +168,14 @@ pub(super) fn serve(fleet: Arc<Mutex<Fleet>>) -> Runtime {
     runtime.spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let fleet = Arc::clone(&fleet);
-            // A connection that breaks off is the operator's matter.
+            // Connection errors are ignored; the operator handles them.
             tokio::spawn(async move { drop(converse(stream, &fleet).await) });
         }
     });
     runtime
 }
 
-/// One request after the other. The operator's questions have no bodies; an answer of `null` is a 404.
+/// Serves the requests of a connection sequentially. The operator's requests have no body. A `null` response is sent as a 404.
 async fn converse(stream: TcpStream, fleet: &Mutex<Fleet>) -> io::Result<()> {
     let address = stream.local_addr()?.ip();
     let mut stream = BufReader::new(stream);
@@ -188,7 +189,7 @@ async fn converse(stream: TcpStream, fleet: &Mutex<Fleet>) -> io::Result<()> {
             line.clear();
         }
         let path = first.split(' ').nth(1).unwrap_or_default();
-        // The pod is gone: nobody listens there any more.
+        // The pod is gone, so close the connection.
         let Some(answer) = locked(fleet).answer(address, path) else {
             return Ok(());
         };
