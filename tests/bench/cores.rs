@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cores_are_divided_from_three_on() {
+    fn cores_are_divided_if_there_are_at_least_three() {
         for (count, servers, generator) in [
             (1, vec![0], vec![0]),
             (2, vec![0, 1], vec![0, 1]),
@@ -168,13 +168,13 @@ mod tests {
     }
 
     #[test]
-    fn time_of_children_is_read_behind_any_name() {
+    fn child_cpu_time_is_parsed_after_any_command_name() {
         let stat = "7 (a b) c) S 1 7 7 0 -1 4194560 1 2 3 4 50 60 120 30 20 0 1 0 9";
         assert_eq!(children(stat), Duration::from_millis(1500));
     }
 
     #[test]
-    fn work_of_the_generator_is_measured() {
+    fn the_generators_cpu_utilization_is_measured() {
         let (sum, share) = generate(1, || {
             let begun = Instant::now();
             let mut sum = 0_u64;

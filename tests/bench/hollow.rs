@@ -44,7 +44,7 @@ pub(crate) fn inside() -> Vec<Row> {
             "rest" => rows.extend(rest_rows(start, Rest::measure(&datacenter.real, size))),
             "restart" => rows.push(datacenter.restart()),
             "outage" => rows.extend(datacenter.outage()),
-            _ => panic!("{STEPS}: {step:?} is none of rest, restart and outage"),
+            _ => panic!("{STEPS}: {step:?} is not one of rest, restart, outage"),
         }
     }
 

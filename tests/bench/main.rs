@@ -149,7 +149,7 @@ fn chosen(part: &str) -> Vec<Part> {
     let found: Vec<Part> = all.clone().filter(|(name, _)| *name == part).collect();
     assert!(
         !found.is_empty(),
-        "BENCH={part} is none of {}",
+        "BENCH={part} is not one of {}",
         all.map(|(name, _)| name).collect::<Vec<_>>().join(", ")
     );
     found
@@ -184,7 +184,7 @@ fn end_children_on_panic() {
         for child in children() {
             let killed = rustix::process::kill_process(child, rustix::process::Signal::KILL);
             if let Err(error) = killed {
-                eprintln!("cannot end process {}: {error}", child.as_raw_nonzero());
+                eprintln!("cannot kill process {}: {error}", child.as_raw_nonzero());
             }
         }
     }));
@@ -244,8 +244,8 @@ mod unit_tests {
     }
 
     #[test]
-    #[should_panic(expected = "BENCH=dsn is none of cluster, disk, ")]
-    fn an_unknown_part_is_refused_with_the_known_ones() {
+    #[should_panic(expected = "BENCH=dsn is not one of cluster, disk, ")]
+    fn the_error_for_an_unknown_part_lists_the_known_parts() {
         chosen("dsn");
     }
 

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_without_clear_marks_is_refused() {
+    fn a_page_with_missing_or_misplaced_markers_is_refused() {
         for page in [
             "nothing",
             "<!-- all: begin -->\n",
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_described_with_programs_and_machine() {
+    fn the_description_of_a_run_names_the_versions_and_the_machine() {
         let mut run = Run {
             date: "2026-07-01".to_owned(),
             took: Duration::from_secs(725),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_the_kernel_are_read() {
+    fn fields_of_proc_files_are_parsed() {
         let text = "processor\t: 0\nmodel name\t: AMD EPYC\nmodel name\t: other\n";
         assert_eq!(field(text, "model name").as_deref(), Some("AMD EPYC"));
         assert_eq!(field(text, "absent"), None);

@@ -155,6 +155,7 @@ pub(crate) fn consul_version() -> Option<String> {
         .lines()
         .next()
         .and_then(|line| line.strip_prefix("Consul v"));
-    let version = version.unwrap_or_else(|| panic!("CONSUL={program} is no Consul: {output:?}"));
+    let version =
+        version.unwrap_or_else(|| panic!("CONSUL={program} is not a Consul binary: {output:?}"));
     Some(version.to_owned())
 }

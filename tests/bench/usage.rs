@@ -76,5 +76,5 @@ fn read(path: &str) -> String {
 fn field(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|rest| rest.split_whitespace().next()?.parse().ok())
-        .unwrap_or_else(|| panic!("no number behind {name} in {text:?}"))
+        .unwrap_or_else(|| panic!("no number after {name} in {text:?}"))
 }

@@ -112,7 +112,7 @@ fn wait(what: &str, condition: impl Fn() -> Result<(), String>) {
         let Err(state) = condition() else { return };
         assert!(
             begun.elapsed() < WAIT_MAX,
-            "waited in vain for {what}: {state}"
+            "timed out waiting for {what}: {state}"
         );
         if attempt % 20 == 0 {
             eprintln!(

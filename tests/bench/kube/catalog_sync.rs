@@ -225,7 +225,7 @@ fn delays(env: &TestEnv) -> Vec<f64> {
         {
             assert!(
                 start.elapsed() < tests::DEADLINE,
-                "DNS does not follow Ready={ready}"
+                "DNS does not reflect Ready={ready}"
             );
             std::thread::sleep(Duration::from_millis(2));
         }

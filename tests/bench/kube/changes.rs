@@ -72,7 +72,10 @@ fn roll(env: &TestEnv, round: u64) -> (Duration, Duration) {
         env.apply("c", spec);
         env.wait_replaced("c", &before);
     });
-    assert_eq!(failed, 0, "writes failed that others were sent to");
+    assert_eq!(
+        failed, 0,
+        "writes failed on servers that were not being replaced"
+    );
     (took, longest_gap(&attempts))
 }
 

@@ -135,7 +135,7 @@ fn reached(command: &mut Command, threads: usize) -> Reached {
     let last = text.trim_end().lines().next_back().unwrap_or_default();
     let mut reached: Reached = serde_json::from_str(last).unwrap_or_else(|e| {
         let errors = String::from_utf8_lossy(&output.stderr);
-        panic!("{command:?} said no figures ({e}): {text}{errors}")
+        panic!("{command:?} printed no results ({e}): {text}{errors}")
     });
     assert!(
         output.status.success() && reached.requests > 0 && reached.errors == 0,

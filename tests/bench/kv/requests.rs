@@ -200,12 +200,15 @@ fn is_whole(bytes: &[u8]) -> io::Result<bool> {
     };
     if answer.code != Some(200) {
         let text = String::from_utf8_lossy(bytes);
-        return Err(io::Error::other(format!("not answered with 200: {text}")));
+        return Err(io::Error::other(format!(
+            "the response status is not 200: {text}"
+        )));
     }
     let mut headers = answer.headers.iter();
     let length = headers.find(|header| header.name.eq_ignore_ascii_case("Content-Length"));
     let length = length.and_then(|header| str::from_utf8(header.value).ok()?.parse().ok());
-    let body: usize = length.ok_or_else(|| io::Error::other("an answer without its length"))?;
+    let body: usize =
+        length.ok_or_else(|| io::Error::other("the response has no Content-Length"))?;
     Ok(bytes.len() == head + body)
 }
 
@@ -214,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_may_arrive_in_parts() {
+    fn a_response_may_arrive_in_parts() {
         let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nX: y\r\n\r\nab";
         for length in 0..answer.len() {
             assert!(!is_whole(&answer[..length]).unwrap(), "{length}");
@@ -238,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn other_answers_are_errors() {
+    fn a_status_other_than_200_is_an_error() {
         let refusal = b"HTTP/1.1 429 Too Many Requests\r\nContent-Length: 4\r\n\r\nfull";
         let error = is_whole(refusal).unwrap_err().to_string();
         assert!(error.contains("429") && error.contains("full"), "{error}");

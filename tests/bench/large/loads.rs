@@ -80,7 +80,7 @@ pub(super) struct Seen {
 pub(super) fn beside(server: &Agent, loads: &[Load<'_>]) -> Seen {
     let loads: Vec<_> = loads.iter().map(|load| (server.http(), *load)).collect();
     let (seen, answers) = during(&loads, || small_requests(server));
-    assert!(!answers.contains(&0), "a client has got no answer");
+    assert!(!answers.contains(&0), "a client received no response");
     seen
 }
 

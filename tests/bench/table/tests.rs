@@ -18,7 +18,7 @@ fn a_table_is_aligned_and_has_only_the_systems_that_were_measured() {
 }
 
 #[test]
-fn a_ratio_is_the_median_of_rounds_and_not_the_ratio_of_medians() {
+fn a_ratio_is_the_median_of_per_round_ratios_and_not_the_ratio_of_medians() {
     let one = row("GET", "/s")
         .ours(vec![100.0, 10.0, 50.0])
         .with(Who::Consul, vec![50.0, 10.0, 10.0]);
@@ -49,7 +49,7 @@ fn a_busy_load_generator_is_marked() {
 }
 
 #[test]
-fn numbers_have_the_digits_that_count() {
+fn numbers_are_formatted_with_significant_digits_and_commas() {
     for (value, text) in [
         (0.0, "0"),
         (0.0456, "0.046"),
@@ -67,7 +67,7 @@ fn numbers_have_the_digits_that_count() {
 }
 
 #[test]
-fn rows_survive_the_way_from_another_process() {
+fn rows_round_trip_through_json() {
     let one = row("PUT", "/s").ours(Figure::under_load([(0.1, 0.25)]));
     let text = serde_json::to_string(&[&one]).expect("JSON");
     let back: Vec<Row> = serde_json::from_str(&text).expect("the same type");
