@@ -24,7 +24,9 @@ pub(crate) fn measure() -> Vec<Row> {
     let mut consuls = Lives::default();
     for round in 0..rounds {
         ours.add(None);
-        if let Some(program) = consul().filter(|_| round < CONSUL_ROUNDS) {
+        if let Some(program) = consul()
+            && round < CONSUL_ROUNDS
+        {
             consuls.add(Some(&program));
         }
     }

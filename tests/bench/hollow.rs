@@ -73,7 +73,7 @@ fn shortened(time: Duration) -> Duration {
 
 /// The RSS of the largest of these agents.
 fn largest_megabytes<'a>(agents: impl Iterator<Item = &'a Agent>) -> f64 {
-    megabytes(agents.map(|one| memory(one.pid())).max().unwrap_or(0))
+    megabytes(agents.map(|agent| memory(agent.pid())).max().unwrap_or(0))
 }
 
 fn megabytes(bytes: u64) -> f64 {

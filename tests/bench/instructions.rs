@@ -181,7 +181,8 @@ impl Server {
         let dumped = Command::new("vgdb").args([pid.as_str(), "dump"]).output();
         let dumped = dumped.expect("vgdb comes with valgrind");
         assert!(dumped.status.success(), "{dumped:?}");
-        (self.dumps, self.dumped_at) = (self.dumps + 1, Instant::now());
+        self.dumps += 1;
+        self.dumped_at = Instant::now();
         let dump = fs::read_to_string(self.output.with_extension(self.dumps.to_string()));
         let dump = dump.expect("callgrind has written a dump");
         let total = dump

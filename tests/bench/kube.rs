@@ -84,7 +84,7 @@ fn apply_to_ready(rounds: u64) -> [Row; 2] {
             std::thread::sleep(Duration::from_millis(20));
         }
         took.push(start.elapsed().as_secs_f64());
-        away(&env, &name);
+        delete_cluster(&env, &name);
     }
 
     let slowest = took.iter().copied().fold(0.0, f64::max);
@@ -96,7 +96,7 @@ fn apply_to_ready(rounds: u64) -> [Row; 2] {
 }
 
 /// Deletes the cluster and its volumes, so that it does not compete with the next one for the machine.
-fn away(env: &TestEnv, name: &str) {
+fn delete_cluster(env: &TestEnv, name: &str) {
     let delete = |kube: &Kube, path: &str| kube.delete(path).expect("deleted");
     delete(&env.kube, &Resource::CLUSTERS.one(&env.namespace, name));
     wait_for("the servers are gone", || {

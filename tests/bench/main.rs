@@ -130,7 +130,9 @@ fn versions(rows: &[Row], consul: Option<String>) -> Vec<String> {
     if table::has(rows, Who::Etcd) {
         versions.push(format!("etcd {}", kv::etcd_version()));
     }
-    if let Some(version) = consul.filter(|_| table::has(rows, Who::Consul)) {
+    if let Some(version) = consul
+        && table::has(rows, Who::Consul)
+    {
         let note = std::env::var("CONSUL_NOTE").unwrap_or_default();
         versions.push(match note.trim() {
             "" => format!("Consul {version}"),
@@ -178,9 +180,9 @@ fn measured((name, measure): Part) -> Vec<Row> {
 /// Installs a panic hook that kills this process's children. Release builds abort on panic without running destructors, and
 /// leftover processes would disturb the next run.
 fn end_children_on_panic() {
-    let tell = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tell(panic);
+        previous_hook(panic);
         for child in children() {
             let killed = rustix::process::kill_process(child, rustix::process::Signal::KILL);
             if let Err(error) = killed {

@@ -120,7 +120,7 @@ impl Row {
             self.figures
                 .get(&who)
                 .into_iter()
-                .flat_map(|one| &one.rounds)
+                .flat_map(|figure| &figure.rounds)
         };
         let pairs = rounds(Who::Ours).zip(rounds(who));
         pairs.map(|(ours, other)| ours / other).collect()
@@ -138,7 +138,9 @@ impl Row {
         let mut notes = Vec::new();
         if figure.is_overloaded {
             notes.push("overloaded".to_owned());
-        } else if let Some(ratio) = self.ratio(who).filter(|_| who != Who::Ours) {
+        } else if who != Who::Ours
+            && let Some(ratio) = self.ratio(who)
+        {
             notes.push(number(ratio));
             notes.extend(spread(&self.ratios(who)));
         }

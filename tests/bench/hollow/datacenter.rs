@@ -64,7 +64,11 @@ impl Datacenter {
         });
         let registered = begun.elapsed();
         self.wait_for_health(0);
-        let peak = self.real.servers().map(|one| peak_memory(one.pid())).max();
+        let peak = self
+            .real
+            .servers()
+            .map(|server| peak_memory(server.pid()))
+            .max();
         Start {
             registered,
             peak_megabytes: megabytes(peak.unwrap_or(0)),

@@ -40,7 +40,11 @@ impl Load<'_> {
             };
             let open = reader.take().map_or_else(|| Reader::open(server), Ok);
             match open.and_then(|mut open| Ok((open.get(&path)?, open))) {
-                Ok((next, open)) => (index, reader, answers) = (next, Some(open), answers + 1),
+                Ok((next, open)) => {
+                    index = next;
+                    reader = Some(open);
+                    answers += 1;
+                }
                 Err(_) => std::thread::sleep(CHANGE_INTERVAL),
             }
         }

@@ -119,7 +119,10 @@ impl Proxies {
 
     /// The number of streams that were refused or have broken.
     pub(super) fn failures(&self) -> usize {
-        self.statuses.iter().map(|one| lock(one).failures).sum()
+        self.statuses
+            .iter()
+            .map(|status| lock(status).failures)
+            .sum()
     }
 }
 

@@ -45,7 +45,7 @@ impl Proxy {
         let first = |kind: Kind| DeltaDiscoveryRequest {
             resource_names_subscribe: self.subscribed[kind as usize].iter().cloned().collect(),
             initial_resource_versions: (self.of(kind).iter())
-                .map(|(name, one)| (name.clone(), one.version.clone()))
+                .map(|(name, resource)| (name.clone(), resource.version.clone()))
                 .collect(),
             ..request(kind)
         };
@@ -62,15 +62,15 @@ impl Proxy {
         for name in &response.removed_resources {
             resources.remove(name);
         }
-        for one in response.resources {
-            let bytes = one.resource.unwrap_or_default().value;
-            if kind == Kind::Endpoints && one.name.split('.').next() == Some(COMMON) {
+        for update in response.resources {
+            let bytes = update.resource.unwrap_or_default().value;
+            if kind == Kind::Endpoints && update.name.split('.').next() == Some(COMMON) {
                 self.healthy = wire::healthy_endpoints(&bytes);
             }
-            let version = one.version;
-            let references = wire::references(kind, &one.name, &bytes);
+            let version = update.version;
+            let references = wire::references(kind, &update.name, &bytes);
             resources.insert(
-                one.name,
+                update.name,
                 Resource {
                     version,
                     references,

@@ -19,11 +19,11 @@ fn a_table_is_aligned_and_has_only_the_systems_that_were_measured() {
 
 #[test]
 fn a_ratio_is_the_median_of_per_round_ratios_and_not_the_ratio_of_medians() {
-    let one = row("GET", "/s")
+    let reads = row("GET", "/s")
         .ours(vec![100.0, 10.0, 50.0])
         .with(Who::Consul, vec![50.0, 10.0, 10.0]);
     // The ratios of the rounds are 2, 1 and 5. The medians are 50 and 10.
-    assert_eq!(one.ratio(Who::Consul), Some(2.0));
+    assert_eq!(reads.ratio(Who::Consul), Some(2.0));
 }
 
 #[test]
@@ -68,8 +68,8 @@ fn numbers_are_formatted_with_significant_digits_and_commas() {
 
 #[test]
 fn rows_round_trip_through_json() {
-    let one = row("PUT", "/s").ours(Figure::under_load([(0.1, 0.25)]));
-    let text = serde_json::to_string(&[&one]).expect("JSON");
+    let writes = row("PUT", "/s").ours(Figure::under_load([(0.1, 0.25)]));
+    let text = serde_json::to_string(&[&writes]).expect("JSON");
     let back: Vec<Row> = serde_json::from_str(&text).expect("the same type");
-    assert_eq!(back, [one]);
+    assert_eq!(back, [writes]);
 }
