@@ -9,16 +9,16 @@ use tokio::net::TcpStream;
 
 use crate::threads::{ROLE, Role};
 
-/// A stream that registers with the runtime that uses it. Otherwise the thread that accepted it would have to wake
-/// the other one for each request.
+/// A stream that registers with the runtime that uses it. Otherwise the accepting thread would have to wake the serving thread
+/// for each request.
 ///
-/// It registers again only when input arrives. Thousands of blocking queries change their thread as they wake, and their
-/// responses would each wait for two system calls and a turn of the event loop.
+/// The stream registers again only when input arrives. Thousands of blocking queries change threads when they wake, and each of
+/// their responses would otherwise wait for two system calls and an iteration of the event loop.
 pub(crate) struct Accepted {
-    /// `None` if it could not be registered, and is closed.
+    /// `None` if the registration failed, which closes the connection.
     stream: Option<TcpStream>,
     registered: Option<Role>,
-    /// Whether a write waits for the socket. A new registration would lose its waker.
+    /// Whether a write is waiting for the socket. A new registration would lose the waker of that write.
     has_pending_write: bool,
 }
 

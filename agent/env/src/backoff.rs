@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use super::Random;
 
-/// Growing pauses between the attempts of something that keeps failing.
+/// Exponential backoff between retries.
 ///
 /// The caller waits with `tokio::time`, so that a simulation controls the time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Pauses that start at `first` and double up to `longest`, not counting what [`with_jitter`] adds.
+    /// Creates a backoff whose delay starts at `first` and doubles up to `longest`, before [`with_jitter`] is applied.
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self {
             first,
@@ -22,26 +22,25 @@ impl Backoff {
         }
     }
 
-    /// The pause after another failure, with jitter.
+    /// Returns the delay before the next retry, with jitter.
     pub fn next_pause(&mut self, random: &dyn Random) -> Duration {
         let pause = with_jitter(self.next, random);
         self.next = doubled(self.next, self.longest, 1);
         pause
     }
 
-    /// Starts again with the first pause, after a success.
+    /// Resets the delay to its initial value. Call it after a success.
     pub fn reset(&mut self) {
         self.next = self.first;
     }
 }
 
-/// Adds a random time of up to the same length, because many nodes may have failed at the same moment and would
-/// otherwise all try again at the same moment.
+/// Adds a random duration of up to `pause`, so that nodes that failed at the same time do not all retry at the same time.
 pub fn with_jitter(pause: Duration, random: &dyn Random) -> Duration {
     pause.saturating_add(random.time_below(pause))
 }
 
-/// The pause of a [`Backoff`] after it has doubled so many times, without jitter. For callers that count their attempts.
+/// Returns the delay of a [`Backoff`] after `times` doublings, without jitter. For callers that count their own attempts.
 pub fn doubled(first: Duration, longest: Duration, times: u32) -> Duration {
     first
         .saturating_mul(2_u32.saturating_pow(times))

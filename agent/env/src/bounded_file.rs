@@ -7,8 +7,8 @@ use std::sync::OnceLock;
 
 pub use agent_io::bounded_file::*;
 
-/// Limit for a snapshot, which is checked in memory: a quarter of that, and at least 1 GiB. The automatic quota of the state
-/// is lower. For commands, which look up the memory once.
+/// Size limit for a snapshot, which is verified in memory: a quarter of the memory limit, and at least 1 GiB. The automatic state
+/// quota is lower. The value is computed once, so this function is meant for CLI commands.
 pub fn snapshot_bytes_max() -> usize {
     static LIMIT: OnceLock<usize> = OnceLock::new();
     *LIMIT.get_or_init(current_snapshot_bytes_max)
@@ -28,7 +28,7 @@ pub fn read_snapshot<E: std::error::Error + Send + Sync + 'static>(
     path: &Path,
     check_start: fn(&[u8]) -> Result<(), E>,
 ) -> io::Result<Vec<u8>> {
-    // A pipe has no size, so nothing is taken out of it here.
+    // A pipe reports no size, so this check consumes no bytes from a pipe.
     if path.metadata()?.len() > SIZE_MAX_BYTES {
         let mut first = [0; 512];
         File::open(path)?.read_exact(&mut first)?;

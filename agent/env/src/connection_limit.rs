@@ -17,12 +17,12 @@ use crate::{Descriptors, Shortage};
 pub use listener::{LimitedListener, Protocol, refuse};
 pub use server_port::{HandshakeSlot, ServerPort};
 
-/// Shortest time between two warnings about the same limit.
+/// Minimum interval between two warnings about the same limit.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counts open connections by client address and refuses those over the limit.
 pub struct ConnectionLimit {
-    /// Largest number of connections of all clients together.
+    /// Maximum total number of connections.
     max: u32,
     open: Arc<Mutex<Open>>,
 }
@@ -41,7 +41,7 @@ pub struct ConnectionPermit {
 }
 
 impl ConnectionLimit {
-    /// Allows at most `max` connections of all clients together.
+    /// Allows at most `max` connections in total.
     pub fn new(max: u32) -> Self {
         Self {
             max,
@@ -98,7 +98,7 @@ impl LimitWarning {
         is_due
     }
 
-    /// Warns that the limit of open files is reached. `effect` is what the agent does about it.
+    /// Warns that the limit of open files is reached. `effect` describes the agent's reaction.
     pub fn log(&self, effect: &str, descriptors: &Descriptors) {
         if self.is_due() {
             let limit = descriptors.limit();

@@ -15,16 +15,16 @@ pub use monitored::{DiskActivity, MonitoredDisk, PendingCall};
 
 /// The file system operations that a node needs.
 ///
-/// Calls block. A file name is durable only after [`Disk::sync_dir`] of its folder, and content only after
+/// Calls block. A file name is durable only after [`Disk::sync_dir`] of its directory, and content only after
 /// [`File::sync_data`]. A simulated disk loses everything else in a crash.
 pub trait Disk: Send + Sync {
-    /// Creates the folder `path` and its parents.
+    /// Creates the directory `path` and its parents.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Lists the names in the folder `path`, sorted.
+    /// Lists the names in the directory `path`, sorted.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<OsString>>;
-    /// Whether `path` exists, as a file or a folder.
+    /// Whether `path` exists, as a file or a directory.
     fn exists(&self, path: &Path) -> bool;
-    /// The target of a symbolic link. None if `path` is no link.
+    /// The target of a symbolic link, or `None` if `path` is not a link.
     fn read_link(&self, _path: &Path) -> Option<PathBuf> {
         None
     }
@@ -32,31 +32,31 @@ pub trait Disk: Send + Sync {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
     /// Creates a file, or truncates an existing one.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
-    /// Renames a file or a folder, replacing a file at `to`.
+    /// Renames a file or a directory, replacing a file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Makes the names in the folder `path` durable. It needs a descriptor: after a [`Shortage`](super::Shortage), nothing
-    /// was synced, and the call can be repeated.
+    /// Makes the names in the directory `path` durable. The call needs a file descriptor. If it fails with a
+    /// [`Shortage`](super::Shortage), nothing was synced, and the call can be retried.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Whether blocking work should run on separate threads. True for a real disk. False for a simulated one, where the
     /// order of events must depend on the seed alone.
     fn wants_threads(&self) -> bool;
-    /// Simulated duration of a sync, which the writer waits before each one. Zero on a real disk.
+    /// Simulated duration of a sync. The writer waits this long before each sync. Zero on a real disk.
     fn sync_latency(&self) -> Duration {
         Duration::ZERO
     }
-    /// Whether a simulated disk completes no sync at the moment. Never on a real disk, where the call itself blocks.
+    /// Whether syncs are currently stalled on a simulated disk. Always false on a real disk, where the call itself blocks.
     fn is_sync_suspended(&self) -> bool {
         false
     }
 
-    /// What the disk is doing. Never blocks. Empty unless the disk records its calls, as [`MonitoredDisk`] does.
+    /// Returns the current disk activity without blocking. Empty unless the disk records its calls, as [`MonitoredDisk`] does.
     fn activity(&self) -> DiskActivity {
         DiskActivity::default()
     }
 
-    /// Reads a whole file of up to [`SIZE_MAX_BYTES`]. Needs no permission to write it.
+    /// Reads a whole file of up to [`SIZE_MAX_BYTES`]. Does not require write permission.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path)?;
         let mut bytes = vec![0; checked_size(file.len()?, SIZE_MAX_BYTES)?];
@@ -91,7 +91,7 @@ pub trait File: Send + Sync {
 
 /// Creates a directory with its parents, so that their names survive a power loss.
 ///
-/// Also syncs the names that exist: a process that was killed may have created them without a sync.
+/// Also syncs existing directories, because a killed process may have created them without a sync.
 pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
     let ancestors = || {
@@ -107,7 +107,7 @@ pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.create_dir_all(path)?;
     for (level, parent) in ancestors().skip(1).enumerate() {
         match disk.sync_dir(parent) {
-            // No agent has written to this parent: it is another user's, or on a file system such as SquashFS.
+            // No agent has written to this parent: it belongs to another user, or is on a file system such as SquashFS.
             Err(error)
                 if level >= missing
                     && matches!(
@@ -122,7 +122,7 @@ pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 
 /// Replaces the content of a file atomically: after a crash, it has either the old or the new content.
 ///
-/// Writes `NAME.tmp` in the same folder, syncs it, renames it and syncs the folder.
+/// Writes `NAME.tmp` in the same directory, syncs it, renames it and syncs the directory.
 pub fn write_atomic(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
@@ -137,7 +137,7 @@ pub fn write_atomic(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<
 /// Waits for as long as a sync would block on a simulated disk, whose own calls return at once. Call it before work
 /// that syncs on a separate thread in production. On a real disk it returns at once, and needs no runtime.
 pub async fn simulate_sync_delay(disk: &dyn Disk) {
-    /// Short against every timeout of Raft.
+    /// Much shorter than any Raft timeout.
     const POLL_INTERVAL: Duration = Duration::from_millis(20);
     let latency = disk.sync_latency();
     if !latency.is_zero() {
@@ -258,7 +258,7 @@ impl File for fs::File {
     }
 
     fn evict_cache(&self) {
-        // Without it, a read only fails to notice damage that the cache hides.
+        // If the call fails, the only effect is that the page cache may hide corruption from a read.
         let _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{File, TryLockError};
 
-/// Held until it is dropped, or until the process ends.
+/// An exclusive file lock, held until it is dropped or the process exits.
 #[derive(Debug)]
 pub struct FileLock(File);
 
@@ -10,7 +10,7 @@ impl FileLock {
     /// Locks a file without waiting.
     ///
     /// # Errors
-    /// If it is locked already, or cannot be locked.
+    /// If the file is already locked, or cannot be locked.
     pub fn try_new(file: File) -> Result<Self, TryLockError> {
         file.try_lock().map(|()| Self(file))
     }

@@ -1,5 +1,5 @@
-//! Connections from within the agent to its own API. They need no socket, so they work whatever its addresses, ports and
-//! TLS settings are.
+//! In-process connections from the agent to its own API. They need no socket, so they work regardless of the agent's addresses,
+//! ports and TLS settings.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,20 +10,20 @@ use tokio::sync::mpsc;
 
 use crate::{BoxStream, Datagrams, Listener, Net};
 
-/// The client address of connections within the process or over a Unix socket, which have none.
+/// The placeholder client address of in-process and Unix socket connections, which have no address.
 pub const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 
-/// Bytes that one side may send before the other one reads them.
+/// Number of bytes that one side may send before the other side reads them.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// A network in which every address is that of the API.
+/// A network in which every address leads to the agent's API.
 pub struct InProcess(mpsc::Sender<BoxStream>);
 
-/// The side of the API.
+/// The server side of the in-process network.
 struct Accepted(mpsc::Receiver<BoxStream>);
 
 impl InProcess {
-    /// The network, and the listener that the API must serve.
+    /// Returns the network and the listener that the API must serve.
     pub fn new() -> (Self, Box<dyn Listener>) {
         let (connect, connections) = mpsc::channel(1);
         (Self(connect), Box::new(Accepted(connections)))
@@ -59,7 +59,7 @@ impl Listener for Accepted {
         async move {
             match self.0.recv().await {
                 Some(stream) => Ok((stream, NO_ADDRESS)),
-                // Nobody is left who could connect.
+                // All senders have been dropped, so no further connection can arrive.
                 None => std::future::pending().await,
             }
         }

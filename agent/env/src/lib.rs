@@ -1,7 +1,7 @@
 //! The environment of a node: clock, network, disk, threads and randomness.
 //!
-//! All code reaches these only through the traits here, so that it also runs in simulation. Monotonic time and timers
-//! come from `tokio::time`, which a simulation can pause and advance.
+//! All code accesses the environment only through the traits of this crate, so that it also runs in simulation. Monotonic time
+//! and timers come from `tokio::time`, which a simulation can pause and advance.
 //!
 //! This crate needs Linux. Crates that the kubectl plugin links use `agent-io` instead.
 
@@ -58,11 +58,11 @@ pub struct Env {
     pub clock: Arc<dyn Clock>,
     /// TCP and UDP.
     pub net: Arc<dyn Net>,
-    /// Files and folders.
+    /// Files and directories.
     pub disk: Arc<dyn Disk>,
     /// Random numbers: ids, jitter, gossip targets.
     pub random: Arc<dyn Random>,
-    /// Where tasks run.
+    /// The threads that run tasks.
     pub threads: Threads,
 }
 

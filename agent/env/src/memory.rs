@@ -12,7 +12,7 @@ use super::{Disk, File, Random};
 
 mod content;
 
-/// An in-memory disk that knows which data is durable.
+/// An in-memory disk that tracks which data is durable.
 ///
 /// Clones share the same disk. Tests inject faults with [`MemoryDisk::crash`], [`MemoryDisk::cut_power_after`],
 /// [`MemoryDisk::fail_next_sync`], [`MemoryDisk::set_capacity`], [`MemoryDisk::corrupt`], [`MemoryDisk::copy`],
@@ -31,8 +31,8 @@ pub enum Keep<'a> {
     /// All: the process was killed, but the machine kept running. They are still not durable, and the next crash may
     /// lose them.
     Everything,
-    /// Some: a power loss during a write. Of each file, random sectors of 512 bytes survive; of each folder, a random
-    /// number of its first changes.
+    /// Some: a power loss during a write. In each file, random 512-byte sectors survive. In each directory, a random prefix of
+    /// the pending changes survives.
     Torn(&'a dyn Random),
 }
 
@@ -100,7 +100,7 @@ impl Inner {
         }
     }
 
-    /// The parent folder of `path`, and the last part of `path`.
+    /// Returns the parent directory and the last component of `path`.
     fn parent<'a>(&self, path: &'a Path) -> io::Result<(Arc<Mutex<Folder>>, &'a OsStr)> {
         let mut parts = names(path)?;
         let last = parts.pop().ok_or(io::ErrorKind::InvalidInput)?;
@@ -166,7 +166,7 @@ impl Folder {
             .sum()
     }
 
-    /// A durable copy of what programs see.
+    /// Returns a durable copy of the visible state, including unsynced changes.
     fn copy(&self) -> Self {
         let copy = |node: &Node| match node {
             Node::File(content) => Node::File(Arc::new(Mutex::new(lock(content).copy()))),
@@ -232,9 +232,9 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Loses what was not synced, except for what `keep` selects, and turns the power on again.
+    /// Discards unsynced data, except for the data that `keep` selects, and restores the power.
     ///
-    /// Files that were opened before return errors from now on, so a writer that is still running cannot change
+    /// Files that were opened before the crash return errors from now on, so a writer that is still running cannot change
     /// anything.
     pub fn crash(&self, keep: Keep<'_>) {
         let mut inner = self.lock();
@@ -244,8 +244,8 @@ impl MemoryDisk {
         lock(&root).crash(keep);
     }
 
-    /// Another disk with everything that programs see on this one now, like a snapshot of a volume. All of it is durable,
-    /// and no fault is copied.
+    /// Returns a new disk with the currently visible content of this disk, like a volume snapshot. The whole copy is durable, and
+    /// injected faults are not copied.
     pub fn copy(&self) -> Self {
         let root = lock(&self.lock().root).copy();
         let inner = Inner {
@@ -262,7 +262,7 @@ impl MemoryDisk {
         self.lock().out_of_descriptors = exhausted;
     }
 
-    /// Number of changing operations (writes, syncs, changes of names) so far.
+    /// Number of mutating operations (writes, syncs, directory changes) so far.
     pub fn operations(&self) -> u64 {
         self.lock().operations
     }

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-/// The machine's memory, or the lowest limit of the process's cgroup and those above it, in bytes. It may change.
+/// Returns the lowest of the machine's memory and the limits of the process's cgroup and its ancestors, in bytes. The value may
+/// change at run time.
 pub fn memory_limit() -> Option<u64> {
     find(|path| std::fs::read_to_string(path).ok())
 }
@@ -14,6 +15,7 @@ fn find(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             .find_map(|line| line.strip_prefix("MemTotal:"))?;
         Some(total.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
     });
+
     let mut limits = Vec::from_iter(machine);
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     for line in groups.lines() {

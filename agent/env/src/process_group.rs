@@ -1,19 +1,19 @@
-//! Commands that the agent runs, with everything that they start.
+//! Process groups for the commands that the agent runs, including their child processes.
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
-/// The variable with the socket of the service manager, which only the agent itself may send messages to.
+/// The environment variable with the service manager's socket. Only the agent itself may send messages to it.
 pub const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 
-/// The variable with the timeout of the service manager's watchdog, in microseconds.
+/// The environment variable with the timeout of the service manager's watchdog, in microseconds.
 pub const WATCHDOG_USEC: &str = "WATCHDOG_USEC";
 
-/// The variable with the process that this watchdog is for.
+/// The environment variable with the ID of the process that the watchdog monitors.
 pub const WATCHDOG_PID: &str = "WATCHDOG_PID";
 
-/// Makes a command the leader of a new process group, so that signals to the agent's group do not reach it, and keeps the
-/// service manager from taking it for the agent.
+/// Makes a command the leader of a new process group, so that signals to the agent's group do not reach it. Also removes the
+/// service manager's variables, so that the service manager does not mistake the command for the agent.
 pub fn separate(command: &mut Command) -> &mut Command {
     for variable in [NOTIFY_SOCKET, WATCHDOG_USEC, WATCHDOG_PID] {
         command.env_remove(variable);
@@ -21,8 +21,8 @@ pub fn separate(command: &mut Command) -> &mut Command {
     command.process_group(0)
 }
 
-/// The process group of a command that was started as the leader of a new one. It is killed when this is dropped, unless
-/// the command has ended by itself.
+/// The process group of a command that was started as a group leader. The group is killed on drop, unless the command has already
+/// exited.
 pub struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
@@ -32,15 +32,16 @@ impl ProcessGroup {
         Self(id.and_then(Pid::from_raw))
     }
 
-    /// Sends a signal to the command and all that it has started.
+    /// Sends a signal to the command and all its child processes.
     pub fn signal(&self, signal: Signal) {
         if let Some(group) = self.0 {
-            // An error means that everything has just ended by itself.
+            // An error means that all processes of the group have already exited.
             let _ = kill_process_group(group, signal);
         }
     }
 
-    /// The command has ended: what it has left running on purpose may live on, and its id may soon be another's.
+    /// Releases the group after the command has exited. Background processes that the command left behind may keep running, and
+    /// its process ID may soon be reused.
     pub fn release(mut self) {
         self.0 = None;
     }

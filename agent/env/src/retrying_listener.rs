@@ -10,10 +10,11 @@ use super::{BoxStream, Listener, Shortage};
 /// Pause between attempts. The connection stays in the kernel's queue, so an immediate retry would spin.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Shortest time between two errors for a shortage.
+/// Minimum interval between two reported resource exhaustion errors.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A listener that waits out a shortage of descriptors or memory. It returns one error a minute, for its caller to log.
+/// A listener that retries while descriptors or memory are exhausted. It returns one error per minute, which the caller should
+/// log.
 pub struct RetryingListener<L> {
     inner: L,
     reported: Option<Instant>,

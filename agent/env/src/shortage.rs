@@ -1,4 +1,4 @@
-//! Tells a transient shortage of a resource from a failure. A shortage is waited out.
+//! Distinguishes transient resource exhaustion from other failures. Callers retry until the resource is available again.
 
 use std::error::Error;
 use std::{fmt, io};
@@ -12,7 +12,7 @@ pub enum Shortage {
     DiskSpace,
     /// File descriptors, of the process or of the machine.
     Descriptors,
-    /// Memory of the kernel.
+    /// Kernel memory.
     Memory,
     /// Threads, or memory for their stacks.
     Threads,
@@ -26,10 +26,11 @@ impl Shortage {
         Self::Threads,
     ];
 
-    /// The shortage that caused an error, by its chain of sources.
+    /// Returns the exhausted resource that caused `error`, by searching its source chain.
     ///
-    /// A failed `fsync` is never one, whatever its error number: the kernel may have dropped the data. Nor is
-    /// `EADDRNOTAVAIL`, which for a listener means a wrong address; whoever connects retries after any error.
+    /// A failed `fsync` never counts as resource exhaustion, regardless of its error number, because the kernel may have dropped
+    /// the data. `EADDRNOTAVAIL` does not count either: for a listener it means a wrong address, and code that connects retries
+    /// after any error.
     pub fn of(error: &(dyn Error + 'static)) -> Option<Self> {
         let mut found = None;
         let mut next = Some(error);
@@ -40,7 +41,7 @@ impl Shortage {
             next = match error.downcast_ref::<io::Error>() {
                 Some(error) => {
                     found = Self::of_io(error).or(found);
-                    // Its `source` would skip the error that it wraps.
+                    // `io::Error::source` would skip the wrapped error.
                     error.get_ref().map(|inner| inner as _)
                 }
                 None => error.source(),
@@ -59,7 +60,7 @@ impl Shortage {
         }
     }
 
-    /// This shortage as the cause of an error.
+    /// Creates a [`ShortageError`] for this resource, with `error` as the detail.
     pub fn caused(self, error: &dyn fmt::Display) -> ShortageError {
         ShortageError {
             shortage: self,
@@ -67,7 +68,7 @@ impl Shortage {
         }
     }
 
-    /// What to do about it, as a sentence without a capital letter and a full stop.
+    /// The recommended action, as a sentence without an initial capital or a final period.
     pub fn remedy(self) -> &'static str {
         match self {
             Self::DiskSpace => "free up disk space or inodes, or grow the volume",
@@ -95,17 +96,17 @@ impl fmt::Display for Shortage {
     }
 }
 
-/// An operation that has to wait until a shortage ends.
+/// The error of an operation that must wait until an exhausted resource is available again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShortageError {
-    /// What has run out.
+    /// The exhausted resource.
     pub shortage: Shortage,
     /// The operation and its error.
     pub detail: String,
 }
 
 impl ShortageError {
-    /// Reads the text in which another agent has sent it.
+    /// Parses the wire form that another agent has sent.
     pub fn from_wire(text: &str) -> Self {
         let split = |shortage: Shortage| {
             let rest = text.strip_prefix(shortage.text())?;
@@ -116,7 +117,7 @@ impl ShortageError {
     }
 }
 
-/// Also the form on the wire. For disk space it is the detail alone, which is the only form that release 0.2.0 sends.
+/// This is also the wire form. For disk space it consists of the detail alone, which is the only form that release 0.2.0 sends.
 impl fmt::Display for ShortageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.shortage {
@@ -126,12 +127,12 @@ impl fmt::Display for ShortageError {
     }
 }
 
-/// The error of an `fsync` itself, unlike that of opening the directory to sync.
+/// An error of the `fsync` call itself, as opposed to an error while opening the directory to sync.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct SyncFailed(io::Error);
 
-/// Marks the error of an `fsync`, so that it does not count as a shortage. Kind and text stay.
+/// Marks an `fsync` error, so that it does not count as resource exhaustion. Preserves the error kind and text.
 pub(crate) fn sync_failed(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), SyncFailed(error))
 }

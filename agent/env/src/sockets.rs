@@ -1,8 +1,8 @@
-//! Sockets of the kernel that serve IPv4 and IPv6 at once.
+//! Dual-stack kernel sockets, which serve both IPv4 and IPv6.
 //!
-//! As in Go, and so in Consul, 0.0.0.0 stands for all addresses of the machine, also for those of IPv6: it is one socket on
-//! `[::]`. The kernel writes IPv4 addresses as IPv4-mapped ones there (`::ffff:10.0.0.1`). They are translated here, so
-//! nobody else sees that form.
+//! As in Go, and therefore in Consul, 0.0.0.0 means all addresses of the machine, including IPv6 addresses. It is implemented as
+//! one socket on `[::]`, where the kernel reports IPv4 addresses in IPv4-mapped form (`::ffff:10.0.0.1`). This module translates
+//! them, so other code never sees that form.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
@@ -14,11 +14,11 @@ use tokio::net::{TcpListener, UdpSocket};
 
 use super::Datagrams;
 
-/// Most connections that wait to be accepted, as in Go on a default Linux. With the 128 of the standard library, watchers
-/// that connect at once would wait a second for each further 128.
+/// Maximum number of connections that wait to be accepted, as in Go on a default Linux. With the standard library's backlog of
+/// 128, watchers that connect simultaneously would wait one second for each further 128 connections.
 const BACKLOG: i32 = 4096;
 
-/// Listens on `address`. 0.0.0.0 includes the addresses of IPv6, if the machine has it.
+/// Listens on `address`. 0.0.0.0 includes IPv6 addresses if the machine supports IPv6.
 ///
 /// # Errors
 /// As [`TcpListener::bind`].
@@ -40,7 +40,7 @@ pub(crate) struct KernelDatagrams {
 }
 
 impl KernelDatagrams {
-    /// Binds it, with 0.0.0.0 as for [`listen_tcp`].
+    /// Binds a socket. 0.0.0.0 is treated as in [`listen_tcp`].
     pub(crate) async fn bind(address: SocketAddr) -> io::Result<Self> {
         let socket = match for_both_families(address, SocketType::DGRAM) {
             Some(socket) => UdpSocket::from_std(socket.into())?,
@@ -81,7 +81,7 @@ impl Datagrams for KernelDatagrams {
     }
 }
 
-/// The address as a socket of that family needs it.
+/// Converts an IPv4 address to its IPv4-mapped form if it is used on an IPv6 socket.
 fn mapped(address: SocketAddr, for_ipv6: bool) -> SocketAddr {
     match address {
         SocketAddr::V4(ipv4) if for_ipv6 => (ipv4.ip().to_ipv6_mapped(), ipv4.port()).into(),
@@ -89,15 +89,15 @@ fn mapped(address: SocketAddr, for_ipv6: bool) -> SocketAddr {
     }
 }
 
-/// The address without the mapping of the kernel.
+/// Converts an IPv4-mapped address back to IPv4.
 pub(crate) fn unmapped(mut address: SocketAddr) -> SocketAddr {
-    // It keeps its scope, which link-local addresses need.
+    // `set_ip` preserves the scope ID, which link-local addresses need.
     address.set_ip(address.ip().to_canonical());
     address
 }
 
-/// The socket for 0.0.0.0. `None` where IPv4 alone has to do: without IPv6 in the kernel, or if another socket has the
-/// port on an address of IPv6, as with `client_addr = "::1 0.0.0.0"`.
+/// Opens a dual-stack socket for 0.0.0.0. Returns `None` if the caller must fall back to IPv4: the kernel has no IPv6, or another
+/// socket uses the port on an IPv6 address, as with `client_addr = "::1 0.0.0.0"`.
 fn for_both_families(address: SocketAddr, kind: SocketType) -> Option<OwnedFd> {
     if address.ip() != Ipv4Addr::UNSPECIFIED {
         return None;
@@ -108,7 +108,7 @@ fn for_both_families(address: SocketAddr, kind: SocketType) -> Option<OwnedFd> {
 fn open(port: u16, kind: SocketType) -> io::Result<OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::INET6, kind, flags, None)?;
-    // The default is a setting of the machine.
+    // The default depends on a system setting.
     sockopt::set_ipv6_v6only(&socket, false)?;
     let is_listener = kind == SocketType::STREAM;
     if is_listener {

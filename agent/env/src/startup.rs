@@ -1,7 +1,7 @@
-//! Errors of the operating system while a process starts.
+//! Handles operating system errors during process startup.
 //!
-//! A shortage of disk space, descriptors or threads is waited out. An exit would only make the
-//! service manager start it again and again, with longer pauses each time.
+//! If disk space, descriptors or threads are exhausted, the process waits and retries. If it exited, the service manager would
+//! only restart it repeatedly, with growing delays.
 
 use std::error::Error;
 use std::io::{self, Write as _};
@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 
 use crate::{Shortage, doubled};
 
-/// First and longest pause between attempts. An attempt may load the whole state.
+/// Initial and maximum delay between attempts. An attempt may load the whole state.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Interval at which a shortage is reported again.
+/// Interval at which ongoing resource exhaustion is reported again.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Repeats a step of the start while it fails for a shortage. Blocks, and reports to stderr, because there may be no log
-/// yet.
+/// Retries a startup step while it fails because of resource exhaustion. Blocks, and reports to stderr, because logging may not
+/// be set up yet.
 pub fn retry<T, E: Error + 'static>(mut step: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let mut attempts = Attempts::default();
     loop {
@@ -33,7 +33,7 @@ pub fn retry<T, E: Error + 'static>(mut step: impl FnMut() -> Result<T, E>) -> R
     }
 }
 
-/// As [`retry`] for a step that runs in the runtime, and reports to the log.
+/// Like [`retry`], but for an async step. Reports to the log.
 pub async fn retry_async<T, E: Error + 'static>(
     step: impl AsyncFn() -> Result<T, E>,
 ) -> Result<T, E> {
@@ -51,7 +51,7 @@ pub async fn retry_async<T, E: Error + 'static>(
     }
 }
 
-/// What to do if the cause of `error` is a denied permission on a file.
+/// Returns advice for the operator if `error` was caused by a denied file permission.
 pub fn permission_remedy(error: &(dyn Error + 'static)) -> Option<String> {
     let mut causes = std::iter::successors(Some(error), |&cause| cause.source());
     let cause = causes.find_map(|cause| cause.downcast_ref::<io::Error>())?;
@@ -72,7 +72,7 @@ struct Attempts {
 }
 
 impl Attempts {
-    /// The pause before the next attempt; `None` if the error is no shortage.
+    /// Returns the delay before the next attempt, or `None` if the error is not caused by resource exhaustion.
     fn pause_after(
         &mut self,
         error: &(dyn Error + 'static),

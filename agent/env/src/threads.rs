@@ -2,9 +2,9 @@
 //!
 //! | threads | run |
 //! | --- | --- |
-//! | timers | what has a deadline: gossip, health checks, the leader's tasks |
-//! | requests | connections of HTTP and DNS. The first is the main thread; others start when it is saturated |
-//! | streams | connections of gRPC, at a lower priority. The first starts with the first of them |
+//! | timers | tasks with a deadline: gossip, health checks, the leader's tasks |
+//! | requests | HTTP and DNS connections. The first is the main thread; others start when it is saturated |
+//! | streams | gRPC connections, at a lower priority. The first thread starts with the first connection |
 //! | pool | the long parts of requests, at a lower priority: see [`move_to_pool`] |
 //!
 //! Raft has a [`RuntimeThread`] of its own.
@@ -30,7 +30,7 @@ pub use states::{RunState, ThreadId, ThreadState, thread_states};
 use pool::Pool;
 use requests::RequestThreads;
 
-/// Where tasks run. Cloning is cheap.
+/// The threads that run tasks. Cloning is cheap.
 ///
 /// The default has no threads: everything runs on the caller's runtime, so that a simulation is deterministic.
 #[derive(Clone, Default)]
@@ -51,7 +51,7 @@ pub struct ThreadsGuard {
     _timers: RuntimeThread,
 }
 
-/// What a thread with a runtime is for.
+/// The purpose of a thread that has a runtime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Raft,
@@ -62,14 +62,14 @@ pub(crate) enum Role {
 
 thread_local! {
     pub(crate) static ROLE: Cell<Option<Role>> = const { Cell::new(None) };
-    /// The main runtime, on a stream thread, and on the pool while it works for one.
+    /// The main runtime. Set on stream threads, and on a pool thread while it runs a task of a stream thread.
     static MAIN_RUNTIME: RefCell<Option<Handle>> = const { RefCell::new(None) };
-    /// The request threads, on the main thread.
+    /// The request threads. Set on the main thread only.
     static REQUEST_THREADS: RefCell<Weak<RequestThreads>> = const { RefCell::new(Weak::new()) };
 }
 
-/// Runs code that creates tasks or sockets which other requests will wait for. They belong to the caller's runtime, unless
-/// that is a stream thread's, where those requests would queue behind streams.
+/// Runs code that creates tasks or sockets that other requests will wait for. They are created on the caller's runtime, except on
+/// a stream thread: there the main runtime is used, so that those requests do not queue behind streams.
 pub fn for_all_requests<T>(create: impl FnOnce() -> T) -> T {
     let main = MAIN_RUNTIME.with_borrow(Clone::clone);
     let _entered = main.as_ref().map(Handle::enter);
@@ -93,7 +93,7 @@ impl Threads {
     /// The stream threads and the pool have the same limit.
     ///
     /// # Errors
-    /// If the process can have no more threads or descriptors.
+    /// If the process has run out of threads or descriptors.
     pub fn start(main: Handle, limit: NonZeroUsize) -> io::Result<(Self, ThreadsGuard)> {
         let timers = RuntimeThread::start(Role::Timers)?;
         ROLE.set(Some(Role::Requests(0)));
@@ -116,7 +116,7 @@ impl Threads {
         Ok((Self(Some(shared)), guard))
     }
 
-    /// Spawns a task that has a deadline, on the thread that no request runs on.
+    /// Spawns a task with a deadline on the timers thread, which runs no requests.
     pub fn spawn_timer<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
@@ -135,8 +135,8 @@ impl Threads {
         }
     }
 
-    /// As [`Threads::spawn_connection`], for one with long-lived streams. Thousands of them have work at the same moment,
-    /// which requests must not queue behind.
+    /// Like [`Threads::spawn_connection`], for a connection with long-lived streams. Thousands of streams can have work at the
+    /// same time, and requests must not queue behind them.
     pub fn spawn_streams(&self, task: impl Future<Output = ()> + Send + 'static) {
         match &self.0 {
             Some(shared) => shared.streams.spawn_moving(self.pooled(task)),
@@ -144,7 +144,8 @@ impl Threads {
         }
     }
 
-    /// Runs work on one of the request threads in use, in turn. It may use the pool, and is cancelled with this future.
+    /// Runs `work` on one of the active request threads, chosen round-robin. The work may use the pool, and is cancelled when
+    /// this future is dropped.
     pub async fn spread<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -165,8 +166,8 @@ impl Threads {
         Pooled::new(pool, Box::pin(future))
     }
 
-    /// Number of request threads in use. A task that serves many requests calls this now and then, which also measures
-    /// the load of its thread.
+    /// Returns the number of request threads in use. A task that serves many requests calls this periodically, which also
+    /// measures the load of its thread.
     pub fn in_use(&self) -> usize {
         self.0
             .as_ref()
@@ -178,7 +179,7 @@ impl Threads {
         Some(&self.0.as_ref()?.timers)
     }
 
-    /// The event loops of the request threads and stream threads that have started. Never waits.
+    /// The event loops of the request threads and stream threads that have started. Never blocks.
     pub fn for_requests(&self) -> Vec<EventLoop> {
         let Some(shared) = &self.0 else {
             return Vec::new();

@@ -3,16 +3,16 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// How often a process waits for another one. Some network file systems change the numbers of files, by which a renamed file
-/// is recognized.
+/// Maximum number of attempts to open and lock the file. The limit is needed because a renamed file is detected by its inode
+/// number, which some network file systems change.
 const ATTEMPTS_MAX: u32 = 100;
 
-/// A file that gets its name when it is complete, and then replaces an older one. Only its owner can read it.
+/// A file that is written under a temporary name and renamed when complete, replacing any older file. Only its owner can read it.
 ///
-/// Its temporary name is the same for every process, so that what a killed one has left is used again. Of several that
-/// write the same file at the same time, each waits for the one before.
+/// All processes use the same temporary name, so a file left by a killed process is reused. Concurrent writers of the same file
+/// run one after another.
 pub struct UnfinishedFile {
-    /// Locked.
+    /// The temporary file, which is locked.
     file: fs::File,
     target: PathBuf,
     is_finished: bool,
@@ -26,10 +26,10 @@ impl UnfinishedFile {
         name.into()
     }
 
-    /// Creates an empty file. Blocks while another process writes it.
+    /// Creates an empty temporary file. Blocks while another process is writing it.
     ///
     /// # Errors
-    /// The operating system's, and if `target` is a directory, a device or a pipe, which the file must not replace.
+    /// An I/O error, or an error if `target` is a directory, a device or a pipe, which must not be replaced.
     pub fn create(target: &Path) -> io::Result<Self> {
         // The link /dev/stdout leads to a regular file if the output is redirected.
         if fs::metadata(target).is_ok_and(|found| !found.is_file())
@@ -41,6 +41,7 @@ impl UnfinishedFile {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
+
         let name = Self::name(target);
         let mut options = fs::File::options();
         options.write(true).create(true).truncate(false).mode(0o600);
@@ -49,7 +50,7 @@ impl UnfinishedFile {
             let file = options.open(&name)?;
             // Some network file systems have no locks. There, only one process at a time may write the file.
             let _ = file.lock();
-            // Whoever had the lock has renamed or removed the file.
+            // The previous lock holder may have renamed or removed the file.
             let own = file.metadata()?.ino();
             let is_current = fs::metadata(&name).is_ok_and(|found| found.ino() == own);
             attempts += 1;
@@ -57,6 +58,7 @@ impl UnfinishedFile {
                 break file;
             }
         };
+
         file.set_len(0)?;
         Ok(Self {
             file,
@@ -68,16 +70,16 @@ impl UnfinishedFile {
     /// Writes the content durably.
     ///
     /// # Errors
-    /// The operating system's.
+    /// An I/O error.
     pub fn write(&mut self, content: &[u8]) -> io::Result<()> {
         self.file.write_all(content)?;
         self.file.sync_all()
     }
 
-    /// Gives the file its name.
+    /// Renames the file to its final name.
     ///
     /// # Errors
-    /// The operating system's.
+    /// An I/O error.
     pub fn finish(mut self) -> io::Result<()> {
         fs::rename(Self::name(&self.target), &self.target)?;
         self.is_finished = true;
@@ -91,7 +93,7 @@ impl UnfinishedFile {
 impl Drop for UnfinishedFile {
     fn drop(&mut self) {
         if !self.is_finished {
-            // The error that led here is the one to report.
+            // Ignore this error: the caller reports the error that caused the drop.
             let _ = fs::remove_file(Self::name(&self.target));
         }
     }

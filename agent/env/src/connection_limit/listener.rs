@@ -1,4 +1,4 @@
-//! Keeps the connections of a listener within the budget of descriptors.
+//! Keeps the connections of a listener within the file descriptor budget.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use crate::{BoxStream, DescriptorPermit, DescriptorUse, Descriptors, Listener};
 /// How long a refused client may take to read the response.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a refusal waits for the beginning of the request.
+/// How long to wait for the start of the request before the refusal is sent.
 const REQUEST_WAIT_MAX: Duration = Duration::from_millis(200);
 
 const HTTP_REFUSAL: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: 64\r\nConnection: close\r\nRetry-After: 1\r\n\r\nThis agent has too many connections for its limit of open files\n";
@@ -23,13 +23,13 @@ const HTTP_REFUSAL: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text
 /// The protocol of a [`LimitedListener`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// Refused with 429.
+    /// Excess connections are refused with status 429.
     Http,
-    /// Closed, because an answer would need a handshake.
+    /// Excess connections are closed, because a response would need a TLS handshake.
     Https,
-    /// Closed. Shares the descriptors of HTTP.
+    /// Excess connections are closed. Shares the descriptor budget of HTTP.
     Grpc,
-    /// Closed.
+    /// Excess connections are closed.
     Dns,
 }
 
@@ -97,10 +97,11 @@ impl Listener for LimitedListener {
     }
 }
 
-/// Sends a response whatever the request is, and closes the connection.
+/// Sends `response` regardless of the request, and closes the connection.
 pub async fn refuse(mut stream: BoxStream, response: &'static str) {
     let mut rest = [0; 1024];
-    // A client takes bytes that come before its request for a broken connection. Those that send nothing still get them.
+    // A client treats a response that arrives before its request as a broken connection. A client that sends nothing still gets
+    // the response after the timeout.
     let _ = tokio::time::timeout(REQUEST_WAIT_MAX, stream.read(&mut rest)).await;
     let response = async {
         stream.write_all(response.as_bytes()).await?;

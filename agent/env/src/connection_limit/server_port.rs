@@ -1,7 +1,8 @@
-//! Shares the server port between Raft and the requests of agents, so that Raft gets through however many connect.
+//! Shares the server port between Raft and agent requests, so that Raft peers can connect regardless of the number of agents.
 //!
-//! The purpose of a connection is known only after its handshake. So no connection is refused before that: when no
-//! descriptor is left, the oldest handshake ends instead. That of a server takes milliseconds, and silent ones seconds.
+//! The purpose of a connection is known only after its handshake, so no connection is refused before then. When no descriptor is
+//! left, the oldest handshake is cancelled instead. A server's handshake takes milliseconds, whereas that of a silent peer lasts
+//! for seconds.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,10 +13,10 @@ use tokio_util::sync::CancellationToken;
 use super::LimitWarning;
 use crate::{DescriptorPermit, DescriptorUse, Descriptors};
 
-/// Most connections for requests. Each client with a blocking query has one to the leader.
+/// Maximum number of connections for requests. Each client with a blocking query has a connection to the leader.
 const CALLS_MAX: usize = 65_536;
 
-/// Most connections whose purpose is not known yet.
+/// Maximum number of connections whose purpose is not known yet.
 const HANDSHAKES_MAX: usize = 8192;
 
 /// The limits of one server port.
@@ -47,7 +48,7 @@ pub struct CallSlot {
 }
 
 impl ServerPort {
-    /// Most open connections, with room for those of servers beside all others.
+    /// Maximum number of open connections, including headroom for connections from servers.
     pub const CONNECTIONS_MAX: u32 = (CALLS_MAX + HANDSHAKES_MAX) as u32 + 1024;
 
     /// A port without connections.
@@ -60,7 +61,7 @@ impl ServerPort {
         })
     }
 
-    /// Gives a new connection a slot, if necessary that of the oldest handshake.
+    /// Allocates a slot for a new connection. If none is free, takes the slot of the oldest handshake.
     pub async fn begin_handshake(self: &Arc<Self>) -> HandshakeSlot {
         let displaced = CancellationToken::new();
         let (number, has_displaced) = {
@@ -83,14 +84,14 @@ impl ServerPort {
             displaced,
         };
         if has_displaced {
-            // Its descriptor is free only when its task has run.
+            // The descriptor of the displaced connection is released only after its task has run.
             tokio::task::yield_now().await;
         }
         slot
     }
 
-    /// Gives a connection for requests a slot; `None` if there is none left. Servers have some for themselves, because
-    /// they forward requests to the leader.
+    /// Allocates a slot for a request connection, or returns `None` if no slot is left. Some slots are reserved for servers,
+    /// because they forward requests to the leader.
     pub fn admit_calls(&self, is_server: impl FnOnce() -> bool) -> Option<CallSlot> {
         let count = self.calls.clone().try_acquire_owned().ok();
         let descriptor = self.descriptors.take(DescriptorUse::AgentCalls);
@@ -110,7 +111,7 @@ impl ServerPort {
     }
 
     fn handshakes(&self) -> MutexGuard<'_, Handshakes> {
-        // A panic leaves no change half done.
+        // The state is consistent even after a panic.
         self.handshakes
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

@@ -1,4 +1,4 @@
-//! Records the calls that wait for a disk, so that a stall is known while it lasts.
+//! Tracks pending disk calls, so that a stall can be detected while it is in progress.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,31 +10,32 @@ use std::{fmt, io};
 use super::{Disk, File};
 use crate::Shortage;
 
-/// Duration of one call from which the disk counts as stalled: as long as the silence after which a leader counts as gone.
+/// The disk is considered stalled once a call has taken this long. Equal to the time without contact after which a leader is
+/// considered lost.
 const STALL_TIME_MIN: Duration = Duration::from_secs(3);
 
-/// What a disk is doing.
+/// The current activity of a disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DiskActivity {
-    /// The call in progress that began first.
+    /// The oldest pending call.
     pub oldest_call: Option<PendingCall>,
-    /// Time since a call last failed for a [`Shortage`].
+    /// Time since a call last failed because of resource exhaustion ([`Shortage`]).
     pub since_shortage: Option<Duration>,
 }
 
 /// A call that has not returned yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingCall {
-    /// What it does: `sync`, `write`.
+    /// The name of the operation, such as `sync` or `write`.
     pub operation: &'static str,
-    /// The directory that it works in. An open file may have another name by now.
+    /// The directory in which the call operates. The file name is not recorded, because an open file may have been renamed.
     pub directory: Arc<Path>,
-    /// Time since it began.
+    /// Time since the call started.
     pub age: Duration,
 }
 
 impl DiskActivity {
-    /// The call that shows that the disk is stalled, if it is.
+    /// Returns the oldest pending call if the disk is stalled.
     pub fn stall(self) -> Option<PendingCall> {
         self.oldest_call.filter(|call| call.age >= STALL_TIME_MIN)
     }
@@ -69,7 +70,7 @@ struct Calls(Mutex<CallsState>);
 
 #[derive(Default)]
 struct CallsState {
-    /// Operation, directory and start, by a number that counts the calls.
+    /// Operation, directory and start time, keyed by the sequence number of the call.
     pending: BTreeMap<u64, (&'static str, Arc<Path>, Instant)>,
     count: u64,
     last_shortage: Option<Instant>,

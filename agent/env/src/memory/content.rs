@@ -10,7 +10,7 @@ const SECTOR: usize = 512;
 
 type Pages = BTreeMap<u64, Arc<[u8; PAGE]>>;
 
-/// The content of one file: as programs see it, and as it is on the medium.
+/// The content of one file in two versions: as seen by readers, and as stored on the medium.
 ///
 /// Pages that are the same in both are shared. Pages of zeros are not stored.
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(super) struct Content {
     live_len: u64,
     durable: Pages,
     durable_len: u64,
-    /// Pages that may differ between the two.
+    /// Pages that may differ between `live` and `durable`.
     dirty: BTreeSet<u64>,
     /// Offset of a byte that the medium cannot read.
     pub(super) unreadable: Option<u64>,
@@ -30,7 +30,7 @@ impl Content {
         self.live_len
     }
 
-    /// A durable copy of what programs see.
+    /// Returns a durable copy of the visible content, including unsynced writes.
     pub(super) fn copy(&self) -> Self {
         Self {
             live: self.live.clone(),
@@ -131,7 +131,8 @@ impl Content {
                     .iter()
                     .flat_map(|page| (0..PAGE).step_by(SECTOR).map(move |at| (*page, at)))
                     .collect();
-                // Disks mostly write in order, so half of the time the first sectors survive, and else random ones.
+                // Disks mostly write in order, so in half of the cases a prefix of the sectors survives. Otherwise random sectors
+                // survive.
                 let first = (random.below(2) == 0).then(|| random.below(sectors.len() as u64 + 1));
                 for (number, (page, at)) in (0_u64..).zip(sectors) {
                     if first.map_or_else(|| random.below(2) == 0, |first| number < first) {
@@ -143,6 +144,7 @@ impl Content {
                 }
             }
         }
+
         self.dirty.clear();
         self.live = self.durable.clone();
         self.live_len = self.durable_len;

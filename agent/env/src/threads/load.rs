@@ -1,36 +1,37 @@
-//! Decides how many request threads are used. Pure.
+//! Decides how many request threads are used. Does no I/O.
 //!
-//! One thread is cheapest for each request: it finds more work each time it wakes up, and fills larger batches of
-//! writes. So further threads are used only while one is saturated, and only if they find a free core.
+//! A single thread has the lowest cost per request: it finds more work each time it wakes up, and fills larger write batches.
+//! Additional threads are therefore used only while a thread is saturated, and only if cores are free.
 
 use std::time::{Duration, Instant};
 
 /// Time over which a thread measures its load.
 pub(super) const WINDOW: Duration = Duration::from_millis(50);
 
-/// Age at which a measurement counts as 0: a thread measures only while it has work.
+/// A measurement older than this counts as 0, because a thread measures its load only while it has work.
 const MEASUREMENT_AGE_MAX: Duration = Duration::from_millis(200);
 
 /// Share of a core at which a thread is saturated.
 const SATURATED: f64 = 0.9;
 
-/// Half of the threads are given up when the others would have at most this load, for this long.
+/// The thread count is halved when the remaining threads would have at most this load for `COMFORTABLE_TIME`.
 const COMFORTABLE: f64 = 0.7;
 const COMFORTABLE_TIME: Duration = Duration::from_secs(1);
 
-/// They are also given up when, for this long, all get little more CPU than half of them can use, and wait for a core for
-/// this share of the time: other processes have the other cores.
+/// The thread count is also halved when other processes occupy the cores for this long. That is assumed when all threads together
+/// get at most `CROWDED_GAIN_MAX` times the CPU time that half of them could use, and wait for a core for at least
+/// `CROWDED_WAITING_MIN` of the time.
 const CROWDED_TIME: Duration = Duration::from_millis(200);
 const CROWDED_GAIN_MAX: f64 = 1.2;
 const CROWDED_WAITING_MIN: f64 = 0.1;
 
-/// Time until more threads are tried again after that.
+/// Delay before more threads are tried again after the count was halved for lack of cores.
 const CROWDED_PAUSE: Duration = Duration::from_secs(3);
 
-/// Share of a core below which the threads together are idle.
+/// Total load, as a share of one core, below which the threads count as idle.
 const IDLE: f64 = 0.2;
 
-/// Woken tasks that justify one more thread. Each takes 10 µs or more.
+/// Number of woken tasks that justify one more thread. Each task takes at least 10 µs.
 pub(super) const BURST_PER_THREAD: usize = 1024;
 
 /// Shares of a window in which a thread was running, and in which it was waiting for a core.
@@ -42,14 +43,14 @@ pub(super) struct Load {
 
 /// The loads of the request threads.
 pub(super) struct Loads {
-    /// For each thread that may be used: its load, and when it measured that.
+    /// The latest load and measurement time of each available thread.
     measured: Vec<Option<(Load, Instant)>>,
     in_use: usize,
     /// The last time at which all threads in use were needed.
     needed_at: Instant,
-    /// The last time at which they had cores.
+    /// The last time at which the threads in use had enough cores.
     uncrowded_at: Instant,
-    /// The time from which more threads may be used.
+    /// The earliest time at which the thread count may grow.
     may_grow_at: Instant,
 }
 
@@ -64,11 +65,12 @@ impl Loads {
         }
     }
 
-    /// Records that so many tasks wait for a thread, and returns the number of threads to use. Such a burst would be half
-    /// over before a window shows it.
+    /// Records that `tasks` tasks are waiting for a thread, and returns the number of threads to use. Such a burst would be half
+    /// over before a measurement window showed it.
     pub(super) fn record_burst(&mut self, tasks: usize, now: Instant) -> usize {
         let wanted = (1 + tasks / BURST_PER_THREAD).min(self.measured.len());
-        // The pause is for a load that lasts. After its end, nothing says that the cores are still taken.
+        // The delay applies only while the load continues. Once the threads are idle, there is no evidence that the cores are
+        // still busy.
         let Load { running, waiting } = self.total(now);
         if wanted > self.in_use && (now >= self.may_grow_at || running + waiting < IDLE) {
             (self.in_use, self.needed_at, self.uncrowded_at) = (wanted, now, now);
@@ -84,6 +86,7 @@ impl Loads {
         let Load { running, waiting } = self.total(now);
         let all = self.in_use as f64;
         let half = self.in_use.div_ceil(2);
+
         if running > COMFORTABLE * half as f64 {
             self.needed_at = now;
         }
@@ -93,7 +96,8 @@ impl Loads {
         {
             self.uncrowded_at = now;
         }
-        // Where most threads are idle, one connection saturates its thread, and more threads would not help.
+
+        // If most threads are idle, a single connection is saturating its thread, and more threads would not help.
         let is_saturated = load.running >= SATURATED && running > all / 2.0;
         let next = if now >= self.uncrowded_at + CROWDED_TIME {
             self.may_grow_at = now + CROWDED_PAUSE;
@@ -105,6 +109,7 @@ impl Loads {
         } else {
             self.in_use
         };
+
         if next != self.in_use {
             (self.in_use, self.needed_at, self.uncrowded_at) = (next, now, now);
         }
@@ -145,7 +150,7 @@ mod tests {
             }
         }
 
-        /// The threads in use in each window of ten seconds with work for so many cores.
+        /// Simulates ten seconds of work for `cores` cores, and returns the number of threads in use in each window.
         fn run(&mut self, cores: f64) -> Vec<usize> {
             let window = |_| {
                 self.now += WINDOW;

@@ -1,7 +1,7 @@
 //! The pool of threads for the long parts of requests.
 //!
-//! A request finds out only on its way that it is large, and by then it borrows from its task. So the whole task moves:
-//! it is polled on the pool until it has to wait, and then returns to its thread.
+//! A request turns out to be large only while it is being handled, when it already borrows from its task. The whole task
+//! therefore moves: it is polled on the pool until it has to wait, and then returns to its original thread.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -19,20 +19,20 @@ use tokio::sync::oneshot;
 use super::MAIN_RUNTIME;
 use super::runtime::lower_priority;
 
-/// Time after which a task that asks for the pool again goes to the end of its queue.
+/// Time slice on the pool. After it, a task that requests the pool again moves to the end of the queue.
 const TURN: Duration = Duration::from_millis(10);
 
-/// Time after which an idle thread ends.
+/// Time after which an idle thread exits.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Where the code that runs now is.
+/// Where the current code is running.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     /// In a task that cannot move.
     Fixed,
     /// In a [`Pooled`] future on its own thread.
     Home,
-    /// The same, and it has asked for the pool.
+    /// Like `Home`, but the future has requested a move to the pool.
     Leaving,
     /// On the pool, since this time.
     Pool(Instant),
@@ -42,7 +42,7 @@ thread_local! {
     static PLACE: Cell<Place> = const { Cell::new(Place::Fixed) };
 }
 
-/// Runs the code from here to the next wait on the pool. Does nothing outside of a [`Pooled`] future.
+/// Runs the following code on the pool until the task next has to wait. Does nothing outside of a [`Pooled`] future.
 pub fn move_to_pool() -> impl Future<Output = ()> + Send {
     poll_fn(|context| {
         match PLACE.get() {
@@ -75,7 +75,7 @@ pub struct Pooled<T> {
 
 enum State<T> {
     Home(BoxFuture<'static, T>),
-    /// It is queued at the next poll, so that a caller who only tries it once leaves nothing in the queue.
+    /// The future is queued at the next poll, so that a caller that polls it only once leaves nothing in the queue.
     Leaving(BoxFuture<'static, T>),
     Away(oneshot::Receiver<Result<T, BoxFuture<'static, T>>>),
     Done,
@@ -113,7 +113,7 @@ impl<T: Send + 'static> Future for Pooled<T> {
                 }
                 (State::Away(returned), _) => match ready!(Pin::new(returned).poll(context)) {
                     Ok(Ok(value)) => return Poll::Ready(value),
-                    // It is polled again, because it may have been woken meanwhile.
+                    // Poll the future again, because it may have been woken in the meantime.
                     Ok(Err(future)) => *state = State::Home(future),
                     // The pool has stopped: the process is about to exit.
                     Err(_) => *state = State::Done,
@@ -124,7 +124,7 @@ impl<T: Send + 'static> Future for Pooled<T> {
     }
 }
 
-/// Polls a future, and returns where it wants to be afterwards.
+/// Polls a future, and also returns the place that it requested for its next poll.
 fn poll_at<T>(
     place: Place,
     future: &mut BoxFuture<'static, T>,
@@ -135,7 +135,7 @@ fn poll_at<T>(
     (poll, PLACE.replace(outer))
 }
 
-/// Has a future polled once on the pool. The receiver gets its result, or the future itself.
+/// Polls a future once on the pool. The receiver gets the result, or the future itself if it is still pending.
 fn poll_on<T: Send + 'static>(
     pool: &Arc<Pool>,
     mut future: BoxFuture<'static, T>,
@@ -147,7 +147,7 @@ fn poll_on<T: Send + 'static>(
     let main = MAIN_RUNTIME.with_borrow(Clone::clone);
     pool.run(Box::new(move || {
         MAIN_RUNTIME.set(main);
-        // Timers and tasks that it creates belong to its own thread.
+        // Timers and tasks that the future creates belong to the runtime of its original thread.
         let _entered = runtime.enter();
         if back.is_closed() {
             return drop(future);
@@ -165,9 +165,10 @@ fn poll_on<T: Send + 'static>(
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Threads that start when there is work, and end when there is none.
+/// A thread pool whose threads start on demand and exit when idle.
 ///
-/// Not tokio's blocking pool: its threads also sync files, and a process cannot take back a lower priority.
+/// tokio's blocking pool is not used, because its threads also sync files, and a process cannot raise a thread's priority again
+/// after lowering it.
 pub(super) struct Pool {
     limit: usize,
     queue: Mutex<Queue>,
@@ -176,7 +177,7 @@ pub(super) struct Pool {
 
 #[derive(Default)]
 struct Queue {
-    /// At most one for each task.
+    /// At most one job per task.
     jobs: VecDeque<Job>,
     threads: usize,
     idle: usize,
@@ -200,7 +201,7 @@ impl Pool {
             queue.threads += usize::from(thread.spawn(move || pool.work()).is_ok());
         }
         if queue.threads == 0 {
-            // No thread can be started: a slow answer is better than none.
+            // No thread can be started, so run the job on the calling thread.
             drop(queue);
             return job();
         }
@@ -215,7 +216,7 @@ impl Pool {
         while !queue.is_stopped {
             if let Some(job) = queue.jobs.pop_front() {
                 drop(queue);
-                // Where a panic does not abort, it ends its task alone, as on other threads.
+                // If panics unwind, a panic ends only its own task, as on other threads.
                 let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(job));
                 queue = self.queue();
                 continue;
@@ -233,7 +234,7 @@ impl Pool {
         self.changed.notify_all();
     }
 
-    /// Waits for the jobs that are running. Those in the queue never start.
+    /// Waits for the running jobs. Queued jobs are dropped.
     pub(super) fn stop(&self) {
         let mut queue = self.queue();
         queue.is_stopped = true;

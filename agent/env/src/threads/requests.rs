@@ -1,6 +1,6 @@
 //! The request threads or the stream threads, and the tasks that move between them.
 //!
-//! Each has a single-threaded runtime, so a request crosses no thread, unlike with tokio's work-stealing scheduler.
+//! Each thread has a single-threaded runtime, so a request stays on one thread, unlike with tokio's work-stealing scheduler.
 
 use std::cell::Cell;
 use std::num::NonZeroUsize;
@@ -17,16 +17,16 @@ use tokio_util::task::AbortOnDropHandle;
 use super::load::{BURST_PER_THREAD, Load, Loads, WINDOW};
 use super::{EventLoop, Pooled, ROLE, Role, RuntimeThread};
 
-/// Polls of connections between two readings of the clock.
+/// Number of connection polls between two clock reads.
 const POLLS_PER_MEASUREMENT: u8 = 8;
 
 thread_local! {
-    /// The start of this thread's window, and its times then.
+    /// The start of this thread's measurement window, and the thread's `Times` at that point.
     static WINDOW_START: Cell<Option<(Instant, Times)>> = const { Cell::new(None) };
     static POLLS: Cell<u8> = const { Cell::new(0) };
 }
 
-/// For how long a thread has been running, and waiting for a core.
+/// The time that a thread has spent running and waiting for a core.
 #[derive(Clone, Copy)]
 struct Times {
     running: Duration,
@@ -35,7 +35,7 @@ struct Times {
 
 impl Times {
     fn of_this_thread() -> Self {
-        // Not every kernel has this file. Threads are then taken to have a core.
+        // Not every kernel has this file. Without it, the waiting time is assumed to be zero.
         let statistics = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
         let waiting = statistics
             .split(' ')
@@ -49,12 +49,12 @@ impl Times {
 }
 
 pub(super) struct RequestThreads {
-    /// The role of the thread with an index.
+    /// Maps a thread index to its role.
     role: fn(usize) -> Role,
     main: Handle,
-    /// By index. `None` for a thread that could not be started.
+    /// The runtime of each thread, by index. `None` for a thread that could not be started.
     handles: Box<[OnceLock<Option<Handle>>]>,
-    /// `None` once they are stopped.
+    /// The started threads, or `None` after they have been stopped.
     started: Mutex<Option<Vec<RuntimeThread>>>,
     loads: Mutex<Loads>,
     in_use: AtomicUsize,
@@ -91,7 +91,7 @@ impl RequestThreads {
         self.handles.get(index)?.get_or_init(start).as_ref()
     }
 
-    /// The threads beside the main one; none while another one is being started.
+    /// Returns the started threads other than the main thread. Returns an empty list while a thread is being started.
     pub(super) fn started(&self) -> Vec<EventLoop> {
         let started = self.started.try_lock();
         let threads = started.iter().flat_map(|threads| threads.iter().flatten());
@@ -130,7 +130,7 @@ impl RequestThreads {
         }
     }
 
-    /// The runtime on which the task with this number belongs, unless that is the caller's.
+    /// Returns the runtime that the task with this number is assigned to, or `None` if that is the caller's runtime.
     fn elsewhere(&self, number: usize) -> Option<&Handle> {
         let index = number % self.in_use.load(Relaxed);
         let is_here = ROLE.get() == Some((self.role)(index));
@@ -166,7 +166,7 @@ impl RequestThreads {
         }
     }
 
-    /// Ends all threads but the first.
+    /// Stops all threads except the main thread.
     pub(super) fn stop(&self) {
         let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
         let threads = started.take();
@@ -175,7 +175,7 @@ impl RequestThreads {
     }
 }
 
-/// A task that continues on the thread that its number belongs to.
+/// A task that moves to the thread that its number maps to.
 struct Moving {
     threads: Arc<RequestThreads>,
     number: usize,
@@ -205,7 +205,8 @@ impl Future for Moving {
                 task: this.task.take(),
             });
         } else if has_grown {
-            // The tasks that move go first. Otherwise a new thread gets them one by one, and sleeps in between.
+            // Yield, so that the tasks that move run first. Otherwise a new thread would receive them one by one, and sleep in
+            // between.
             context.waker().wake_by_ref();
             return Poll::Pending;
         }

@@ -11,11 +11,11 @@ use tokio::sync::oneshot;
 
 use super::{MAIN_RUNTIME, ROLE, Role, ThreadId};
 
-/// Time after which an idle thread of a blocking pool ends.
+/// Time after which an idle thread of a blocking pool exits.
 const THREAD_IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
 
-/// Interval at which a blocking pool is given work, so that its last thread never ends.
-/// tokio panics when the pool has no thread and cannot start one.
+/// Interval at which a blocking pool is given work, so that its last thread never exits. tokio panics when the pool has no thread
+/// and cannot start one.
 const THREAD_USE_INTERVAL: Duration = Duration::from_secs(1500);
 
 /// Threads that must be available when a runtime is created: one for its blocking pool, and one for the log.
@@ -24,14 +24,15 @@ const THREADS_NEEDED: usize = 2;
 /// Creates a single-threaded runtime whose blocking pool always has a thread.
 ///
 /// # Errors
-/// If the process can have no more threads or descriptors.
+/// If the process has run out of threads or descriptors.
 pub fn main_runtime() -> io::Result<Runtime> {
     runtime_of("main")
 }
 
-/// The threads of its blocking pool are named after the thread that runs it.
+/// Creates a runtime whose blocking threads are named after `thread_name`.
 fn runtime_of(thread_name: &str) -> io::Result<Runtime> {
-    // When tokio cannot start a thread for blocking work, it queues the work if the pool has another one, and else panics.
+    // When tokio cannot start a thread for blocking work, it queues the work if the pool has another thread, and panics
+    // otherwise.
     check_threads()?;
     let runtime = Builder::new_current_thread()
         .enable_all()
@@ -65,7 +66,7 @@ fn check_threads() -> io::Result<()> {
 /// A runtime, and the thread that runs it.
 #[derive(Debug, Clone)]
 pub struct EventLoop {
-    /// What the thread is for. The names of the threads that work for it begin with this.
+    /// The purpose of the thread. Also the name prefix of its helper threads.
     pub name: &'static str,
     /// The thread.
     pub thread: ThreadId,
@@ -73,7 +74,7 @@ pub struct EventLoop {
     pub handle: Handle,
 }
 
-/// A thread with a runtime of its own. It ends on drop.
+/// A thread with its own runtime. The thread stops on drop.
 pub struct RuntimeThread {
     event_loop: EventLoop,
     stop: Option<oneshot::Sender<()>>,
@@ -84,7 +85,7 @@ impl RuntimeThread {
     /// Starts the thread for Raft and the server port, so that a high load of requests cannot delay heartbeats.
     ///
     /// # Errors
-    /// If the process can have no more threads or descriptors.
+    /// If the process has run out of threads or descriptors.
     pub fn for_raft() -> io::Result<Self> {
         Self::start(Role::Raft)
     }
@@ -93,7 +94,7 @@ impl RuntimeThread {
         Self::start_beside(role, None)
     }
 
-    /// A stream thread needs the `main` runtime.
+    /// Starts a thread with this role. Stream threads need the `main` runtime.
     pub(super) fn start_beside(role: Role, main: Option<Handle>) -> io::Result<Self> {
         let name = match role {
             Role::Raft => "raft",
@@ -101,9 +102,10 @@ impl RuntimeThread {
             Role::Requests(_) => "requests",
             Role::Streams(_) => "streams",
         };
+
         let (stop, stopped) = oneshot::channel();
         let (created, has_created) = mpsc::channel();
-        // The runtime is created here, because the caller may be a task, in which none can be dropped.
+        // The runtime is created on the new thread, because the caller may be an async task, where a runtime cannot be dropped.
         let run = move || {
             let runtime = match runtime_of(name) {
                 Ok(runtime) => runtime,
@@ -114,6 +116,7 @@ impl RuntimeThread {
                 thread: ThreadId::current(),
                 handle: runtime.handle().clone(),
             })));
+
             ROLE.set(Some(role));
             match role {
                 Role::Raft => raise_priority(),
@@ -123,13 +126,15 @@ impl RuntimeThread {
                 }
                 Role::Timers | Role::Requests(_) => {}
             }
-            // A closed channel also means to stop.
+
+            // A closed channel is also a stop signal.
             let _ = runtime.block_on(stopped);
             if let Role::Requests(_) | Role::Streams(_) = role {
                 // Tasks that have moved to other threads still use its timers, which panic after a shutdown.
                 std::mem::forget(runtime);
             }
         };
+
         let thread = std::thread::Builder::new().name(name.into()).spawn(run)?;
         Ok(Self {
             event_loop: has_created.recv().map_err(io::Error::other)??,
@@ -138,12 +143,12 @@ impl RuntimeThread {
         })
     }
 
-    /// Its runtime.
+    /// The handle of the thread's runtime.
     pub fn handle(&self) -> Handle {
         self.event_loop.handle.clone()
     }
 
-    /// Its runtime and thread.
+    /// The runtime together with the thread ID.
     pub fn event_loop(&self) -> EventLoop {
         self.event_loop.clone()
     }
@@ -170,12 +175,12 @@ fn raise_priority() {
     }
 }
 
-/// Added to the nice value of the pool and the stream threads. A third of the weight of others: enough to go on when the
-/// machine is busy.
+/// Added to the nice value of the pool and the stream threads. This gives them a third of the scheduling weight of other threads,
+/// which is enough to make progress on a busy machine.
 const NICE_INCREMENT: i32 = 5;
 
-/// Lowers the priority of the calling thread, which needs no permission. It is relative to the main thread's, because a
-/// thread inherits that of the one that has started it.
+/// Lowers the priority of the calling thread, which needs no privileges. The value is relative to the main thread, because a new
+/// thread inherits the priority of the thread that started it.
 pub(super) fn lower_priority() {
     if let Ok(main) = getpriority_process(Some(getpid())) {
         let _ = setpriority_process(None, main + NICE_INCREMENT);

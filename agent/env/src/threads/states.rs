@@ -1,4 +1,4 @@
-//! What the kernel says about the threads of this process (`man 5 proc_pid_stat`).
+//! Reads the state of this process's threads from the kernel (`man 5 proc_pid_stat`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,25 +17,25 @@ impl ThreadId {
     }
 }
 
-/// What a thread is doing.
+/// The scheduling state of a thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RunState {
-    /// It runs, or waits for a core.
+    /// Running, or waiting for a core.
     Runnable,
-    /// It waits for a timer, a socket or a lock.
+    /// Waiting for a timer, a socket or a lock.
     Sleeping,
-    /// It waits for a device, or is stopped by a signal or a debugger.
+    /// Waiting for a device, or stopped by a signal or a debugger.
     Blocked,
 }
 
-/// A thread at one moment.
+/// A snapshot of a thread's state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ThreadState {
-    /// Its name, cut to 15 bytes.
+    /// The thread name, truncated to 15 bytes.
     pub name: String,
-    /// What it is doing.
+    /// The scheduling state.
     pub state: RunState,
-    /// The CPU time that it has used.
+    /// The CPU time that the thread has used.
     pub cpu_time: Duration,
 }
 

@@ -127,7 +127,7 @@ fn a_connection_that_has_moved_no_longer_needs_its_first_thread() {
         let address = listener.local_addr().unwrap();
         let mut client = TcpStream::connect(address).await.unwrap();
         let (mut stream, _) = listener.accept().await.unwrap();
-        // The second connection is the one that belongs on the second thread.
+        // The second connection is assigned to the second thread.
         threads.spawn_connection(async {});
         threads.spawn_connection(async move {
             while stream.read_u8().await.is_ok() {
