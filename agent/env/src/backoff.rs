@@ -53,7 +53,7 @@ mod tests {
     use crate::SeededRandom;
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_start_again_after_a_success() {
+    fn delay_doubles_up_to_the_maximum_and_resets_after_a_success() {
         let random = SeededRandom::new(1);
         let ms = Duration::from_millis;
         let mut backoff = Backoff::new(ms(100), ms(500));

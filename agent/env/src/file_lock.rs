@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_ends_although_a_child_process_still_has_the_descriptor() {
+    fn lock_is_released_although_a_child_process_still_has_the_descriptor() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let lock = || FileLock::try_new(file.reopen().unwrap());
         let first = lock().unwrap();

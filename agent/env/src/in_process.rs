@@ -77,7 +77,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     #[tokio::test]
-    async fn connections_reach_the_listener_until_it_is_gone() {
+    async fn connections_reach_the_listener_until_it_is_dropped() {
         let (net, mut listener) = InProcess::new();
         let address = net.resolve("anything", 1).await.unwrap()[0];
         let mut client = net.connect(address).await.unwrap();

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_limit_of_either_version_of_cgroups_counts() {
+    fn uses_the_lowest_limit_of_cgroup_v1_or_v2() {
         let limit = |group: &str, file: &str, value: &str| {
             find(|path| {
                 let text = match path.to_str()? {

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn commands_cannot_speak_for_the_agent() {
+    async fn commands_do_not_inherit_the_notify_socket() {
         let mut command = Command::new("/bin/sh");
         command.arg("-c").arg("echo \"<$NOTIFY_SOCKET>\"");
         command.env(NOTIFY_SOCKET, "/run/notify");

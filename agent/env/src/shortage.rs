@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn shortages_are_found_through_wrappers_except_in_a_failed_sync() {
+    fn exhaustion_is_detected_through_wrappers_except_in_a_failed_sync() {
         for (errno, expected) in [
             (Errno::NOSPC, Some(Shortage::DiskSpace)),
             (Errno::DQUOT, Some(Shortage::DiskSpace)),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_keeps_its_shortage_on_the_wire() {
+    fn shortage_error_round_trips_through_its_wire_form() {
         for shortage in Shortage::ALL {
             let error = shortage.caused(&"cannot write x: no");
             assert_eq!(ShortageError::from_wire(&error.to_string()), error);

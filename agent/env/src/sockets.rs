@@ -137,7 +137,7 @@ mod tests {
     const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
     #[test]
-    fn only_ipv4_addresses_on_sockets_of_ipv6_are_mapped() {
+    fn only_ipv4_addresses_on_ipv6_sockets_are_mapped() {
         for (plain, in_kernel) in [
             ("10.0.0.1:8301", "[::ffff:10.0.0.1]:8301"),
             ("[fd00::1]:8301", "[fd00::1]:8301"),
@@ -174,14 +174,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn sockets_on_any_address_serve_ipv4() {
+    async fn wildcard_sockets_serve_ipv4() {
         assert_served_on_any_address(Ipv4Addr::LOCALHOST.into()).await;
     }
 
     /// Needs IPv6, which many containers lack.
     #[tokio::test]
     #[ignore = "make test-all"]
-    async fn sockets_on_any_address_serve_ipv6() {
+    async fn wildcard_sockets_serve_ipv6() {
         assert_served_on_any_address(Ipv6Addr::LOCALHOST.into()).await;
     }
 }

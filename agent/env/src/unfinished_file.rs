@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_writers_of_a_file_take_turns() {
+    fn concurrent_writers_of_a_file_are_serialized() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x.snap");
         fs::write(UnfinishedFile::name(&path), "left by a killed command").unwrap();

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_refusal_follows_the_request() {
+    async fn refusal_is_sent_after_the_request_arrives() {
         let (mut client, server) = tokio::io::duplex(1024);
         tokio::spawn(refuse(Box::new(server), HTTP_REFUSAL));
         let early = tokio::time::timeout(REQUEST_WAIT_MAX / 2, client.read_u8()).await;

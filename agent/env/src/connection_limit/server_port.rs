@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn servers_get_through_when_clients_have_taken_all_descriptors() {
+    async fn servers_are_admitted_when_clients_have_taken_all_descriptors() {
         let port = ServerPort::new(Descriptors::with_limit(256));
         let clients: Vec<_> = std::iter::from_fn(|| port.admit_calls(|| false)).collect();
         assert_eq!(clients.len(), 100);

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_shortage_is_remembered_of_all_errors() {
+    fn records_only_resource_exhaustion_errors() {
         let disk = MonitoredDisk::new(RealDisk);
         let fail = |kind: io::ErrorKind| {
             let call = || Err::<(), _>(kind.into());

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_follow_the_load_up_to_the_limit_and_back() {
+    fn thread_count_grows_with_the_load_up_to_the_limit_and_shrinks_again() {
         let mut machine = Machine::new(12, 16.0, 64);
         for (cores, threads) in [
             (0.85, 1),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_starts_threads_at_once_and_they_go_when_it_is_over() {
+    fn burst_adds_threads_immediately_and_they_are_released_afterwards() {
         let mut machine = Machine::new(4, 4.0, 64);
         let threads =
             [1000, 2500, 1500, 10_000].map(|n| machine.loads.record_burst(n, machine.now));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lack_of_cores_denies_threads_to_a_burst_only_while_the_load_lasts() {
+    fn lack_of_cores_blocks_growth_for_a_burst_only_while_the_load_lasts() {
         let mut machine = Machine::new(2, 1.0, 64);
         assert_eq!(machine.run(2.0).last(), Some(&1));
         assert_eq!(machine.loads.record_burst(10_000, machine.now), 1);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_pause_keeps_the_threads() {
+    fn short_idle_period_keeps_the_threads() {
         let mut machine = Machine::new(2, 2.0, 64);
         machine.run(2.0);
         let idle = machine.run(0.0);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_free_core_a_second_thread_is_only_tried_now_and_then() {
+    fn second_thread_is_only_tried_occasionally_without_a_free_core() {
         let mut machine = Machine::new(2, 1.0, 64);
         let with_two = machine
             .run(2.0)

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_name_state_and_cpu_time() {
+    fn parses_name_state_and_cpu_time() {
         let line = "42 (a) (b) D 1 42 42 0 -1 4194368 7 0 0 0 150 50 9 9 10 -10 7 0";
         let thread = ThreadState {
             name: "a) (b".to_owned(),

@@ -20,7 +20,7 @@ fn is_on_pool() -> bool {
 }
 
 #[test]
-fn a_task_runs_on_the_pool_until_it_waits_and_its_thread_goes_on_meanwhile() {
+fn task_runs_on_the_pool_until_it_waits_without_blocking_its_thread() {
     with_threads(1, async |threads| {
         let (release, released) = mpsc::channel();
         let (started, has_started) = oneshot::channel();
@@ -64,7 +64,7 @@ fn a_task_that_never_waits_lets_others_use_the_pool() {
 }
 
 #[tokio::test]
-async fn without_threads_everything_runs_at_once_where_it_is() {
+async fn without_threads_tasks_run_on_the_callers_runtime() {
     let threads = Threads::default();
     assert_eq!(threads.spread(move_to_pool()).now_or_never(), Some(()));
     let on_timers = threads.spawn_timer(async { is_timers_thread() });
@@ -105,7 +105,7 @@ fn requests_run_while_a_stream_blocks_its_thread_and_both_use_the_same_pool() {
 }
 
 #[test]
-fn what_a_stream_starts_for_all_requests_runs_on_the_main_thread() {
+fn tasks_that_a_stream_starts_for_all_requests_run_on_the_main_thread() {
     with_threads(1, async |threads| {
         let (done, is_done) = oneshot::channel();
         threads.spawn_streams(async move {
@@ -152,7 +152,7 @@ fn a_connection_that_has_moved_no_longer_needs_its_first_thread() {
 }
 
 #[test]
-fn a_burst_that_the_main_thread_wakes_gets_another_thread() {
+fn burst_woken_by_the_main_thread_starts_another_thread() {
     with_threads(2, async |threads| {
         let (report, mut roles) = tokio::sync::mpsc::unbounded_channel();
         for report in [report.clone(), report] {
