@@ -120,13 +120,13 @@ mod tests {
     #[test]
     fn limits_apply_per_client_and_in_total_and_closed_connections_free_their_slots() {
         let limit = ConnectionLimit::new(3);
-        let [one, two] = [1, 2].map(|last| IpAddr::from([127, 0, 0, last]));
-        let first = limit.take(one, 2).expect("the first");
-        let _second = limit.take(one, 2).expect("the second");
-        assert!(limit.take(one, 2).is_none(), "over the client's limit");
-        let _other = limit.take(two, 2).expect("another client");
-        assert!(limit.take(two, 0).is_none(), "over the total limit");
+        let [client_a, client_b] = [1, 2].map(|last| IpAddr::from([127, 0, 0, last]));
+        let first = limit.take(client_a, 2).expect("the first");
+        let _second = limit.take(client_a, 2).expect("the second");
+        assert!(limit.take(client_a, 2).is_none(), "over the client's limit");
+        let _other = limit.take(client_b, 2).expect("another client");
+        assert!(limit.take(client_b, 0).is_none(), "over the total limit");
         drop(first);
-        assert!(limit.take(two, 0).is_some(), "a slot is free again");
+        assert!(limit.take(client_b, 0).is_some(), "a slot is free again");
     }
 }

@@ -95,15 +95,17 @@ pub trait File: Send + Sync {
 pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
     let ancestors = || {
-        path.ancestors().map(|one| {
-            if one.as_os_str().is_empty() {
+        path.ancestors().map(|ancestor| {
+            if ancestor.as_os_str().is_empty() {
                 Path::new(".")
             } else {
-                one
+                ancestor
             }
         })
     };
-    let missing = ancestors().take_while(|one| !disk.exists(one)).count();
+    let missing = ancestors()
+        .take_while(|ancestor| !disk.exists(ancestor))
+        .count();
     disk.create_dir_all(path)?;
     for (level, parent) in ancestors().skip(1).enumerate() {
         match disk.sync_dir(parent) {

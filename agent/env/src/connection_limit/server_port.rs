@@ -96,7 +96,13 @@ impl ServerPort {
         let count = self.calls.clone().try_acquire_owned().ok();
         let descriptor = self.descriptors.take(DescriptorUse::AgentCalls);
         let lacks_descriptor = descriptor.is_none();
-        let descriptor = descriptor.filter(|_| count.is_some()).or_else(|| {
+        let descriptor = if count.is_some() {
+            descriptor
+        } else {
+            drop(descriptor);
+            None
+        };
+        let descriptor = descriptor.or_else(|| {
             let take = || self.descriptors.take(DescriptorUse::ServerCalls);
             is_server().then(take).flatten()
         });

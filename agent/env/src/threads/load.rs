@@ -73,7 +73,9 @@ impl Loads {
         // still busy.
         let Load { running, waiting } = self.total(now);
         if wanted > self.in_use && (now >= self.may_grow_at || running + waiting < IDLE) {
-            (self.in_use, self.needed_at, self.uncrowded_at) = (wanted, now, now);
+            self.in_use = wanted;
+            self.needed_at = now;
+            self.uncrowded_at = now;
         } else if wanted == self.in_use {
             self.needed_at = now;
         }
@@ -111,7 +113,9 @@ impl Loads {
         };
 
         if next != self.in_use {
-            (self.in_use, self.needed_at, self.uncrowded_at) = (next, now, now);
+            self.in_use = next;
+            self.needed_at = now;
+            self.uncrowded_at = now;
         }
         next
     }
