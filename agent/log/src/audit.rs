@@ -1,7 +1,7 @@
-//! Writes the records of the audit log. `agent-http` makes them.
+//! Writes the audit log records that `agent-http` creates.
 //!
-//! Each sink has a queue and a thread, which alone touches the file. A disk that is full or stalled loses records, which are
-//! counted, and delays no request.
+//! Each sink has a queue and a thread, and only that thread accesses the file. If the disk is full or stalled, records are
+//! dropped and counted, and requests are not delayed.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -20,13 +20,13 @@ use agent_config::AuditSink;
 use agent_env::Clock;
 use agent_metrics::{Counter, Metrics};
 
-/// Most bytes that wait for one sink: about 15,000 records.
+/// Maximum number of bytes queued for one sink: about 15,000 records.
 const QUEUED_BYTES_MAX: usize = 8 << 20;
 
 /// Time between two checks whether another program has moved or deleted the file, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1000;
 
-/// Least time between two errors in the agent's log about one sink, in milliseconds.
+/// Minimum interval between two errors about one sink in the agent's log, in milliseconds.
 const ERROR_INTERVAL_MS: u64 = 60_000;
 
 /// The audit log of an agent.
@@ -36,14 +36,14 @@ pub struct AuditLog {
 
 enum Message {
     Record(Arc<str>),
-    /// Is answered when all records before it are written or lost.
+    /// Acknowledged when all earlier records have been written or lost.
     Flush(oneshot::Sender<()>),
 }
 
-/// What a sink's thread shares with requests.
+/// State shared between a sink's thread and the request handlers.
 struct Backlog {
     queued_bytes: AtomicUsize,
-    /// Lost records that the file does not mention yet.
+    /// Number of lost records that have not been reported in the file yet.
     unreported: AtomicU64,
     lost: Counter,
 }
@@ -56,7 +56,7 @@ impl Backlog {
 }
 
 impl AuditLog {
-    /// Starts the thread of each sink. A sink that gets none loses all records.
+    /// Starts a thread for each sink. A sink whose thread cannot be started loses all records.
     pub fn start(sinks: &[AuditSink], clock: &Arc<dyn Clock>, metrics: &Metrics) -> Self {
         let start = |sink: &AuditSink| {
             let (queue, messages) = mpsc::channel();
@@ -83,7 +83,7 @@ impl AuditLog {
         Self { sinks }
     }
 
-    /// Queues a record for every sink. Never waits.
+    /// Queues a record for every sink. Never blocks.
     pub fn record(&self, unix_ms: u64, payload: &Value) {
         let line: Arc<str> = line(unix_ms, payload).into();
         for (queue, backlog) in &self.sinks {
@@ -99,7 +99,7 @@ impl AuditLog {
         }
     }
 
-    /// Waits until the queued records are written, at most for `limit`.
+    /// Waits up to `limit` until the queued records are written.
     pub async fn flush(&self, limit: Duration) {
         let flushed = self.sinks.iter().filter_map(|(queue, _)| {
             let (done, flushed) = oneshot::channel();
@@ -139,13 +139,13 @@ struct Writer {
 
 enum Output {
     File(LogFile),
-    /// A device, a pipe or the standard output, which are not rotated.
+    /// A device, a pipe or standard output. These are not rotated.
     Stream(fs::File),
 }
 
 impl Writer {
     fn run(mut self, messages: &mpsc::Receiver<Message>) {
-        // Before the first request, so that a wrong path is reported at the start.
+        // Open the file before the first request, so that a wrong path is reported at startup.
         match open(&self.sink, self.clock.unix_ms()) {
             Ok(output) => self.output = Some(output),
             Err(error) => self.report("Cannot open the audit log, will retry", &error),
@@ -162,7 +162,7 @@ impl Writer {
                         .fetch_sub(line.len(), Ordering::Relaxed);
                 }
                 Message::Flush(done) => {
-                    // The agent is stopping, and has logged why records are lost.
+                    // Ignore the error: the agent is stopping, and has already logged why records are lost.
                     let _ = self.write_gap();
                     let _ = done.send(());
                 }
@@ -223,13 +223,13 @@ impl Writer {
 
 fn open(sink: &AuditSink, now_ms: u64) -> io::Result<Output> {
     let path = &sink.path;
-    // Under systemd it is a socket, which cannot be opened by its name.
+    // Under systemd, standard output is a socket, which cannot be opened by path.
     if path == Path::new("/dev/stdout") {
         return Ok(Output::Stream(
             io::stdout().as_fd().try_clone_to_owned()?.into(),
         ));
     }
-    // A link is not rotated either: /dev/stderr may lead to a file.
+    // Symbolic links are not rotated either, because /dev/stderr may point to a file.
     if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
         return fs::File::options()
             .create(true)

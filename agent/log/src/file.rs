@@ -1,4 +1,4 @@
-//! The log file, with Consul's rotation: by size and age, and with the time in the names of old files.
+//! The log file, rotated as in Consul: by size and age, with a timestamp in the names of rotated files.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -10,16 +10,18 @@ use std::time::UNIX_EPOCH;
 use super::Error;
 use agent_config::LogRotation;
 
-/// Name of the file if only its folder is configured.
+/// The file name if only a directory is configured.
 const NAME: &str = "consul.log";
 
-/// The same name in version 0.1.0. A file with this name is continued, so that whoever reads it need not change.
+/// The default file name in version 0.1.0. An existing file with this name stays in use, so that its readers need no
+/// reconfiguration.
 const OLD_NAME: &str = "agent.log";
 
 /// Pause after a failed rotation, in milliseconds. The old file stays in use.
 const RETRY_MS: i64 = 60_000;
 
-/// Digits of the time in the name of an old file. Names with a date or a counter belong to somebody else.
+/// Number of digits of the timestamp in the name of a rotated file. Files with a date or a counter in their name belong to other
+/// programs.
 const TIME_DIGITS: usize = 19;
 
 /// The open log file.
@@ -34,12 +36,12 @@ pub(super) struct LogFile {
     created_ms: i64,
     /// No rotation before this time.
     next_rotation_ms: i64,
-    /// Time in the name of the newest old file.
+    /// Timestamp in the name of the most recently rotated file.
     last_name_ns: i128,
 }
 
 impl LogFile {
-    /// Opens the file or creates it, and removes old files that are no longer kept. A path that ends in `/` is a folder.
+    /// Opens or creates the file, and removes rotated files beyond the retention limit. A path that ends in `/` is a directory.
     pub(super) fn open(path: &Path, rotation: LogRotation, now_ms: i64) -> Result<Self, Error> {
         let path = match path.as_os_str().as_bytes().ends_with(b"/") {
             false => path.to_owned(),
@@ -50,7 +52,8 @@ impl LogFile {
         opened.map_err(|source| Error::OpenFile { path, source })
     }
 
-    /// As [`LogFile::open`], for the path of a file. `mode` sets its permissions, and those of its successors.
+    /// Like [`LogFile::open`], but `path` always names a file. `mode` sets the permissions of this file and of those created by
+    /// rotation.
     pub(super) fn open_file(
         path: PathBuf,
         rotation: LogRotation,
@@ -68,7 +71,7 @@ impl LogFile {
             next_rotation_ms: i64::MIN,
             last_name_ns: 0,
         };
-        // A file that cannot be removed now is tried again at the next rotation, which reports it.
+        // A failed removal is retried at the next rotation, which reports the error.
         let _ = log.remove_old();
         Ok(log)
     }
@@ -79,11 +82,10 @@ impl LogFile {
         Ok(())
     }
 
-    /// Appends a line. Rotates the file first, if it is time.
+    /// Appends a line. Rotates the file first if a rotation is due.
     ///
     /// # Errors
-    /// Why the file could not be rotated; at most one error a minute. The line is written in any case, as far as the disk
-    /// allows it.
+    /// If the file could not be rotated, at most once per minute. The line is still written if the disk allows it.
     pub(super) fn write(&mut self, line: &str, now_ms: i64) -> io::Result<()> {
         let rotated = self.rotate_if_due(now_ms);
         // A full disk must not stop the node.
@@ -91,7 +93,7 @@ impl LogFile {
         rotated
     }
 
-    /// Rotates the file if it is time. Returns at most one error a minute.
+    /// Rotates the file if a rotation is due. Returns at most one error per minute.
     pub(super) fn rotate_if_due(&mut self, now_ms: i64) -> io::Result<()> {
         if self.is_due(now_ms) {
             self.rotate(now_ms)
@@ -100,7 +102,7 @@ impl LogFile {
         }
     }
 
-    /// Appends a whole line, or nothing: the next line would be joined to a part.
+    /// Appends a whole line or nothing. A partial line would be merged with the next line.
     pub(super) fn append(&mut self, line: &str) -> io::Result<()> {
         let mut written = 0;
         while written < line.len() {
@@ -124,7 +126,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Whether the path no longer leads to the open file.
+    /// Whether the path no longer refers to the open file.
     pub(super) fn is_moved(&self) -> bool {
         is_moved(&self.path, &self.file)
     }
@@ -143,12 +145,12 @@ impl LogFile {
 
     fn rotate(&mut self, now_ms: i64) -> io::Result<()> {
         self.next_rotation_ms = now_ms + RETRY_MS;
-        // Devices and pipes must not be renamed, nor /dev/stdout, which may lead to a file.
+        // Devices and pipes must not be renamed. Neither must /dev/stdout, which may point to a regular file.
         if !self.file.metadata()?.is_file() || self.path.parent() == Some(Path::new("/dev")) {
             return Ok(());
         }
         let (prefix, suffix) = self.old_names();
-        // Two files can be full within a millisecond.
+        // Two rotations can happen within one millisecond.
         self.last_name_ns = (i128::from(now_ms) * 1_000_000).max(self.last_name_ns + 1);
         let old = format!("{prefix}{:0TIME_DIGITS$}{suffix}", self.last_name_ns);
         match fs::rename(&self.path, self.path.with_file_name(old)) {
@@ -162,7 +164,8 @@ impl LogFile {
         self.remove_old()
     }
 
-    /// What stands before and after the time in the names of old files: `consul-1735689600000000000.log`.
+    /// Returns the prefix and suffix around the timestamp in the names of rotated files, such as
+    /// `consul-1735689600000000000.log`.
     fn old_names(&self) -> (String, String) {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         match name.rfind('.') {
@@ -176,6 +179,7 @@ impl LogFile {
             0 => return Ok(()),
             max_files => usize::try_from(max_files).unwrap_or(0),
         };
+
         let (prefix, suffix) = self.old_names();
         let folder = match self.path.parent() {
             Some(folder) if !folder.as_os_str().is_empty() => folder,
@@ -188,6 +192,7 @@ impl LogFile {
                 time.len() == TIME_DIGITS && time.bytes().all(|b| b.is_ascii_digit())
             })
         };
+
         let mut old = Vec::new();
         for entry in fs::read_dir(folder)? {
             let name = entry?.file_name();
@@ -195,7 +200,8 @@ impl LogFile {
                 old.push(name);
             }
         }
-        // All times have the same number of digits.
+
+        // All timestamps have the same number of digits, so sorting by name sorts by time.
         old.sort();
         old.truncate(old.len().saturating_sub(kept));
         old.iter()
@@ -203,7 +209,7 @@ impl LogFile {
     }
 }
 
-/// Whether `path` no longer leads to `file`.
+/// Whether `path` no longer refers to `file`.
 pub(super) fn is_moved(path: &Path, file: &File) -> bool {
     let id = |found: io::Result<fs::Metadata>| found.ok().map(|file| (file.dev(), file.ino()));
     id(fs::metadata(path)) != id(file.metadata())
@@ -218,11 +224,11 @@ fn open(path: &Path, mode: Option<u32>, now_ms: i64) -> io::Result<(File, u64, i
         .mode(mode.unwrap_or(0o666))
         .open(path)?;
     if let Some(mode) = mode {
-        // Despite the umask. It fails for a file of another user, who then decides.
+        // Override the umask. This fails for a file of another user, whose permissions then stay.
         let _ = file.set_permissions(fs::Permissions::from_mode(mode));
     }
     let metadata = file.metadata()?;
-    // Not every file system knows when a file was created.
+    // Not every file system records the creation time.
     let created = metadata.created().ok();
     let created = created.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let created_ms = created.and_then(|time| i64::try_from(time.as_millis()).ok());
@@ -250,7 +256,7 @@ mod tests {
         i64::try_from(now.as_millis()).unwrap()
     }
 
-    /// The contents of the files in the order of their names, which ends with the current one.
+    /// Returns the contents of the files, sorted by file name. The current file comes last.
     fn contents(folder: &Path) -> Vec<String> {
         let entries = fs::read_dir(folder).unwrap();
         let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();

@@ -1,7 +1,7 @@
 //! The agent's log: Consul's line format, levels that change at run time, and the output of `monitor`.
 //!
-//! Every event names its module as the tracing target: `tracing::info!(target: "raft", ...)`. `line.rs` lists
-//! the modules, and filters all other events as those of libraries.
+//! Every event names its module as the tracing target: `tracing::info!(target: "raft", ...)`. `line.rs` lists the modules, and
+//! treats events with any other target as library events.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -29,10 +29,10 @@ use file::LogFile;
 use line::Line;
 use queue::Queue;
 
-/// Most lines that wait for one slow `monitor`. More are dropped and counted. Consul keeps as many.
+/// Maximum number of lines queued for one slow `monitor`, as in Consul. Further lines are dropped and counted.
 const MONITOR_QUEUE_LINES: usize = 512;
 
-/// Longest wait for an output to write the lines that are queued.
+/// Maximum time to wait for an output to write its queued lines.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Writes a line to standard output, or queues it.
@@ -53,12 +53,12 @@ struct Inner {
     console: Console,
     console_queue: Option<Queue>,
     file: Option<(Arc<Mutex<LogFile>>, Queue)>,
-    /// With the number of the facility.
+    /// The syslog facility number and the queue.
     syslog: Option<(u8, Queue)>,
     monitors: Mutex<Vec<Sink>>,
 }
 
-/// The log's side of a [`Monitor`].
+/// The sending side of a [`Monitor`].
 struct Sink {
     level: Level,
     json: bool,
@@ -97,7 +97,7 @@ impl Log {
         let log = Log::new(settings, console, Some(queue))?;
         let subscriber = tracing_subscriber::registry().with(log.layer());
         tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::SetUpTwice)?;
-        // A panic aborts the process, and the lines before it may explain it.
+        // A panic aborts the process, so flush the preceding lines, which may explain the panic.
         let flushed = log.clone();
         let print_panic = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
@@ -107,7 +107,7 @@ impl Log {
         Ok(log)
     }
 
-    /// A log that receives no events, for simulations with many nodes in one process.
+    /// Creates a log that receives no events, for simulations with many nodes in one process.
     pub fn detached() -> Log {
         Log {
             inner: Arc::new(Inner {
@@ -157,8 +157,8 @@ impl Log {
         use tracing::Dispatch;
         use tracing::subscriber::NoSubscriber;
 
-        // While only one subscriber exists, tracing takes it for the one of all threads, and any thread without one would
-        // silence the others.
+        // While only one subscriber exists, tracing assumes that it applies to all threads. A thread without a subscriber would
+        // then disable logging for the other threads.
         static OTHERS: std::sync::LazyLock<[Dispatch; 2]> =
             std::sync::LazyLock::new(|| [(); 2].map(|()| Dispatch::new(NoSubscriber::new())));
         std::sync::LazyLock::force(&OTHERS);
@@ -172,7 +172,7 @@ impl Log {
         self.inner.refresh();
     }
 
-    /// Waits until the lines so far are written, but not for an output that is stalled.
+    /// Waits until the queued lines are written. Gives up on a stalled output after a timeout.
     pub fn flush(&self) {
         let file = self.inner.file.iter().map(|(_, queue)| queue);
         let syslog = self.inner.syslog.iter().map(|(_, queue)| queue);
@@ -181,7 +181,7 @@ impl Log {
         }
     }
 
-    /// Opens the log file again, after logrotate has moved it. Waits for the disk.
+    /// Reopens the log file after logrotate has moved it. Blocks on disk I/O.
     ///
     /// # Errors
     /// [`Error::OpenFile`]; the old file stays in use.
@@ -193,7 +193,7 @@ impl Log {
         lock(file).reopen(now_ms())
     }
 
-    /// Follows the log from now on, with its own level.
+    /// Subscribes to future log lines, with a level that is independent of the other outputs.
     pub fn monitor(&self, level: Level, json: bool) -> Monitor {
         let (sender, lines) = mpsc::channel(MONITOR_QUEUE_LINES);
         let dropped = Arc::new(AtomicU64::new(0));
@@ -224,7 +224,7 @@ pub struct Monitor {
 impl Monitor {
     /// Returns the next line, including its line end. Cancel safe.
     ///
-    /// If lines were dropped because this was called too rarely, a line with their number takes their place.
+    /// If lines were dropped because the caller read too slowly, returns a warning with the number of dropped lines.
     pub async fn next(&mut self) -> Option<Arc<str>> {
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
@@ -244,9 +244,9 @@ impl Drop for Monitor {
 }
 
 impl Inner {
-    /// Updates the level that any output shows, and the interest that tracing caches for each callsite.
+    /// Updates the most verbose level of all outputs, and the interest that tracing caches for each callsite.
     fn refresh(&self) {
-        // Of two at a time, the one that began first could end last, with what is no longer true.
+        // Serialize refreshes. Otherwise the call that started first could finish last and store a stale level.
         static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
         let _turn = lock(&ONE_AT_A_TIME);
         let monitors = lock(&self.monitors)
@@ -295,8 +295,8 @@ struct LineLayer(Arc<Inner>);
 
 impl<S: Subscriber> Layer<S> for LineLayer {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        // Spans are never printed. Refusing them avoids the cost of openraft's many spans. What remains are events, and
-        // calls of `enabled!`.
+        // Spans are never printed. Disabling them avoids the cost of openraft's many spans. The remaining callsites are events
+        // and calls of `enabled!`.
         if !metadata.is_span() && self.0.wants(metadata) {
             Interest::always()
         } else {
@@ -347,7 +347,7 @@ fn start_file(
     Ok((file, start_queue(write, json)?))
 }
 
-/// Starts the thread that writes to syslog. The first of consecutive errors goes to `console`.
+/// Starts the thread that writes to syslog. Only the first of consecutive errors is reported to `console`.
 fn start_syslog(facility: u8, console: Console, json: bool) -> Result<(u8, Queue), Error> {
     let mut is_failing = false;
     let write = move |message: &str| {
@@ -362,7 +362,7 @@ fn start_syslog(facility: u8, console: Console, json: bool) -> Result<(u8, Queue
     Ok((facility, start_queue(write, json)?))
 }
 
-/// A line about the log itself, with one field.
+/// Formats a warning about the log itself, with one field.
 fn warning(message: &str, key: &'static str, value: serde_json::Value, json: bool) -> String {
     let line = Line {
         unix_ms: now_ms(),

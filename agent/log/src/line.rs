@@ -1,7 +1,7 @@
-//! Format of a log line. Pure.
+//! Formats log lines. Does no I/O.
 //!
-//! Text: `2026-11-23T10:40:31.911Z [INFO] consul: message: key=value key="two words"`. With `log_json` an object of
-//! `@timestamp`, `@level`, `@module`, `@message` and the keys.
+//! Text: `2026-11-23T10:40:31.911Z [INFO] consul: message: key=value key="two words"`. With `log_json`, a line is an object with
+//! `@timestamp`, `@level`, `@module`, `@message` and the event's fields.
 
 use std::fmt::{self, Write as _};
 
@@ -26,8 +26,9 @@ pub struct Line<'a> {
 
 /// Module and level under which an event is shown.
 ///
-/// The agent's own events are shown as they are. openraft's warnings are shown as DEBUG: it warns of every unreachable
-/// peer at every heartbeat, which `consul` and `raft` log once. Of other libraries, only warnings and errors are shown.
+/// The agent's own events are shown unchanged. openraft's warnings are shown as DEBUG, because openraft warns about every
+/// unreachable peer at every heartbeat, whereas the `consul` and `raft` modules log that once. For other libraries, only warnings
+/// and errors are shown.
 pub(super) fn shown_as(target: &str, level: Level) -> (&str, Level) {
     let module = target.split("::").next().unwrap_or(target);
     match module {

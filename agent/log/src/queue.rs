@@ -1,14 +1,14 @@
-//! Hands lines to a thread that writes them, so that a stalled disk or a full pipe holds up nobody who logs.
+//! Passes lines to a writer thread, so that a stalled disk or a full pipe does not block the code that logs.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// Most bytes that wait for one output: about 30,000 lines. More lines are dropped and counted.
+/// Maximum number of bytes queued for one output: about 30,000 lines. Further lines are dropped and counted.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The lines on their way to one output. Its thread ends when all clones are dropped.
+/// The queue of lines for one output. The writer thread exits when all clones are dropped.
 #[derive(Clone)]
 pub(super) struct Queue {
     messages: mpsc::Sender<Message>,
@@ -17,7 +17,7 @@ pub(super) struct Queue {
 
 enum Message {
     Line(Arc<str>),
-    /// Dropped when the lines before it are written.
+    /// The sender is dropped when all earlier lines have been written.
     Flush(mpsc::Sender<()>),
 }
 
@@ -28,7 +28,7 @@ struct Counts {
 }
 
 impl Queue {
-    /// Starts the thread that calls `write`. `report` returns the line that stands for a number of dropped ones.
+    /// Starts the thread that calls `write`. `report` formats the line that reports the number of dropped lines.
     pub(super) fn start(
         mut write: impl FnMut(&str) + Send + 'static,
         report: impl Fn(u64) -> String + Send + 'static,
@@ -45,7 +45,7 @@ impl Queue {
                     }
                     Message::Flush(done) => drop(done),
                 }
-                // After the backlog, where the lines are missing.
+                // Report dropped lines once the backlog is written, so that the report appears at the position of the gap.
                 if shared.bytes.load(Relaxed) == 0 && shared.dropped.load(Relaxed) > 0 {
                     write(&report(shared.dropped.swap(0, Relaxed)));
                 }
@@ -56,7 +56,7 @@ impl Queue {
         Ok(Self { messages, counts })
     }
 
-    /// Queues a line. Never waits.
+    /// Queues a line. Never blocks.
     pub(super) fn push(&self, line: Arc<str>) {
         if self.counts.bytes.load(Relaxed) >= BYTES_MAX {
             self.counts.dropped.fetch_add(1, Relaxed);
@@ -66,7 +66,7 @@ impl Queue {
         let _ = self.messages.send(Message::Line(line));
     }
 
-    /// Waits until the queued lines are written, at most for `limit`.
+    /// Waits up to `limit` until the queued lines are written.
     pub(super) fn flush(&self, limit: Duration) {
         let (done, is_done) = mpsc::channel();
         let _ = self.messages.send(Message::Flush(done));

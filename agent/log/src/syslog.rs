@@ -9,7 +9,7 @@ use tracing::Level;
 /// The socket of the daemon, or of the journal.
 pub(super) const SOCKET: &str = "/dev/log";
 
-/// A line with its priority and tag. The tag and the severities are Consul's, so that filters go on working.
+/// Prefixes a line with its priority and tag. The tag and the severities match Consul's, so that existing filters keep working.
 pub(super) fn message(facility: u8, level: Level, line: &str) -> String {
     let severity = match level {
         Level::ERROR => 3,

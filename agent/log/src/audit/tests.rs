@@ -121,7 +121,7 @@ async fn stalled_file_blocks_nobody_and_every_record_is_written_or_counted() {
     const RECORDS: u64 = 100;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("pipe");
-    // Opening it blocks until there is a reader.
+    // Opening the FIFO blocks until there is a reader.
     mkfifoat(CWD, &path, Mode::RWXU).unwrap();
     let (log, metrics) = start(&path, 0);
     let large = json!("x".repeat(QUEUED_BYTES_MAX / 64));
