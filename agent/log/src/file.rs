@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn folder_gets_consuls_name_unless_an_older_file_is_there() {
+    fn directory_path_uses_consuls_file_name_unless_the_old_name_exists() {
         let dir = tempfile::tempdir().unwrap();
         let mut folder = dir.path().as_os_str().to_owned();
         folder.push("/");
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn numbered_files_of_others_are_neither_deleted_nor_counted() {
+    fn numbered_files_of_other_programs_are_neither_deleted_nor_counted() {
         let dir = tempfile::tempdir().unwrap();
         for name in ["a-1.log", "a-20250101.log"] {
             fs::write(dir.path().join(name), "other").unwrap();

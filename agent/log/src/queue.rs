@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stalled_output_holds_up_nobody_and_dropped_lines_are_counted() {
+    fn stalled_output_does_not_block_and_dropped_lines_are_counted() {
         // Each write waits until the test receives it.
         let (output, written) = mpsc::sync_channel(0);
         let write = move |line: &str| output.send(line.chars().take(9).collect()).unwrap();

@@ -110,7 +110,7 @@ fn printed(text: &Mutex<String>) -> Vec<String> {
 }
 
 #[test]
-fn levels_change_while_running_and_monitors_have_their_own() {
+fn level_changes_at_run_time_and_monitors_have_their_own_level() {
     let (log, text) = captured(Level::INFO);
     let _guard = log.follow_thread();
     let log_events = || {
@@ -150,7 +150,7 @@ fn levels_change_while_running_and_monitors_have_their_own() {
 }
 
 #[test]
-fn enabled_includes_the_levels_of_monitors() {
+fn enabled_macro_considers_the_levels_of_monitors() {
     let (log, _) = captured(Level::INFO);
     let _guard = log.follow_thread();
     let debug_enabled = || tracing::enabled!(target: "http", Level::DEBUG);

@@ -58,7 +58,7 @@ fn payloads(path: &Path) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn files_are_rotated_and_have_the_mode_whatever_the_umask() {
+async fn files_are_rotated_and_get_the_configured_mode_regardless_of_umask() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("new/audit.json");
     let (log, _) = start(&path, 1);
@@ -117,7 +117,7 @@ async fn records_without_a_file_are_counted_and_the_gap_is_recorded() {
 }
 
 #[tokio::test]
-async fn stalled_file_blocks_nobody_and_every_record_is_written_or_counted() {
+async fn stalled_file_does_not_block_and_every_record_is_written_or_counted() {
     const RECORDS: u64 = 100;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("pipe");
