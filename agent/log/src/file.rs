@@ -43,10 +43,12 @@ pub(super) struct LogFile {
 impl LogFile {
     /// Opens or creates the file, and removes rotated files beyond the retention limit. A path that ends in `/` is a directory.
     pub(super) fn open(path: &Path, rotation: LogRotation, now_ms: i64) -> Result<Self, Error> {
-        let path = match path.as_os_str().as_bytes().ends_with(b"/") {
-            false => path.to_owned(),
-            true if path.join(OLD_NAME).exists() => path.join(OLD_NAME),
-            true => path.join(NAME),
+        let path = if !path.as_os_str().as_bytes().ends_with(b"/") {
+            path.to_owned()
+        } else if path.join(OLD_NAME).exists() {
+            path.join(OLD_NAME)
+        } else {
+            path.join(NAME)
         };
         let opened = Self::open_file(path.clone(), rotation, None, now_ms);
         opened.map_err(|source| Error::OpenFile { path, source })
