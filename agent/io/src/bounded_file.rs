@@ -1,10 +1,10 @@
-//! Reads whole files, up to a limit. A wrong path or a damaged file must not use up the memory.
+//! Reads whole files, up to a size limit, so that a wrong path or a corrupt file cannot exhaust the memory.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Limit for all files but snapshots and data for the KV store. The largest is the member list of a huge gossip pool.
+/// Size limit for all files except snapshots and KV data. The largest such file is the member list of a very large gossip pool.
 pub const SIZE_MAX_BYTES: u64 = 64 << 20;
 
 /// Reads a file of up to [`SIZE_MAX_BYTES`].
@@ -15,10 +15,10 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     read_up_to(path, SIZE_MAX_BYTES)
 }
 
-/// As [`read`], for UTF-8 that a program has written.
+/// Like [`read`], for machine-written UTF-8 text.
 ///
 /// # Errors
-/// Also if it is not UTF-8.
+/// As [`read`], and also if the content is not UTF-8.
 pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
     io::read_to_string(read(path)?.as_slice())
 }
@@ -26,7 +26,7 @@ pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
 /// Reads a file of up to `max_bytes`.
 ///
 /// # Errors
-/// [`io::ErrorKind::FileTooLarge`] for a larger one.
+/// [`io::ErrorKind::FileTooLarge`] if the file is larger.
 pub fn read_up_to(path: impl AsRef<Path>, max_bytes: u64) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let mut bytes = Vec::new();
@@ -38,7 +38,7 @@ pub fn read_up_to(path: impl AsRef<Path>, max_bytes: u64) -> io::Result<Vec<u8>>
 /// As [`read_up_to`], for a stream such as standard input.
 ///
 /// # Errors
-/// [`io::ErrorKind::FileTooLarge`] for a longer one.
+/// [`io::ErrorKind::FileTooLarge`] if the stream is longer than `max_bytes`.
 pub fn read_stream(stream: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
     fill(Vec::new(), stream, max_bytes)
 }
@@ -49,7 +49,7 @@ fn fill(mut bytes: Vec<u8>, stream: impl Read, max_bytes: u64) -> io::Result<Vec
     Ok(bytes)
 }
 
-/// The size of a buffer for so many bytes.
+/// Checks `bytes` against `max_bytes` and converts it to a buffer size.
 ///
 /// # Errors
 /// [`io::ErrorKind::FileTooLarge`] above `max_bytes`.

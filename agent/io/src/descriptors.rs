@@ -1,7 +1,7 @@
-//! Divides the file descriptors of the process, so that no kind of client can take those that others need.
+//! Partitions the file descriptors of the process, so that no kind of client can starve the others.
 //!
-//! A reserve is never given out: it is for the log, snapshots, Raft and gossip, which take no permits. Of the rest, each
-//! [`DescriptorUse`] has a small share for itself, and what remains goes to whoever asks first.
+//! A reserve is never handed out. It is kept for the log, snapshots, Raft and gossip, which take no permits. Of the rest, each
+//! [`DescriptorUse`] has a small guaranteed share, and the remainder is allocated first come, first served.
 
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
@@ -13,7 +13,7 @@ const RESERVE_MIN: u64 = 128;
 /// Largest reserve: enough for a log of 30 GiB, whose segments are all open.
 const RESERVE_MAX: u64 = 2048;
 
-/// The guaranteed share of each use is one part in so many.
+/// Each use is guaranteed `1 / SHARES` of the usable descriptors.
 const SHARES: u64 = 32;
 
 /// Smallest guaranteed share: enough for one script check.
@@ -23,12 +23,12 @@ const SHARE_MIN: u64 = 3;
 /// every possible descriptor would take minutes.
 const RAISED_LIMIT_MAX: u64 = 1 << 20;
 
-/// What descriptors are taken for.
+/// The purpose for which descriptors are taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DescriptorUse {
     /// A connection of the HTTP or HTTPS API.
     Http,
-    /// A connection that is being told that it is over the limit.
+    /// A connection that is being sent a refusal because it is over the limit.
     Refusal,
     /// A TCP connection of DNS.
     Dns,
@@ -40,7 +40,7 @@ pub enum DescriptorUse {
     Handshake,
     /// A connection for the requests of another agent.
     AgentCalls,
-    /// The same for another server, when clients have taken everything else.
+    /// A connection for the requests of another server. Used when clients have taken all other descriptors.
     ServerCalls,
 }
 
@@ -51,12 +51,12 @@ const USES: usize = DescriptorUse::ServerCalls as usize + 1;
 pub struct Descriptors(Arc<Budget>);
 
 struct Budget {
-    /// `None` for the limit of the process, which can change while it runs.
+    /// `None` means the limit of the process, which can change at run time.
     limit: Option<u64>,
     taken: Mutex<[u64; USES]>,
 }
 
-/// Permission to keep descriptors open until it is dropped.
+/// A permit to keep descriptors open. Dropping it returns them to the budget.
 pub struct DescriptorPermit {
     budget: Arc<Budget>,
     purpose: DescriptorUse,
@@ -88,12 +88,12 @@ impl Descriptors {
         self.0.limit.or_else(of_process).unwrap_or(u64::MAX)
     }
 
-    /// Permits one descriptor; `None` if none is left for this use.
+    /// Takes a permit for one descriptor, or returns `None` if none is left for this use.
     pub fn take(&self, purpose: DescriptorUse) -> Option<DescriptorPermit> {
         self.take_several(purpose, 1)
     }
 
-    /// Permits `count` descriptors, all or none.
+    /// Takes a permit for `count` descriptors, either all of them or none.
     pub fn take_several(&self, purpose: DescriptorUse, count: u32) -> Option<DescriptorPermit> {
         let limit = self.limit();
         let mut taken = self.0.taken();
@@ -111,7 +111,7 @@ impl Descriptors {
 
 impl Budget {
     fn taken(&self) -> MutexGuard<'_, [u64; USES]> {
-        // A panic leaves no change half done.
+        // The counts are consistent even after a panic.
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -122,7 +122,7 @@ impl Drop for DescriptorPermit {
     }
 }
 
-/// Raises the soft limit of open files to the hard one, as Go programs do. If that fails, the limit stays.
+/// Raises the soft limit of open files to the hard limit, as Go programs do. If that fails, the limit is unchanged.
 pub fn raise_descriptor_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = maximum.unwrap_or(u64::MAX).min(RAISED_LIMIT_MAX);
@@ -132,7 +132,7 @@ pub fn raise_descriptor_limit() {
     }
 }
 
-/// Whether `count` more descriptors fit into the share of a use, or into what all uses have in common.
+/// Whether `count` more descriptors fit into the guaranteed share of `purpose` or into the common pool.
 fn fits(limit: u64, mut taken: [u64; USES], purpose: DescriptorUse, count: u32) -> bool {
     let reserve = (limit / 4).clamp(RESERVE_MIN, RESERVE_MAX);
     let usable = limit.saturating_sub(reserve).max(limit / 4);

@@ -1,6 +1,6 @@
 //! The part of a node's environment that a client needs too: outgoing connections, small files and randomness.
 //!
-//! The kubectl plugin links this crate, so it must compile for macOS. `agent-env` re-exports it, and adds what needs Linux.
+//! The kubectl plugin links this crate, so it must compile for macOS. `agent-env` re-exports it, and adds the Linux-only parts.
 
 pub mod bounded_file;
 mod descriptors;

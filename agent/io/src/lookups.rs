@@ -1,7 +1,7 @@
-//! Look-ups of host names with the system's resolver.
+//! Resolves host names with the system resolver.
 //!
-//! A look-up blocks a thread and cannot be cancelled. So callers share the one that is running for a name: otherwise
-//! their retries would take all threads while a DNS server is silent.
+//! A lookup blocks a thread and cannot be cancelled, so callers share the running lookup for a name. Otherwise their retries
+//! would occupy all threads while a DNS server is unresponsive.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 type Addresses = io::Result<Vec<SocketAddr>>;
 
-/// The look-ups by name. One that has ended has a closed channel.
+/// The lookups, by host name. The channel of a finished lookup is closed.
 static RUNNING: Mutex<BTreeMap<String, watch::Receiver<Option<Addresses>>>> =
     Mutex::new(BTreeMap::new());
 

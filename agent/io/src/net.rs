@@ -19,11 +19,11 @@ pub type BoxStream = Box<dyn Stream>;
 
 /// The TCP and UDP operations that a node needs.
 pub trait Net: Send + Sync {
-    /// Listens on `addr`. 0.0.0.0 stands for all addresses, also for those of IPv6.
+    /// Listens on `addr`. 0.0.0.0 means all addresses, including IPv6 addresses.
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
     /// Connects to `addr`. Has no timeout; callers must set one.
     fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>>;
-    /// As [`Net::connect`], from an address of this machine. A network without several addresses ignores it.
+    /// Like [`Net::connect`], from the local address `source`. Implementations with a single local address ignore `source`.
     fn connect_from(
         &self,
         source: IpAddr,
@@ -32,13 +32,13 @@ pub trait Net: Send + Sync {
         let _ = source;
         self.connect(addr)
     }
-    /// Whether `addr` accepts a connection, which the kernel does for a frozen process too. Has no timeout.
+    /// Whether `addr` accepts a connection. The kernel also accepts connections for a frozen process. Has no timeout.
     fn is_listening(&self, addr: SocketAddr) -> BoxFuture<'_, bool> {
         self.connect(addr)
             .map(|connected| connected.is_ok())
             .boxed()
     }
-    /// Binds a datagram socket. 0.0.0.0 is as for [`Net::listen`].
+    /// Binds a datagram socket. 0.0.0.0 is treated as in [`Net::listen`].
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Arc<dyn Datagrams>>>;
     /// Resolves `host`, a name or an IP address, to all its addresses, each with `port`.
     fn resolve<'a>(
@@ -46,20 +46,21 @@ pub trait Net: Send + Sync {
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
-    /// The budget for the descriptors of clients and checks. Without a limit, unless sockets are the kernel's.
+    /// The descriptor budget for clients and checks. Unlimited unless the implementation uses kernel sockets.
     fn descriptors(&self) -> Descriptors {
         Descriptors::with_limit(u64::MAX)
     }
 }
 
-/// How long an attempt to connect runs before the next address of the host is tried, too. Source: Go.
+/// How long a connection attempt runs before the host's next address is tried in parallel. Source: Go.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(300);
 
-/// Connects to the first address of a host that accepts. A silent address does not hold up the others. Has no timeout;
-/// callers must set one.
+/// Connects to the first address of a host that accepts the connection. An unresponsive address does not block the others. Has no
+/// timeout; callers must set one.
 ///
 /// # Errors
-/// The first one, because a resolver lists unusable addresses last; or that the name cannot be resolved.
+/// If the name cannot be resolved, or all attempts fail. The first connection error is returned, because a resolver lists
+/// unusable addresses last.
 pub async fn connect_to_host(net: &dyn Net, host: &str, port: u16) -> io::Result<BoxStream> {
     let mut addresses = net.resolve(host, port).await?.into_iter();
     let mut attempts = Vec::new();
@@ -99,7 +100,7 @@ pub trait Datagrams: Send + Sync {
         &'a self,
         buffer: &'a mut [u8],
     ) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>>;
-    /// Announces the only peer. A socket of the kernel then fails to receive if that peer's port is closed.
+    /// Sets the only peer. On a kernel socket, receiving then fails if the peer's port is closed.
     fn connect(&self, peer: SocketAddr) -> BoxFuture<'_, io::Result<()>> {
         let _ = peer;
         std::future::ready(Ok(())).boxed()

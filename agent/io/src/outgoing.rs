@@ -1,4 +1,4 @@
-//! Outgoing connections of the kernel.
+//! Outgoing connections over kernel sockets.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -11,25 +11,25 @@ use tokio::net::{TcpSocket, TcpStream};
 
 use super::{BoxStream, Datagrams, Descriptors, Listener, Net};
 
-/// Time without traffic after which the kernel asks whether the peer is still there, interval of these questions, and
-/// how many may stay unanswered. The first is Go's default, which Consul has.
+/// TCP keepalive settings: the idle time before the first probe, the interval between probes, and the maximum number of
+/// unanswered probes. The idle time is Go's default, which Consul uses.
 const IDLE_TIME: Duration = Duration::from_secs(15);
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const PROBES_MAX: u32 = 3;
 
-/// How long sent data may stay without an acknowledgement, in milliseconds. The kernel's default is 15 minutes.
+/// How long sent data may remain unacknowledged, in milliseconds. The kernel's default is 15 minutes.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MS_MAX: u32 = 30_000;
 
 /// Sets the options that outgoing and accepted connections share.
 ///
 /// # Errors
-/// If the kernel refuses one.
+/// If the kernel rejects an option.
 pub fn set_tcp_options(stream: &TcpStream) -> io::Result<()> {
     // Frames are written with one call each, so Nagle's algorithm would only delay them.
     stream.set_nodelay(true)?;
-    // A machine that loses power and a firewall that forgets a connection do not close it. Requests may wait on it for a
-    // change for minutes, and would miss it.
+    // A connection is not closed when the peer loses power or a firewall drops its state. Without keepalive, a request could wait
+    // on such a connection for minutes and miss the change that it waits for.
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, IDLE_TIME)?;
     sockopt::set_tcp_keepintvl(stream, PROBE_INTERVAL)?;
@@ -41,18 +41,18 @@ fn outgoing(stream: TcpStream) -> io::Result<BoxStream> {
     // If nothing listens on a port of this machine, the kernel may choose that port as the source, and connect the socket
     // to itself.
     if stream.peer_addr().ok() == Some(stream.local_addr()?) {
-        // A reset, because TIME_WAIT would keep the port's service from starting.
+        // Close with a reset, because TIME_WAIT would prevent the service that owns the port from starting.
         sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
         return Err(rustix::io::Errno::CONNREFUSED.into());
     }
     set_tcp_options(&stream)?;
-    // Not on accepted connections: a client may pause for long before it reads on.
+    // Not set on accepted connections, because a client may pause for a long time between reads.
     #[cfg(target_os = "linux")]
     sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_MS_MAX)?;
     Ok(Box::new(stream))
 }
 
-/// The kernel's sockets for a client, which connects and never listens. An agent has `agent_env::RealNet`.
+/// Kernel sockets for a client, which connects but never listens. An agent uses `agent_env::RealNet`.
 pub struct OutgoingNet;
 
 impl Net for OutgoingNet {

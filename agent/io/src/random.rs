@@ -35,7 +35,7 @@ pub fn bounded(bound: u64, random: u64) -> u64 {
     ((u128::from(random) * u128::from(bound)) >> 64) as u64
 }
 
-/// Random numbers of the operating system.
+/// Random numbers from the operating system.
 pub struct OsRandom;
 
 impl Random for OsRandom {

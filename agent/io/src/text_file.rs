@@ -1,29 +1,29 @@
-//! Text files that people edit, as editors and shells of any system save them.
+//! Reads hand-edited text files, as saved by the editors and shells of any operating system.
 //!
-//! Byte-order marks are no part of the text, UTF-16 is decoded, and lines end in LF alone.
+//! Byte-order marks are removed, UTF-16 is decoded, and line endings are normalized to LF.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Maximum size of a file, in bytes. Real ones have a few kilobytes; this protects the memory if the path is wrong.
+/// Maximum size of a file, in bytes. Real files have a few kilobytes; the limit bounds memory use if the path is wrong.
 pub const SIZE_MAX_BYTES: u64 = 8 << 20;
 
-/// The content is no text.
+/// The content is not text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this is not UTF-8 text: line {line} has a wrong byte, at offset {offset}; save the file as UTF-8"
 )]
 pub struct NotText {
-    /// Line of the first byte that is wrong. The first line is 1.
+    /// Line number of the first invalid byte, starting at 1.
     pub line: usize,
-    /// Bytes before the first one that is wrong.
+    /// Offset of the first invalid byte.
     pub offset: usize,
 }
 
 /// Why a text file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system cannot open or read it.
+    /// The file cannot be opened or read.
     #[error("failed to read {}: {source}", path.display())]
     Read {
         /// The path as given.
@@ -31,18 +31,18 @@ pub enum Error {
         /// The system's error.
         source: io::Error,
     },
-    /// It is larger than [`SIZE_MAX_BYTES`].
+    /// The file is larger than [`SIZE_MAX_BYTES`].
     #[error("failed to read {}: larger than {} MiB: is this the right file?", path.display(), SIZE_MAX_BYTES >> 20)]
     TooLarge {
         /// The path as given.
         path: PathBuf,
     },
-    /// It is binary, or in an encoding other than UTF-8 and UTF-16.
+    /// The file is binary, or in an encoding other than UTF-8 and UTF-16.
     #[error("failed to read {}: {source}", path.display())]
     NotText {
         /// The path as given.
         path: PathBuf,
-        /// Where.
+        /// The position of the first invalid byte.
         source: NotText,
     },
 }
@@ -50,7 +50,7 @@ pub enum Error {
 /// Reads a text file.
 ///
 /// # Errors
-/// Names the file.
+/// See [`Error`]. The message includes the path.
 pub fn read(path: impl AsRef<Path>) -> Result<String, Error> {
     let path = path.as_ref();
     let bytes = crate::bounded_file::read_up_to(path, SIZE_MAX_BYTES).map_err(|source| {
@@ -69,7 +69,7 @@ pub fn read(path: impl AsRef<Path>) -> Result<String, Error> {
 /// Decodes the content of a text file.
 ///
 /// # Errors
-/// The position of the first byte that belongs to no text. A NUL is such a byte: it shows a binary file.
+/// Returns the position of the first invalid byte. A NUL byte is invalid, because it indicates a binary file.
 pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
     let text = match bytes.as_slice() {
         [0xff, 0xfe, ..] => decode_utf16(&bytes, 2, u16::from_le_bytes),
@@ -82,19 +82,19 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
     Ok(normalize(text))
 }
 
-/// Removes what editors and shells add to a text.
+/// Removes end-of-file markers and byte-order marks, and normalizes line endings to LF.
 fn normalize(mut text: String) -> String {
-    // DOS marks the end of a text so, and `copy a+b c` still does.
+    // DOS marks the end of a text file with Ctrl-Z, and `copy a+b c` still does.
     text.truncate(text.trim_end_matches('\u{1a}').len());
     if text.contains('\r') {
-        // Two conversions to the line ends of Windows leave two CR. Old Mac programs write CR alone.
+        // Converting to Windows line endings twice leaves two CRs. Old Mac programs write CR alone.
         text = text
             .replace("\r\r\n", "\n")
             .replace("\r\n", "\n")
             .replace('\r', "\n");
     }
     if text.contains('\u{feff}') {
-        // Joined files have byte-order marks inside, too.
+        // Concatenated files also have byte-order marks in the middle.
         let lines = text.split_inclusive('\n');
         text = lines
             .map(|line| line.trim_start_matches('\u{feff}'))
