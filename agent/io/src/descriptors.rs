@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn no_use_takes_the_reserve_or_the_share_of_another() {
+    fn each_purpose_leaves_the_reserve_and_the_other_shares_untouched() {
         // The figures of docs/reference/limits.md.
         for (limit, reserve, share, most) in [
             (256, 128, 4, 100),

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_address_does_not_hold_up_the_next() {
+    async fn unresponsive_address_does_not_block_the_next_address() {
         let connected = connect_to_host(&WithoutIpv6, "partly-silent", 1);
         let connected = tokio::time::timeout(Duration::from_secs(1), connected).await;
         assert!(matches!(connected, Ok(Ok(_))));
