@@ -139,7 +139,7 @@ fn fits(limit: u64, mut taken: [u64; USES], purpose: DescriptorUse, count: u32) 
     let share = (usable / SHARES).max(SHARE_MIN);
     let common = usable.saturating_sub(share * USES as u64);
     taken[purpose as usize] += u64::from(count);
-    let beyond_shares: u64 = taken.iter().map(|one| one.saturating_sub(share)).sum();
+    let beyond_shares: u64 = taken.iter().map(|used| used.saturating_sub(share)).sum();
     taken[purpose as usize] <= share || beyond_shares <= common
 }
 
