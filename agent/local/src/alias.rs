@@ -14,16 +14,19 @@ use agent_state::{Answer, CheckStatus, Query};
 /// Maximum duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// The same while ACLs hide the target: a new permission does not end the query.
+/// Maximum duration of a blocking query while ACLs hide the target. It is shorter because a new permission does not wake the
+/// query.
 const HIDDEN_WAIT: Duration = Duration::from_secs(5);
 
 /// Pause after a failed query, plus a random time of up to the same length.
 const RETRY: Duration = Duration::from_millis(400);
 
-/// Reports the health of the target at each change. It is read with the check's token. The agent's token takes over
-/// only for a check in a file, or if that token is lost, so that the instance can still recover (safety rule 21).
+/// Reports the target's health on each change. The target is read with the check's token. The agent's token is a fallback only
+/// for a check from a configuration file, or if the check's token was deleted, so that the instance can still recover (safety
+/// rule 21).
 ///
-/// An outage of the servers is no result: the catalog would get it after the outage, and end the check's sessions.
+/// A server outage is not reported as a result, because the catalog would receive it after the outage and invalidate the check's
+/// sessions.
 pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &str, service: &str) {
     let Some(servers) = local.wait_for_servers().await else {
         return;
@@ -50,6 +53,7 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
                 .as_ref()
                 .is_err_and(|error| Refusal::from(error).cause == Cause::Unavailable);
             is_conclusive &= has_leader;
+
             let is_lost = reply
                 .as_ref()
                 .is_err_and(agent_rpc::Error::is_unknown_token);
@@ -63,6 +67,7 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
             if token != CatalogToken::Agent && (is_lost || is_in_file()) {
                 next = Some(CatalogToken::Agent);
             }
+
             match reply {
                 Ok(reply) => {
                     if let Some(mut found) = health(&reply, node, service) {
@@ -78,10 +83,12 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
                 Err(error) => result.1 = format!("Failed to read the aliased checks: {error}"),
             }
         }
-        // A read that fails between two responses has another cause than an outage.
+
+        // Also report a failed read if the leader was reachable both before and after it, since the cause is then not an outage.
         if is_conclusive || (had_leader && has_leader) {
             local.report(check, result.0, &result.1);
         }
+
         if let Some((token, min_index, wait)) = watch {
             let options = ReadOptions {
                 min_index,

@@ -15,28 +15,28 @@ use agent_gossip::interval_factor;
 use agent_rpc::{Error, ReadOptions};
 use agent_state::{Answer, Query};
 
-/// Time between two full syncs in a small cluster, plus a random time of up to the same length.
+/// Base interval between full syncs in a small cluster. Jitter of up to the same length is added.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Largest number of nodes without a longer interval.
+/// Largest cluster size at which the interval is not scaled up.
 const SMALL_CLUSTER: usize = 128;
 
-/// Pause between attempts to reach a leader, plus a random time of up to the same length.
+/// Pause between attempts to reach a leader. Jitter of up to the same length is added.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(200);
 
-/// The same while gossip knows no server. A server that appears ends it.
+/// Pause between attempts while gossip knows no server. It ends early when a server appears.
 const NO_SERVER_PAUSE: Duration = Duration::from_secs(15);
 
-/// Pauses after a read that was refused or incomplete.
+/// Backoff after a read that was refused or incomplete.
 const READ_RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
 
-/// Time until a second read after a write of unknown outcome, which may still be applied after the first.
+/// Delay before a second full sync after a write with an unknown outcome, because that write may be applied after the first sync.
 const LATE_WRITE_DELAY: Duration = Duration::from_secs(5);
 
 /// Random delay per node after servers become available, so that the agents do not all sync at once.
 const STAGGER_PER_NODE: Duration = Duration::from_millis(20);
 
-/// Upper bound of this delay, unless that would mean more than 500 syncs a second.
+/// Upper bound of the stagger delay, unless that would mean more than 500 syncs per second.
 const STAGGER_MAX: Duration = Duration::from_secs(3);
 const STAGGER_PER_NODE_MIN: Duration = Duration::from_millis(2);
 
@@ -45,22 +45,21 @@ const STAGGER_PER_NODE_MIN: Duration = Duration::from_millis(2);
 const REGISTRATION_WAIT: Duration = Duration::from_secs(7);
 
 impl Local {
-    /// Starts a full sync that includes all refused rows, because the agent may have other tokens.
+    /// Starts a full sync that retries all refused rows. Call it when the agent's tokens may have changed.
     pub fn retry_denied(&self) {
         self.sync().retry(|_| true);
         self.inner.wants_full_sync.store(true, Relaxed);
         self.changed();
     }
 
-    /// What keeps the catalog from following this agent.
+    /// Reports the problems that prevent this agent's state from being synced to the catalog.
     pub fn sync_report(&self) -> SyncReport {
         self.sync().report(&self.table())
     }
 
-    /// Waits until all changes made so far are in the catalog, so that clients find there what they have registered.
+    /// Waits until all changes made so far are in the catalog, so that clients can read their own registrations.
     ///
-    /// Also returns when the servers refuse the changes or have no leader for too long. The changes are written later
-    /// then.
+    /// Also returns if the servers refuse the changes or have no leader for too long. The changes are then written later.
     pub(super) async fn wait_for_catalog(&self) {
         let servers = self.inner.servers.borrow().clone();
         if !servers.is_some_and(|servers| servers.are_known()) {
@@ -77,7 +76,7 @@ impl Local {
     }
 }
 
-/// Shortest time between two periodic full syncs of an agent among so many nodes.
+/// Minimum interval between an agent's periodic full syncs in a cluster with this many nodes.
 pub fn full_sync_interval(nodes: usize) -> Duration {
     INTERVAL * interval_factor(nodes, SMALL_CLUSTER)
 }
@@ -98,7 +97,7 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
     let stop = &local.inner.stop;
     let mut version = local.watch();
     while !stop.is_cancelled() {
-        // Subscribes before it looks, or a change in between would be lost.
+        // Subscribe before the step, so that a change during it is not lost.
         let servers_changed = servers.servers_changed();
         let seen = *version.borrow_and_update();
         let Some(wake_at) = driver.step(seen).await else {
@@ -122,7 +121,7 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
 struct Driver<'a> {
     local: &'a Local,
     servers: &'a dyn Servers,
-    /// The periods of this node and the servers at the last step.
+    /// The `MemberPeriod` of this node and of each server at the last step.
     members: BTreeSet<MemberPeriod>,
     full_sync_at: Instant,
     /// When a read that was refused or incomplete is repeated.
@@ -131,33 +130,38 @@ struct Driver<'a> {
     read_version: u64,
     /// Whether a write has had an unknown outcome since the last full sync.
     has_late_write: bool,
-    /// Whether the last step has reached no leader.
+    /// Whether the last step failed to reach a leader.
     is_unreachable: bool,
 }
 
 impl Driver<'_> {
-    /// Reads the catalog if that is due, and sends one round of writes. Returns until when nothing is to be done.
+    /// Reads the catalog if a read is due, and sends one round of writes. Returns when to wake up next, or `None` to step again
+    /// immediately.
     async fn step(&mut self, version: u64) -> Option<Instant> {
         let now = Instant::now();
         let members = self.servers.alive();
         if !members.is_subset(&self.members) {
-            // A server may have lost its data or restored a snapshot, or this node was removed while it was taken for dead.
+            // A server may have lost its data or restored a snapshot, or this node may have been removed while it was considered
+            // dead.
             self.full_sync_at = self.full_sync_at.min(now + self.stagger());
         }
         self.members = members;
+
         let mut plan = self.plan(version);
         let wants_read = self.local.inner.wants_full_sync.swap(false, Relaxed);
         if wants_read || (plan.needs_read && self.read_version != version) {
             self.full_sync_at = now;
         }
+
         if self.next_read() <= now {
             self.read_version = version;
-            // Only writes must end before the agent leaves.
+            // Cancel the read on stop. Only writes must finish before the agent leaves.
             let stop = &self.local.inner.stop;
             let inventory = stop.run_until_cancelled(self.read()).await?;
             self.observe(inventory, now);
             plan = self.plan(version);
         }
+
         self.local
             .inner
             .attempted
@@ -166,6 +170,7 @@ impl Driver<'_> {
         if !is_idle && self.local.sync().outage.is_none() {
             self.write(plan.writes).await;
         }
+
         let outage = self.local.sync().outage.clone();
         let was_unreachable = std::mem::replace(&mut self.is_unreachable, outage.is_some());
         let Some(Refusal { text, .. }) = outage else {
@@ -174,6 +179,7 @@ impl Driver<'_> {
                     .map_or(self.next_read(), |at| at.min(self.next_read()))
             });
         };
+
         if !was_unreachable {
             tracing::warn!(target: "agent", "failed to sync with the catalog, will retry: {text}");
         }
@@ -198,7 +204,7 @@ impl Driver<'_> {
             .map_or(self.full_sync_at, |(at, _)| at.min(self.full_sync_at))
     }
 
-    /// Reads at the leader: an older state could lack a write that is confirmed already.
+    /// Reads the node's rows from the leader, because a stale read could lack an already confirmed write.
     async fn read(&self) -> Result<Inventory, Error> {
         let node = self.local.node().node.clone();
         let read = |query| {
@@ -219,7 +225,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Takes in a read that has begun at `started`, and schedules the next one. A refused read holds up no write.
+    /// Processes the result of a read that began at `started`, and schedules the next one. A refused read does not block writes.
     fn observe(&mut self, inventory: Result<Inventory, Error>, started: Instant) {
         let mut sync = self.local.sync();
         let mut failure = match &inventory {
@@ -233,6 +239,7 @@ impl Driver<'_> {
         if sync.outage.is_some() {
             return;
         }
+
         let now = Instant::now();
         let random = &*self.local.inner.env.random;
         // Rows that cannot be read are written again, but only once for each full sync.
@@ -246,6 +253,7 @@ impl Driver<'_> {
             };
             self.full_sync_at = now + with_jitter(interval * self.factor(), random);
         }
+
         let mut backoff = self
             .read_retry
             .take()
@@ -257,6 +265,7 @@ impl Driver<'_> {
             self.read_retry = Some((now + backoff.next_pause(random) * self.factor(), backoff));
         }
         sync.unread = failure;
+
         let has_inherited = self
             .local
             .table()
@@ -297,7 +306,7 @@ impl Driver<'_> {
         interval_factor(self.servers.nodes(), SMALL_CLUSTER)
     }
 
-    /// A random delay before a sync that many agents have the same reason for.
+    /// A random delay that spreads out syncs that many agents would otherwise start at the same time.
     fn stagger(&self) -> Duration {
         let nodes = u32::try_from(self.servers.nodes()).unwrap_or(u32::MAX);
         let max = STAGGER_PER_NODE.saturating_mul(nodes).min(STAGGER_MAX);

@@ -1,4 +1,4 @@
-//! Definitions on their way into the table. Every check stands alone, also if it came inside a service. Pure.
+//! Prepares definitions for the table. Checks that were embedded in a service become separate definitions. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use agent_config::service_definition::{
 /// The origin of a definition.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Source {
-    /// The API, with the form that the data directory stores.
+    /// Registered through the API. Holds the form that is stored in the data directory.
     Api(Arc<RawDefinition>),
     /// A configuration file, which is read again at each start and reload.
     File,
-    /// A file of the data directory that cannot be loaded, and is left in place for its repair.
+    /// A file in the data directory that cannot be loaded. It is left in place so that it can be repaired.
     Damaged,
 }
 
 impl Source {
-    /// What the data directory stores.
+    /// The definition to store in the data directory, if any.
     pub(super) fn stored(&self) -> Option<&Arc<RawDefinition>> {
         match self {
             Self::Api(raw) => Some(raw),
@@ -33,13 +33,13 @@ impl Source {
     }
 }
 
-/// Validated definitions by ID. Of two with one ID, the later one counts.
+/// Validated definitions by ID. If two have the same ID, the later one wins.
 #[derive(Debug, Default)]
 pub(super) struct Definitions {
-    /// Without their checks.
+    /// The services, without their embedded checks.
     pub(super) services: BTreeMap<String, (ServiceDefinition, Source)>,
     pub(super) checks: BTreeMap<String, (CheckDefinition, Source)>,
-    /// The permissions of the request that has brought them; `None` if they come from the disk.
+    /// The permissions of the request that registered the definitions; `None` if they were loaded from disk.
     pub(super) registrant: Option<Permissions>,
 }
 
@@ -103,7 +103,7 @@ impl Definitions {
         self.checks.values().any(|(check, _)| check.runs_program())
     }
 
-    /// Refuses a check whose service is not among these definitions, and does not exist otherwise.
+    /// Fails if a check refers to a service that is neither among these definitions nor accepted by `exists`.
     pub(super) fn require_services(&self, exists: impl Fn(&str) -> bool) -> Result<(), Error> {
         let mut ids = self.checks.values().map(|(check, _)| &check.service_id);
         let missing =
@@ -128,7 +128,7 @@ impl Definitions {
         self.checks.insert(check.id.clone(), (check, source));
     }
 
-    /// Assigns ports to sidecars: the one that each has had, or the lowest that no service uses.
+    /// Assigns ports to sidecars. Each keeps its previous port, or else gets the lowest unused one.
     fn with_ports(
         &self,
         sidecars: Vec<Sidecar>,
@@ -142,6 +142,7 @@ impl Definitions {
         for sidecar in sidecars.iter().filter(|sidecar| !sidecar.needs_port()) {
             used.insert(sidecar.clone().with_port(0).to_service()?.service.port);
         }
+
         let range = table.settings.sidecar_ports;
         let mut known = BTreeMap::new();
         for id in sidecars.iter().map(Sidecar::id) {
@@ -160,6 +161,7 @@ impl Definitions {
                     .map(|port| (id, port)),
             );
         }
+
         used.extend(known.values());
         let assign = |sidecar: Sidecar| {
             let port = match known.get(&sidecar.id()) {
@@ -174,7 +176,7 @@ impl Definitions {
     }
 }
 
-/// Warns that a service, or the node, loses this check.
+/// Warns that a check is being replaced by another with the same ID.
 pub(super) fn warn_about_shared_id(CheckDefinition { id, service_id, .. }: &CheckDefinition) {
     tracing::warn!(target: "agent", "A check is replaced by another one with the same ID; to keep both, give each its own: check={id} service={service_id:?}");
 }

@@ -1,8 +1,8 @@
 //! Services and checks that are registered on this agent: persists them, runs the checks, and syncs the catalog.
 //!
-//! `table.rs` has what the agent was told, and nothing else. Three followers compare themselves with it: the data
-//! directory (`persistence.rs`), the tasks of the checks (`run.rs`), and the catalog (`sync.rs`). The agent is
-//! authoritative for its own node, so unknown rows are removed from the catalog.
+//! `table.rs` holds the desired state: only what was registered with the agent. Three components reconcile against it: the data
+//! directory (`persistence.rs`), the check tasks (`run.rs`), and the catalog (`sync.rs`). The agent is authoritative for its own
+//! node, so unknown rows are removed from the catalog.
 
 #![cfg_attr(
     test,
@@ -64,13 +64,13 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Settings {
     /// The node's entry in the catalog.
     pub node: Node,
-    /// Folder for persisted definitions; `None` persists nothing.
+    /// Directory for persisted definitions; `None` persists nothing.
     pub data_dir: Option<PathBuf>,
     /// Maximum length of a check's output, in bytes.
     pub output_max: usize,
     /// Whether outputs of checks are discarded.
     pub discard_output: bool,
-    /// How long a changed output may wait to be written if the status is unchanged.
+    /// How long writing a changed check output may be deferred if the status is unchanged.
     pub update_interval: Duration,
     /// Whether checks from the API may run programs.
     pub scripts_from_api: bool,
@@ -78,7 +78,7 @@ pub struct Settings {
     pub scripts_from_files: bool,
     /// First and last port for sidecars without a configured port; `None` disables the assignment.
     pub sidecar_ports: Option<(u16, u16)>,
-    /// First and last port for checks that a proxy exposes; `None` disables that.
+    /// First and last port for checks that a proxy exposes; `None` disables exposing checks.
     pub expose_ports: Option<(u16, u16)>,
     /// Whether ACLs apply when the agent starts.
     pub acl_enabled: bool,
@@ -103,22 +103,22 @@ pub trait Servers: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Outcome, rpc::Error>>;
     /// Number of nodes in the cluster.
     fn nodes(&self) -> usize;
-    /// Whether a server is known, which may have a leader soon.
+    /// Whether any server is known, so that a leader may be available soon.
     fn are_known(&self) -> bool;
-    /// The periods of this node, and of each server that is alive.
+    /// The current `MemberPeriod` of this node and of each live server.
     fn alive(&self) -> BTreeSet<MemberPeriod>;
     /// Waits until further servers may be available, or [`Servers::alive`] may have changed.
     fn servers_changed(&self) -> BoxFuture<'_, ()>;
 }
 
-/// A period in the life of a member. When a new one begins, the catalog may no longer have what this agent has written.
+/// One incarnation of a member. When a new one begins, the catalog may have lost rows that this agent wrote.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberPeriod {
     /// The node id.
     pub id: Uuid,
-    /// New after a restart, and after the member was declared failed.
+    /// Changes after a restart, and after the member was declared failed.
     pub generation: u64,
-    /// New after a server has applied a restore.
+    /// Changes after a server has applied a snapshot restore.
     pub last_restore: Option<u64>,
 }
 
@@ -155,7 +155,7 @@ pub enum Error {
     /// The check has no TTL, so its status cannot be reported through the API.
     #[error("CheckID {0:?} does not have associated TTL")]
     NoTtl(String),
-    /// Persisted services or checks cannot be read for now.
+    /// Persisted services or checks cannot be read at the moment.
     #[error("cannot read {}: {source}", path.display())]
     Read {
         /// The file or directory.
@@ -163,10 +163,10 @@ pub enum Error {
         /// The system's error.
         source: std::io::Error,
     },
-    /// Writing to the data folder failed.
+    /// Writing to the data directory failed.
     #[error("failed to persist {what}: {source}")]
     Disk {
-        /// What could not be written.
+        /// A description of the data that could not be written.
         what: String,
         /// The system's error.
         source: std::io::Error,
@@ -182,7 +182,7 @@ pub struct Local {
 struct Inner {
     env: Env,
     settings: Settings,
-    /// Locked after `sync` and `runners`, and never across a call to the disk once the agent runs.
+    /// Lock order: after `sync` and `runners`. Never held across disk I/O once the agent is running.
     table: Mutex<Table>,
     sync: Mutex<sync::SyncState>,
     /// Incremented at each change.
@@ -193,9 +193,9 @@ struct Inner {
     /// `None` without a data directory.
     persistence: Arc<tokio::sync::Mutex<Option<Persistence>>>,
     store_error: watch::Sender<Option<String>>,
-    /// The files of definitions that could not be loaded at the start.
+    /// The definition files that could not be loaded at startup.
     damaged: Mutex<Vec<PathBuf>>,
-    /// Tells each registration that waits for the disk what is deregistered meanwhile.
+    /// One channel for each registration that is waiting for the disk, to notify it of concurrent deregistrations.
     registrations: Mutex<Vec<mpsc::UnboundedSender<(Row, Permissions)>>>,
     runners: Mutex<BTreeMap<String, run::Runner>>,
     servers: watch::Sender<Option<Arc<dyn Servers>>>,
@@ -316,7 +316,8 @@ impl Local {
         self.table().exposed_checks(proxy_id)
     }
 
-    /// Records `Expose.Checks` of a proxy, merged with central configuration. It holds until the proxy is deregistered.
+    /// Records a proxy's `Expose.Checks` setting, after merging with central configuration. It applies until the proxy is
+    /// deregistered.
     pub fn expose_checks(&self, proxy_id: &str, enabled: bool) {
         let changed = self.table().expose_checks(proxy_id, enabled);
         if changed {
@@ -348,7 +349,7 @@ impl Local {
         lock(&self.inner.sync)
     }
 
-    /// Changes definitions in the table, and tells its followers.
+    /// Changes definitions in the table, then notifies watchers and reconciles the check runners.
     fn update<T>(&self, change: impl FnOnce(&mut Table, Instant) -> T) -> T {
         let outcome = change(&mut self.table(), Instant::now());
         self.changed();

@@ -1,4 +1,4 @@
-//! Fills the table at the start, and applies configuration files to it.
+//! Loads the table at startup, and applies configuration files to it.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use super::{Error, Local, lock, run};
 use agent_config::service_definition::RawDefinition;
 use agent_state::CheckStatus;
 
-/// Output of a stored check that may no longer run.
+/// Output for a stored script check that is no longer allowed to run.
 const SCRIPT_DISABLED: &str = "This check does not run, because scripts from the API are disabled: set 'enable_script_checks', or deregister it";
 
 impl Local {
-    /// Loads what the data directory has, and applies the definitions from files as a reload does.
+    /// Loads the definitions from the data directory, and applies those from configuration files as a reload does.
     ///
     /// # Errors
     /// The first invalid definition in a file, or if the data directory cannot be read.
@@ -48,14 +48,14 @@ impl Local {
         checks: &[RawDefinition],
     ) -> Result<(), Error> {
         self.update(|table, _| self.apply_files(table, services, checks))?;
-        // Otherwise the disk is busy, and the background task stores the change.
+        // If the lock is taken, a write is in progress, and the background task stores the change later.
         if let Ok(mut persistence) = self.inner.persistence.try_lock() {
             self.store_blocking(&mut persistence);
         }
         Ok(())
     }
 
-    /// Returns the IDs of the checks that were not critical before the restart.
+    /// Restores the table from the data directory. Returns the IDs of the checks that were not critical before the restart.
     fn restore(
         &self,
         persistence: &mut Persistence,
@@ -64,21 +64,25 @@ impl Local {
     ) -> Result<BTreeSet<String>, Error> {
         let table = &mut *self.table();
         let now = Instant::now();
+
         // Checks from either source may belong to services from the other, so stored checks come last.
         let mut stored = persistence.load_definitions(table)?;
         let mut stored_checks = Definitions::default();
         std::mem::swap(&mut stored.checks, &mut stored_checks.checks);
         table.put(stored, false, now);
+
         let [sidecar_ports, exposed_ports] = persistence.load_ports()?;
         table.former_ports = sidecar_ports;
         self.apply_files(table, services, checks)?;
         table.former_ports.clear();
+
         (stored_checks.checks).retain(|id, _| !table.checks.contains_key(id));
         table.put(stored_checks, false, now);
         let damaged = persistence.load_damaged_checks(table)?;
         table.put(damaged, false, now);
         table.restore_exposed_ports(&exposed_ports);
         *lock(&self.inner.damaged) = persistence.damaged();
+
         let mut results = persistence.load_results(table, now)?;
         for (id, _) in table.checks.iter().filter(|(_, own)| !self.may_run(own)) {
             tracing::warn!(target: "agent", "{SCRIPT_DISABLED}: check={id}");
@@ -88,6 +92,7 @@ impl Local {
             };
             results.insert(id.clone(), result);
         }
+
         table.restore(&results, now);
         results.retain(|_, result| result.status != CheckStatus::Critical);
         Ok(results.into_keys().collect())

@@ -9,8 +9,8 @@ use agent_config::service_definition::{CheckDefinition, Kind, RawDefinition};
 use agent_state::CheckStatus;
 use agent_types::Secret;
 
-/// Field of the stored check for a service from a file: the token of the request. Only Consul uses it, after
-/// `agent takeover undo`, which cannot know the token of that service.
+/// Field of a stored maintenance check that holds the request's token, for a service from a configuration file. Only Consul uses
+/// it, after `agent takeover undo`, which cannot know that service's token.
 pub(super) const CALLER_TOKEN: &str = "callertoken";
 
 /// The ID of the check for a service, or for the node if `service` is empty.
@@ -39,7 +39,7 @@ pub(super) fn read(raw: &RawDefinition) -> Option<CheckDefinition> {
     Some(check(id, service, reason, token))
 }
 
-/// Keeps a service, or the node, out of service in the place of a check whose definition cannot be loaded.
+/// Creates a critical placeholder for a check whose definition cannot be loaded, which keeps its service or node out of service.
 pub(super) fn for_damaged_check(id: &str, service: &str) -> CheckDefinition {
     let reason = "The file of this check in the data directory is damaged: register the check again, or deregister it";
     CheckDefinition {

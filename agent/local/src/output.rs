@@ -1,6 +1,7 @@
 //! Limits the output of checks.
 
-/// The start of an output. The rest is counted and dropped, so that memory stays bounded however much a check writes.
+/// The first bytes of a check's output. The rest is counted and dropped, so that memory stays bounded however much a check
+/// writes.
 #[derive(Debug)]
 pub(super) struct Output {
     start: Vec<u8>,
@@ -42,7 +43,7 @@ impl Output {
         &self.start
     }
 
-    /// The text. If it was cut, its original length follows.
+    /// The output as text. If it was truncated, a note with the original length is appended.
     pub(super) fn text(&self) -> String {
         if self.len == self.start.len() {
             return String::from_utf8_lossy(&self.start).into_owned();

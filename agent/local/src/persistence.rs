@@ -1,5 +1,5 @@
-//! Keeps the data directory equal to the table: one file for each service and each check from the API, and one for the
-//! last result of each check.
+//! Keeps the data directory in sync with the table: one file for each service and each check from the API, and one for the last
+//! result of each check.
 //!
 //! Checks are written before their service and deleted after it, so that no crash leaves a service without its checks.
 
@@ -32,9 +32,10 @@ pub(super) struct Persistence {
     services: Directory<Arc<RawDefinition>>,
     checks: Directory<Arc<RawDefinition>>,
     results: Directory<LastResult>,
-    /// The service ID of each check from the API, for the case that its definition gets damaged.
+    /// The service ID of each check from the API, in case the check's definition file gets damaged.
     owners: Directory<String>,
-    /// Proxies go on listening while the agent restarts. Only of sidecars from files: the others have theirs in their definition.
+    /// The ports of sidecars from configuration files, stored because proxies keep listening while the agent restarts. Other
+    /// sidecars have their port in their stored definition.
     sidecar_ports: Directory<u16>,
     exposed_ports: Directory<u16>,
 }
@@ -99,13 +100,13 @@ impl Persistence {
         }
     }
 
-    /// Reads the stored definitions. Damaged files are logged and left in place, those of services with their checks.
+    /// Reads the stored definitions. Damaged files are logged and left in place, as are the check files of a damaged service.
     ///
     /// Releases before 0.5.0 stored checks and sidecars inside their service. Such a file differs from the table, so
     /// the next [`Persistence::store`] splits it.
     ///
     /// # Errors
-    /// An unreadable directory, or a shortage of descriptors or memory: an agent that went on without these services would deregister them.
+    /// The directory is unreadable, or descriptors or memory ran out. Continuing without these services would deregister them.
     pub(super) fn load_definitions(&mut self, table: &Table) -> Result<Definitions, Error> {
         let mut all = Definitions::default();
         let check_id = |raw: &RawDefinition| Definitions::default().add_check(raw);
@@ -142,8 +143,8 @@ impl Persistence {
         ])
     }
 
-    /// Critical checks in the place of those whose files are damaged. The file of a maintenance check may also have had
-    /// no room for its content.
+    /// Returns critical placeholder checks for those whose files are damaged. The file of a maintenance check may also be empty
+    /// because the disk was full.
     pub(super) fn load_damaged_checks(&mut self, table: &Table) -> Result<Definitions, Error> {
         let mut found = Definitions::default();
         for (id, service) in self.owners.load_notes()? {
@@ -193,10 +194,10 @@ impl Persistence {
             .collect())
     }
 
-    /// Stores definitions before they enter the table. Without room for all of them, it changes nothing.
+    /// Stores definitions before they enter the table. If the disk has no room for all of them, nothing changes.
     ///
-    /// `current` has the state of a check in the table. That is stored first where the new definition has a better
-    /// initial status, which would otherwise apply after a crash.
+    /// `current` returns a check's state in the table. That state is stored first if the new definition has a better initial
+    /// status, which would otherwise apply after a crash.
     pub(super) fn store_ahead(
         &mut self,
         definitions: &Definitions,
@@ -234,6 +235,7 @@ impl Persistence {
                 (own, _) => results.compare(id, own.map(LastResult::of).as_ref(), file),
             }
         }
+
         Unstored {
             owners: self
                 .owners
@@ -301,8 +303,8 @@ impl Persistence {
         written
     }
 
-    /// The content of a result needs no `fsync`, because a damaged one counts as critical. The directory needs one after a
-    /// change of status or an earlier deadline, or a power loss would undo that.
+    /// Writes check results. The files need no `fsync`, because a damaged result is loaded as critical. The directory needs an
+    /// `fsync` after a status change or a shortened deadline, or a power loss would undo the change.
     fn write_results(&mut self, results: &Changes<LastResult>) -> io::Result<()> {
         let now = Instant::now();
         let unix_ms = self.env.clock.unix_ms();
@@ -314,6 +316,7 @@ impl Persistence {
                 stored.status != result.status || result.expires < stored.expires
             });
             let stored = stored.map(|stored| stored.status);
+
             let left = result.expires.map(|at| at.saturating_duration_since(now));
             let file = ResultFile {
                 id: id.clone(),
@@ -322,6 +325,7 @@ impl Persistence {
                 expires_unix_ms: left.map_or(0, |left| unix_ms + left.as_millis() as u64),
                 is_in_catalog: result.is_in_catalog,
             };
+
             let outcome = self.results.write_unsynced(id, result, &json!(file));
             // Without any file, a restart would also give a TTL check its initial status for a whole new TTL.
             let would_look_better = stored.unwrap_or(CheckStatus::Passing) < result.status
@@ -331,6 +335,7 @@ impl Persistence {
             }
             written = written.and(outcome);
         }
+
         if needs_sync {
             written = written.and(self.results.sync());
         }

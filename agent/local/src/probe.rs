@@ -24,7 +24,7 @@ use connect::TlsSettings;
 /// Status and output of a run.
 type Outcome = (CheckStatus, String);
 
-/// Runs a check with its timeout. `output_max` is the agent's limit of outputs in bytes.
+/// Runs a check with its timeout. `output_max` is the agent's limit on the output size, in bytes.
 pub(super) async fn run(
     env: &Env,
     definition: &CheckDefinition,
@@ -51,8 +51,9 @@ pub(super) async fn run(
             }
         }
     };
+
     let limit = match definition.kind {
-        // It keeps the time itself, so that the output until then is not lost.
+        // A script check enforces the timeout itself, so that its partial output is not lost.
         Kind::Script { .. } => Duration::MAX,
         _ => timeout,
     };

@@ -1,7 +1,7 @@
 //! The changes that the API makes to the table.
 //!
-//! A registration is stored first, and fails if the disk does. Every other change may be bad news, so it takes effect
-//! at once, and is stored as soon as the disk allows.
+//! A registration is written to disk first, and fails if that write fails. Every other change may take an instance out of
+//! service, so it takes effect at once, and is stored as soon as the disk allows.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use agent_config::service_definition::{self, Kind, RawDefinition};
 use agent_state::{CheckStatus, SERF_HEALTH};
 use agent_types::Secret;
 
-/// How long a TTL report waits for the disk. Its sender may have a failure to report next.
+/// How long a TTL update waits for the disk. The wait is short, because the client may need to report a failure next.
 const REPORT_STORE_WAIT: Duration = Duration::from_millis(500);
 
 impl LocalView<'_> {
@@ -48,14 +48,16 @@ impl LocalView<'_> {
         replace_checks: bool,
     ) -> Result<(), Error> {
         let mut deregistered = self.local.watch_deregistrations();
-        // Also keeps two registrations from choosing the same port.
+        // The lock also keeps two registrations from choosing the same port.
         let mut persistence = self.local.inner.persistence.clone().lock_owned().await;
+
         let permissions = self.permissions.clone();
         let mut all = Definitions {
             registrant: Some(permissions.clone()),
             ..Definitions::default()
         };
         add(&mut all, &self.local.table())?;
+
         self.local
             .table()
             .authorize_registration(&permissions, &all)?;
@@ -66,11 +68,12 @@ impl LocalView<'_> {
             return Err(Error::NoScripts);
         }
         all.require_services(|id| self.local.table().services.contains_key(id))?;
+
         let rows = all.services.keys().cloned().map(Row::Service);
         let rows: Vec<Row> = rows
             .chain(all.checks.keys().cloned().map(Row::Check))
             .collect();
-        // One piece of work, so that disk and table agree also if the client hangs up.
+        // Both steps run in one task, so that the disk and the table stay consistent even if the client disconnects.
         self.local
             .on_disk_thread(move |local| {
                 let current = |id: &str| local.table().checks.get(id).map(LastResult::of);
@@ -86,7 +89,7 @@ impl LocalView<'_> {
                             // A reload may have added rows with these IDs while the disk was busy.
                             table.authorize_registration(&permissions, &all)?;
                             table.put(all, replace_checks, now);
-                            // These requests came later, but did not wait for the disk.
+                            // Apply the deregistrations that arrived after this registration, but did not wait for the disk.
                             while let Ok((row, remover)) = deregistered.try_recv() {
                                 if rows.contains(&row)
                                     && table.authorize_removal(&remover, &row).is_ok()
@@ -101,6 +104,7 @@ impl LocalView<'_> {
                 registered
             })
             .await?;
+
         self.local.wait_for_catalog().await;
         Ok(())
     }
@@ -129,7 +133,8 @@ impl LocalView<'_> {
         Ok(())
     }
 
-    /// Sets the status of a TTL check. `token` has authorized the report, and writes the check if ACLs deny its own.
+    /// Sets the status of a TTL check. `token` is the token that authorized the update. It is used to sync the check if ACLs deny
+    /// the check's own token.
     ///
     /// # Errors
     /// Without write access, or when the check does not exist or has no TTL.
@@ -155,10 +160,11 @@ impl LocalView<'_> {
         if has_changed || has_new_token {
             self.local.changed();
         }
+
         if let Some(check) = self.local.check(id)
             && let Kind::Ttl(ttl) = check.definition.kind
         {
-            // Without a leader or a working disk, a client that waits longer would be late with its next report.
+            // The waits are bounded: without a leader or a working disk, the client would otherwise miss its next TTL update.
             if has_changed && !check.defers_output() {
                 let _ = tokio::time::timeout(ttl / 4, self.local.wait_for_catalog()).await;
             }
@@ -167,8 +173,8 @@ impl LocalView<'_> {
         Ok(())
     }
 
-    /// Enables maintenance mode of the node or a service with a reason, or disables it. The check of the node is
-    /// synced with `token`, and that of a service with the token of the service, or else with `token`.
+    /// Enables maintenance mode for the node or a service if `reason` is set, and disables it otherwise. The node's maintenance
+    /// check is synced with `token`. A service's maintenance check is synced with the service's token, falling back to `token`.
     ///
     /// # Errors
     /// Without write access, or when the service does not exist.
@@ -189,10 +195,12 @@ impl LocalView<'_> {
             let Some(reason) = reason else {
                 return Ok(table.drop_check(&id, now));
             };
+
             let known = table.checks.get(&id);
             if known.is_some_and(|known| known.definition.kind == Kind::Maintenance) {
                 return Ok(false);
             }
+
             let owner = table.services.get(service);
             let mut raw = maintenance::definition(service, reason, owner.map_or(token, |_| ""));
             if owner.is_some_and(|owner| owner.source.stored().is_none()) {
@@ -209,7 +217,8 @@ impl LocalView<'_> {
         Ok(())
     }
 
-    /// Removes a row, also from registrations that wait for the disk. Returns whether the table had it.
+    /// Removes a row from the table, and from registrations that are still waiting for the disk. Returns whether the table had
+    /// the row.
     async fn deregister(&self, row: &Row) -> Result<bool, Error> {
         self.local.wait_if_unknown(row).await;
         self.local.update(|table, now| {
@@ -226,7 +235,8 @@ impl LocalView<'_> {
 }
 
 impl Local {
-    /// If a row is unknown, waits for the earlier registrations that the disk holds up: one of them may add it.
+    /// If `row` is not in the table, waits for earlier registrations that are blocked on the disk, because one of them may add
+    /// it.
     async fn wait_if_unknown(&self, row: &Row) {
         let is_known = match row {
             Row::Service(id) => self.table().services.contains_key(id),
@@ -246,7 +256,7 @@ impl Local {
         receiver
     }
 
-    /// Waits until disk and catalog have had their chance to follow the table.
+    /// Waits until the table's changes have been stored and synced to the catalog, or the attempts have ended.
     async fn settle(&self) {
         self.store().await;
         self.wait_for_catalog().await;

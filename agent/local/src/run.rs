@@ -17,16 +17,16 @@ use agent_env::connection_limit::LimitWarning;
 use agent_env::{DescriptorPermit, DescriptorUse, Env};
 use agent_state::CheckStatus;
 
-/// Interval at which a check looks for free descriptors.
+/// Interval at which a delayed check polls for free file descriptors.
 const DESCRIPTOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Descriptors of a check that runs a program: two pipes and the process.
+/// File descriptors needed by a check that runs a program: two pipes and the process.
 const PROGRAM_DESCRIPTORS: u32 = 3;
 
 /// How long the start of the agent waits for the first results of checks.
 const START_PROBE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Duration from which a run may miss that time. The result of each such run is stored.
+/// A run that takes at least this long may exceed `START_PROBE_TIME_MAX` after a restart, so its result is stored.
 const SLOW_RUN: Duration = Duration::from_millis(600);
 
 /// Maximum sleep if no deadline is pending.
@@ -38,16 +38,17 @@ pub(super) struct Runner {
     _task: AbortOnDropHandle<()>,
 }
 
-/// Makes a check run at once, and is dropped after that run.
+/// Passed to a check's task to make the check run immediately. The task drops it after that run.
 type FirstRun = mpsc::Sender<()>;
 
 impl Local {
-    /// Starts and stops tasks, so that they match the table. The task of an unchanged check goes on.
+    /// Starts and stops check tasks to match the table. The task of an unchanged check keeps running.
     pub(super) fn reconcile_runners(&self, first_run: impl Fn(&LocalCheck) -> Option<FirstRun>) {
         let mut runners = lock(&self.inner.runners);
         if self.inner.stop.is_cancelled() {
             return;
         }
+
         let table = self.table();
         let mut changes = Vec::new();
         for (id, own, runner) in outer_join(&table.checks, &runners) {
@@ -61,6 +62,7 @@ impl Local {
             }
         }
         drop(table);
+
         for (id, new) in changes {
             runners.remove(&id);
             if let Some((definition, first_run)) = new {
@@ -71,14 +73,15 @@ impl Local {
         }
     }
 
-    /// False for a script that was registered before scripts from the API were disabled.
+    /// Whether a check may run. False for a script check that was registered before scripts from the API were disabled.
     pub(super) fn may_run(&self, own: &LocalCheck) -> bool {
         !own.definition.runs_program()
             || own.source == Source::File
             || self.inner.settings.scripts_from_api
     }
 
-    /// Whether a check needs its own task. The status of others is reported, or derived from checks of this agent.
+    /// Whether a check needs its own task. The other checks get their status through the API, or derive it from other checks of
+    /// this agent.
     fn needs_task(&self, own: &LocalCheck) -> bool {
         match &own.definition.kind {
             Kind::Ttl(_) | Kind::Maintenance => false,
@@ -101,9 +104,8 @@ impl Local {
     }
 }
 
-/// Starts the checks after a start of the agent. Those that were healthy run before the first sync, and so do network
-/// checks that are critical. Otherwise each restart would take instances out of service for up to
-/// an interval.
+/// Starts the checks when the agent starts. Checks that were healthy, and network checks that are critical, run before the first
+/// sync. Otherwise each restart would take instances out of service for up to one check interval.
 pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>) {
     let (first_run, mut running) = mpsc::channel(1);
     local.reconcile_runners(move |own| {
@@ -115,12 +117,13 @@ pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>)
             || (own.row.status == CheckStatus::Critical && !own.definition.runs_program());
         is_early.then(|| first_run.clone())
     });
-    // Until a slower run ends, its check has the stored result while that is valid, and otherwise its initial status.
+    // A check that is still running after the timeout keeps its stored result while that result is valid, and otherwise has its
+    // initial status.
     let _ = tokio::time::timeout(START_PROBE_TIME_MAX, running.recv()).await;
 }
 
-/// Gives the checks that Consul ran last a moment to finish before the first sync, because ACLs may hide their results
-/// in the catalog.
+/// Waits briefly, before the first sync, for the first results of checks taken over from Consul, because ACLs may hide their
+/// results in the catalog.
 pub(super) async fn wait_for_inherited_checks(local: &Local) {
     let mut version = local.watch();
     let is_pending = || local.table().checks.values().any(|own| own.inherits_result);
@@ -167,7 +170,8 @@ async fn run_once(local: &Local, definition: &Arc<CheckDefinition>) {
     }
 }
 
-/// Delays a check while the agent has no descriptors for it, which says nothing about the service.
+/// Waits until the agent has enough file descriptors for a check. A shortage on the agent must not be reported as a failure of
+/// the service.
 async fn wait_for_descriptors(env: &Env, kind: &Kind) -> DescriptorPermit {
     static WARNING: LimitWarning = LimitWarning::new();
     let count = match kind {

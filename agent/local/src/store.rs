@@ -8,14 +8,14 @@ use tokio::sync::OwnedMutexGuard;
 use super::persistence::{Persistence, Unstored};
 use super::{Local, lock};
 
-/// How long changes that no request waits for are collected.
+/// How long changes are batched when no request is waiting for them.
 const DELAY: Duration = Duration::from_millis(50);
 
-/// Pause after an error of the disk.
+/// Pause after a disk error.
 const RETRY: Duration = Duration::from_secs(1);
 
 impl Local {
-    /// Why the data directory lacks changes of services or checks, if it does.
+    /// Returns the error that keeps changes of services or checks from being stored in the data directory, if any.
     pub fn store_error(&self) -> Option<String> {
         self.inner.store_error.borrow().clone()
     }
@@ -38,7 +38,7 @@ impl Local {
         }
     }
 
-    /// As [`Local::store`], on this thread.
+    /// Like [`Local::store`], but blocks the current thread.
     pub(super) fn store_blocking(&self, persistence: &mut Option<Persistence>) {
         if let Some(persistence) = persistence {
             let unstored = persistence.unstored(&self.table());
@@ -83,7 +83,7 @@ impl Local {
     }
 }
 
-/// Stores every change until the agent stops, and once more then.
+/// Stores every change until the agent stops, and stores once more at shutdown.
 pub(super) async fn run(local: Local) {
     let mut version = local.watch();
     let mut error = local.inner.store_error.subscribe();

@@ -1,7 +1,7 @@
-//! Plans the writes to the catalog, and learns from their outcomes. Pure: callers pass the time.
+//! Plans the writes to the catalog, and records their outcomes. Pure: callers pass the time.
 //!
-//! No row is ever marked as synced. Each round compares the table with what the catalog has confirmed (`changes.rs`),
-//! so a change during a write is simply a difference in the next round. A change that is refused retries alone.
+//! No row is ever marked as synced. Each round compares the table with what the catalog has confirmed (`changes.rs`), so a change
+//! during a write is simply a difference in the next round. A refused change is retried in a command of its own.
 
 mod changes;
 mod confirmed;
@@ -28,15 +28,15 @@ pub(super) use write::Write;
 /// Number of rows at which a command is full. A service is never split from its checks.
 const COMMAND_ROWS: usize = 128;
 
-/// Most commands, and about the most rows, in a round. Bad news waits for the round that is in flight, but each round
-/// plans all pending changes again.
+/// Maximum number of commands, and approximate maximum number of rows, in a round. The limits are a trade-off: an urgent change
+/// has to wait for the round in flight, but each round plans all pending changes again.
 const ROUND_COMMANDS: usize = 64;
 const ROUND_ROWS: usize = 4096;
 
-/// Pauses of a refused change. The first is short, because a token may be created at any moment.
+/// Backoff for a refused change. The first pause is short, because the missing token may be created at any moment.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_millis(2500));
 
-/// Number of refused changes for which the pauses grow by their own length, which bounds the rate of retries.
+/// Each multiple of this many refused changes lengthens the retry pause by one base pause, which bounds the total retry rate.
 const RETRIES_PER_PAUSE: usize = 64;
 
 /// The state of the sync.
@@ -45,7 +45,7 @@ pub(super) struct SyncState {
     confirmed: Confirmed,
     queue: Queue,
     retries: BTreeMap<Key, Retry>,
-    /// Why the last request has reached no leader.
+    /// Why the last request did not reach a leader.
     pub(super) outage: Option<Refusal>,
     /// Why the last read was refused or incomplete.
     pub(super) unread: Option<Refusal>,
@@ -54,27 +54,28 @@ pub(super) struct SyncState {
 /// A change that has failed, alone or in a batch.
 #[derive(Debug)]
 struct Retry {
-    /// The change as it was sent last. A different one starts again at once.
+    /// The change as it was last sent. If the change differs in the next round, the retry state is reset.
     change: Change,
     /// The refusals of this attempt, one for each token that was tried.
     attempt: Vec<Refusal>,
-    /// Whether this very change was refused with all its tokens.
+    /// Whether this exact change was refused with all its tokens.
     is_refused: bool,
-    /// Why the last whole attempt has failed.
+    /// Why the last complete attempt, with all tokens, failed.
     refusal: Option<Refusal>,
-    /// `None` for at once.
+    /// When the next attempt is due. `None` means immediately.
     due: Option<Instant>,
     backoff: Backoff,
 }
 
-/// The next step.
+/// The writes of the next sync round.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     /// Commands that may be sent at the same time.
     pub(super) writes: Vec<Write>,
-    /// Whether they would do harm if somebody else has changed the catalog since the last read.
+    /// Whether the catalog must be read first, because the writes would do harm if another client has changed it since the last
+    /// read.
     pub(super) needs_read: bool,
-    /// Whether they have bad news.
+    /// Whether a write makes an instance less healthy in the catalog.
     pub(super) is_urgent: bool,
     /// The version of the table up to which all changes have been tried.
     pub(super) attempted: u64,
@@ -82,10 +83,10 @@ pub(super) struct Plan {
     pub(super) retry_at: Option<Instant>,
 }
 
-/// What the pauses of refused changes depend on.
+/// Inputs for computing the retry pause of a refused change.
 pub(super) struct Pacing<'a> {
     pub(super) now: Instant,
-    /// Grows with the number of nodes.
+    /// Multiplier for the pause, which grows with the number of nodes.
     pub(super) factor: u32,
     pub(super) random: &'a dyn Random,
 }
@@ -98,7 +99,7 @@ fn key(change: &Change) -> Key {
 }
 
 impl SyncState {
-    /// Takes in a read of the catalog, or why it was refused.
+    /// Records the result of a catalog read, or the reason why the read was refused.
     pub(super) fn observe(&mut self, table: &mut Table, inventory: Result<Inventory, Cause>) {
         match inventory {
             Ok(inventory) => self.confirmed.observe(table, inventory),
@@ -118,7 +119,7 @@ impl SyncState {
         (self.unread.is_none() && theirs.service_id == own.row.service_id).then_some(theirs)
     }
 
-    /// The most urgent changes that are due, as commands. Forgets the failures of changes that are no longer needed.
+    /// Groups the most urgent changes that are due into commands. Drops the retry state of changes that are no longer needed.
     pub(super) fn plan(&mut self, table: &Table, version: u64, now: Instant) -> Plan {
         let mut due = self.changes(table);
         let mut before = std::mem::take(&mut self.retries);
@@ -130,7 +131,8 @@ impl SyncState {
                 .collect();
             due.retain(|change| {
                 let due = self.retry_of(change).and_then(|retry| retry.due);
-                // A fallback waits for a new denial of the status: a repaired token must write that, and remove nothing.
+                // A fallback removal is retried only after the status write is denied again. If the token has been fixed, the
+                // status must be written instead, and nothing removed.
                 if change.is_fallback {
                     return due.is_none();
                 }
@@ -139,9 +141,11 @@ impl SyncState {
                 later.is_none()
             });
         }
+
         plan.attempted = self.queue.choose(&mut due, version);
-        // Changes that have failed before do not take the place of others.
+        // Refused changes go last, so that they do not crowd out other changes.
         due.sort_by_key(|change| self.retry_of(change).is_some_and(|retry| retry.is_refused));
+
         let mut batches = Vec::<Write>::new();
         let mut rows = 0;
         for change in due {
@@ -175,12 +179,13 @@ impl SyncState {
                 }
             }
         }
+
         plan.writes.append(&mut batches);
         plan.writes.sort_by_key(|write| write.changes[0].priority);
         plan
     }
 
-    /// Takes in the outcomes of a round. Returns whether one of them shows that the catalog must be read again.
+    /// Records the outcomes of a round. Returns whether the catalog must be read again.
     pub(super) fn record(
         &mut self,
         table: &Table,
@@ -212,7 +217,7 @@ impl SyncState {
                     self.isolate(change);
                 }
             } else if changes.len() > 1 {
-                // One of them may be the reason.
+                // A single change may have caused the refusal, so retry each change separately.
                 for change in changes {
                     self.isolate(change);
                 }
@@ -229,13 +234,15 @@ impl SyncState {
                 }
             }
         }
+
         let is_denial = |refusal: &Refusal| refusal.cause == Cause::Acl;
         for change in &applied {
             write::log_applied(change);
             self.queue.finish(change);
             let retry = self.retries.remove(&key(change));
             let was_denied = retry.is_some_and(|retry| retry.refusal.iter().any(is_denial));
-            // A token has been repaired. The read has longer pauses, during which the status would still ask for that.
+            // A token has been fixed, so retry the denied read now. Reads have longer pauses, during which the status would still
+            // report the token problem.
             needs_read |= was_denied && self.unread.iter().any(is_denial);
         }
         self.confirmed
@@ -243,7 +250,7 @@ impl SyncState {
         needs_read
     }
 
-    /// Has these rows tried again at once, as if for the first time.
+    /// Resets the backoff of the rows that match `is_meant`, so that they are retried immediately.
     pub(super) fn retry(&mut self, is_meant: impl Fn(&Row) -> bool) {
         for (_, retry) in self
             .retries
@@ -254,7 +261,7 @@ impl SyncState {
         }
     }
 
-    /// What cannot be synced at the moment.
+    /// Reports the rows that currently cannot be synced.
     pub(super) fn report(&self, table: &Table) -> SyncReport {
         let unsynced = |change: Change| {
             let own = self
@@ -289,7 +296,7 @@ impl SyncState {
         })
     }
 
-    /// The failures of exactly this change.
+    /// Returns the retry state of a change, unless the change has been modified since it failed.
     fn retry_of(&self, change: &Change) -> Option<&Retry> {
         if self.retries.is_empty() {
             return None;
@@ -298,7 +305,7 @@ impl SyncState {
         retry.filter(|retry| retry.change.is_like(change))
     }
 
-    /// Has a change sent alone from now on.
+    /// Marks a change to be sent in a command of its own from now on, and returns its retry state.
     fn isolate(&mut self, change: Change) -> &mut Retry {
         let new = |refusal| Retry {
             change: change.clone(),
@@ -318,7 +325,7 @@ impl SyncState {
         retry
     }
 
-    /// Goes on with the next token of a change, or pauses it after the last one.
+    /// Records a refusal. The change is retried with its next token, or backs off if no token is left.
     fn refuse(&mut self, change: Change, refusal: Refusal, pacing: &Pacing<'_>) {
         let crowd = 1 + (self.retries.len() / RETRIES_PER_PAUSE) as u32;
         let retry = self.isolate(change);
@@ -327,6 +334,7 @@ impl SyncState {
         if goes_on && retry.attempt.len() < retry.change.tokens.len() {
             return;
         }
+
         // ACLs are the cause only if they have denied every token.
         let refusal = retry
             .attempt
@@ -346,7 +354,7 @@ impl SyncState {
         }
     }
 
-    /// Records that the catalog lacks the service of a check. Returns whether that is a surprise.
+    /// Records that the catalog lacks the service of a check. Returns whether the service had been confirmed to exist.
     fn forget_service_of(&mut self, change: &Change) -> bool {
         let Content::Rows { checks, .. } = &change.content else {
             return false;
@@ -375,7 +383,7 @@ impl SyncState {
         };
         match self.confirmed.services.get(&own.row.id) {
             Some(theirs) if !theirs.is_certain => false,
-            // Others may have set its tags.
+            // Another client may have changed the service's tags.
             Some(_) if own.row.enable_tag_override => true,
             // If the node was deregistered, the write would create it again without its failing checks.
             _ => {

@@ -1,5 +1,5 @@
-//! What the agent was told: its node, services and checks, with their results. Disk and catalog follow it. Pure: callers
-//! pass the time.
+//! The agent's local state: its node, services and checks, with their results. The data directory and the catalog are synced from
+//! this table. Pure: callers pass the time.
 
 mod aliases;
 mod catalog_values;
@@ -69,24 +69,25 @@ pub struct LocalCheck {
     pub(super) source: Source,
     /// `None` if it uses the token of its service.
     pub(super) token: Option<CatalogToken>,
-    /// The token of the last TTL report, for the case that ACLs deny the check's own. It is never stored.
+    /// The token of the last TTL update, used if ACLs deny the check's own token. It is never stored.
     lent_token: Option<CatalogToken>,
-    /// Who has registered it, which limits what an alias shows. It is never stored.
+    /// The caller that registered the check. Its permissions limit the output that an alias check shows. It is never stored.
     registrant: Registrant,
-    /// Whether it has replaced a check of something else, so that its first run must not wait.
+    /// Whether this check replaced a check with a different target, so that its first run must not be delayed.
     pub(super) has_new_target: bool,
-    /// Whether the agent has yet to run the check. Its status is the initial one, or that from before a restart until `expires`.
+    /// Whether the agent has not run the check yet. The check then has its initial status or, until `expires`, its status from
+    /// before a restart.
     pub(super) awaits_result: bool,
-    /// Whether Consul ran the check last, so that only the catalog has its result. Ends with a result or a read of the catalog.
+    /// Whether Consul ran the check last, so that only the catalog has its result. Cleared by the first result or catalog read.
     pub(super) inherits_result: bool,
     exposure: Exposure,
     /// The exposed port from before a restart, until the check is exposed again.
     former_port: Option<u16>,
-    /// When a changed output is written at the latest.
+    /// The deadline for writing a changed output to the catalog.
     output_due: Option<Instant>,
     /// When the TTL expires. For a slow check, when its next result is due at the latest.
     pub(super) expires: Option<Instant>,
-    /// When the check became critical, without a break since. A status without a result does not count.
+    /// Since when the check has been continuously critical. An initial status without a result does not count.
     critical_since: Option<Instant>,
     successes: u32,
     failures: u32,
@@ -154,6 +155,7 @@ impl Table {
                 }
             }
         }
+
         for (definition, source) in definitions.checks.into_values() {
             let has_moved = moved.contains(&definition.service_id);
             let registrant = match &definitions.registrant {
@@ -176,10 +178,12 @@ impl Table {
         let checks = checks
             .filter(|(id, own)| own.source == Source::File && !files.checks.contains_key(*id));
         let checks: Vec<String> = checks.map(|(id, _)| id.clone()).collect();
+
         services.iter().for_each(|id| self.remove_service(id));
         for id in &checks {
             self.remove_check(id);
         }
+
         files.checks.retain(|id, (definition, _)| {
             let own = self.checks.get(id);
             !own.is_some_and(|own| own.source == Source::File && *own.definition == *definition)
@@ -216,7 +220,7 @@ impl Table {
         ids
     }
 
-    /// Whether a check can have this service ID: that of a registered service, or the empty one of the node.
+    /// Whether `service` is a valid service ID for a check: the ID of a registered service, or empty for the node.
     pub(super) fn has_owner(&self, service: &str) -> bool {
         service.is_empty() || self.services.contains_key(service)
     }
@@ -242,10 +246,11 @@ impl Table {
         own.token.as_ref().or(service.map(|service| &service.token))
     }
 
-    /// Lends a check the token of an authorized report. Returns whether that is a new one.
+    /// Records the token of an authorized TTL update as the check's lent token. Returns whether the lent token changed.
     pub(super) fn lend_token(&mut self, id: &str, secret: &Secret) -> bool {
         let token = token_or(secret, CatalogToken::Default);
-        // An agent accepts a deleted token while that is cached, which must not displace a valid one.
+        // The check's own token must not replace a valid lent token: it may have been deleted, and the agent accepts a deleted
+        // token while it is cached.
         if self.token_of_check(id) == Some(&token) {
             return false;
         }
@@ -254,7 +259,8 @@ impl Table {
             .is_some_and(|own| own.lent_token.replace(token) != own.lent_token)
     }
 
-    /// Lends the token of an authorized request to the maintenance check of a service, also for its removal.
+    /// Records the token of an authorized request as the lent token of a service's maintenance check. The token is also used to
+    /// remove that check.
     pub(super) fn lend_token_for_maintenance(&mut self, service: &str, secret: &Secret) {
         let token = token_or(secret, CatalogToken::Default);
         if let Some(own) = self.services.get_mut(service) {
@@ -293,9 +299,9 @@ impl Table {
         self.services.insert(own.row.id.clone(), own);
     }
 
-    /// A replaced check keeps its status and output until the next result: registering a healthy service again must not
-    /// make it critical. With another target it runs at once. If its instance `has_moved` to another address
-    /// or port as well, it is no better than its initial status.
+    /// Adds or replaces a check. A replaced check keeps its status and output until the next result, because registering a
+    /// healthy service again must not make it critical. A check with a new target runs immediately. If the instance also
+    /// `has_moved` to another address or port, the check gets its initial status, unless the old status is worse.
     fn insert_check(
         &mut self,
         definition: CheckDefinition,
@@ -310,11 +316,13 @@ impl Table {
             tracing::warn!(target: "agent", "dropping a check whose service is no longer registered: check={id} service={service}");
             return;
         }
+
         let mut row = definition.row(&self.node.node);
         if let Some(service) = self.services.get(&service) {
             row.service_name = service.row.service.clone();
             row.service_tags = service.row.tags.clone();
         }
+
         let old = self.remove_check(&id);
         let old = old
             .as_ref()
@@ -331,6 +339,7 @@ impl Table {
             }
             row.exposed_port = old.row.exposed_port;
         }
+
         let (successes, failures) = match old.filter(|old| *old.definition == definition) {
             Some(same) => (same.successes, same.failures),
             // The first result counts at once, as in Consul.
@@ -365,6 +374,7 @@ impl Table {
             successes,
             failures,
         };
+
         self.check_ids
             .entry(service)
             .or_default()
@@ -387,7 +397,7 @@ impl Table {
         Some(removed)
     }
 
-    /// Updates what is derived from other rows.
+    /// Updates the state that is derived from other rows: alias checks and exposed checks.
     fn refresh(&mut self, now: Instant) {
         self.refresh_aliases(now);
         self.refresh_exposed_checks();
@@ -415,7 +425,8 @@ fn token_for(token: &Secret, source: &Source) -> CatalogToken {
     }
 }
 
-/// The agent's own ACL settings do not count here, because the servers may check tokens anyway.
+/// Returns `token`, or `default` if `token` is empty. The agent's own ACL settings are ignored, because the servers may enforce
+/// ACLs anyway.
 fn token_or(token: &Secret, default: CatalogToken) -> CatalogToken {
     if token.0.is_empty() {
         default
@@ -424,7 +435,7 @@ fn token_or(token: &Secret, default: CatalogToken) -> CatalogToken {
     }
 }
 
-/// Whether two checks test the same thing, if with other headers, TLS settings or TTLs.
+/// Whether two checks have the same target, ignoring headers, TLS settings and TTLs.
 fn has_same_target(one: &Kind, other: &Kind) -> bool {
     match (one, other) {
         (Kind::Ttl(_), Kind::Ttl(_)) => true,
@@ -436,13 +447,13 @@ fn has_same_target(one: &Kind, other: &Kind) -> bool {
     }
 }
 
-/// `old` if it equals `new`, so that a comparison of pointers shows that nothing has changed.
+/// Returns `old` if it equals `new`, so that a pointer comparison shows that nothing has changed.
 pub(super) fn reuse<T: PartialEq>(old: Option<&Arc<T>>, new: T) -> Arc<T> {
     let same = old.filter(|old| ***old == new).cloned();
     same.unwrap_or_else(|| Arc::new(new))
 }
 
-/// Warns about a name that DNS cannot find.
+/// Warns about a service name that cannot be looked up through DNS.
 fn warn_about_name(name: &str) {
     let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if name.len() > 63 || !name.chars().all(valid) {

@@ -1,4 +1,4 @@
-//! Local services whose disk outlives a restart of the agent.
+//! Tests of [`Local`] with an in-memory disk that survives agent restarts.
 
 mod restarts;
 
@@ -118,6 +118,7 @@ async fn registrations_from_the_api_survive_a_restart() {
         .set_maintenance(None, Some("repairs"), "")
         .await
         .expect("valid");
+
     let before = ids(&local);
     drop(local);
     let local = agent.restart(&[]).await;
@@ -135,6 +136,7 @@ async fn registrations_from_the_api_survive_a_restart() {
         local.check(NODE_MAINTENANCE).expect("kept").row.notes,
         "repairs"
     );
+
     local
         .open_view()
         .deregister_service("a/b c")
@@ -218,6 +220,7 @@ async fn reload_applies_completely_or_not_at_all() {
         .heartbeat("service:web", CheckStatus::Passing, "", &NO_TOKEN)
         .await
         .expect("a TTL check");
+
     let orphan = check(json!({"Name": "c", "TTL": "1h", "ServiceID": "nope"}));
     let refused = local.reload(&[], &[orphan]).expect_err("no such service");
     assert_eq!(refused.to_string(), "ServiceID \"nope\" does not exist");
@@ -225,6 +228,7 @@ async fn reload_applies_completely_or_not_at_all() {
     let refused = local.reload(&[], &[of_removed]);
     refused.expect_err("the service is no longer in the files");
     assert_eq!(ids(&local).0, ["web"]);
+
     let same = service(&json!({"name": "web", "check": {"ttl": "1h"}}));
     local
         .reload(&[same, service(&json!({"name": "db"}))], &[])
@@ -306,6 +310,7 @@ async fn sidecar_is_registered_and_removed_with_its_service_and_keeps_its_port()
     let local = agent.restart(std::slice::from_ref(&file)).await;
     let port = |local: &Local, id: &str| local.service(id).expect("there").row.port;
     assert_eq!(port(&local, "db-sidecar-proxy"), 21001);
+
     let web = json!({"name": "web", "port": 80, "connect": {"sidecar_service": {}}});
     let web = service(&web);
     local
@@ -324,9 +329,11 @@ async fn sidecar_is_registered_and_removed_with_its_service_and_keeps_its_port()
         21002,
         "keeps its own port"
     );
+
     let file_services: Vec<_> = [file].iter().map(service).collect();
     local.reload(&file_services, &[]).expect("valid");
     assert_eq!(port(&local, "db-sidecar-proxy"), 21001);
+
     // The port of the first sidecar is free after its removal from the files; the second one's port is persisted.
     let other = json!({"name": "cache", "connect": {"sidecar_service": {}}});
     let local = agent.restart(&[other]).await;
@@ -336,6 +343,7 @@ async fn sidecar_is_registered_and_removed_with_its_service_and_keeps_its_port()
         ["cache", "cache-sidecar-proxy", "web", "web-sidecar-proxy"]
     );
     assert_eq!(port(&local, "cache-sidecar-proxy"), 21000);
+
     local
         .open_view()
         .deregister_service("web")
@@ -412,7 +420,7 @@ async fn persisted_service_may_be_edited_by_hand() {
     assert_eq!(local.service("web").expect("there").row.port, 80);
 }
 
-/// Servers that fail all requests with an error, or answer from one store.
+/// Fake servers that either fail every request with an error, or answer from a single store.
 struct TestServers {
     error: Mutex<Option<RpcError>>,
     store: Mutex<Store>,
@@ -543,11 +551,13 @@ async fn registration_is_in_the_catalog_when_it_returns() {
         .await
         .expect("there");
     assert_eq!(servers.services(), Vec::<String>::new());
-    // Without a leader, it waits as long as Consul does, and the catalog follows later.
+
+    // Without a leader, the registration waits as long as in Consul, and is synced to the catalog later.
     *servers.error.lock().unwrap() = Some(RpcError::NoLeader);
     let start = Instant::now();
     register(&local, "early").await;
     assert!(start.elapsed() <= Duration::from_secs(7));
+
     // The next registration does not wait for the end of the long pause after the failure.
     *servers.error.lock().unwrap() = None;
     let start = Instant::now();
@@ -564,6 +574,7 @@ async fn server_without_data_gets_the_services_soon() {
     local.start(servers.clone());
     local.wait_for_catalog().await;
     assert_eq!(servers.services(), ["web"]);
+
     let mut attempted = local.inner.attempted.subscribe();
     *servers.store.lock().unwrap() = Store::default();
     let replacement = BTreeSet::from([MemberPeriod::default()]);
@@ -653,6 +664,7 @@ async fn broken_disk_keeps_neither_critical_services_nor_other_checks() {
         .register_check(&other)
         .await
         .expect("valid");
+
     let start = Instant::now();
     disk.cut_power_after(0);
     let mut version = local.watch();

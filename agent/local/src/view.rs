@@ -1,4 +1,4 @@
-//! The services and checks as the caller of a request may read them. Its writes are in `register.rs`.
+//! Read access to services and checks, filtered by the permissions of a request's caller. The write methods are in `register.rs`.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::{Error, Local, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use agent_acl::{Access, Denied, Filtered, Permissions, Resource};
 use agent_state::{Check, CheckStatus, Service};
 
-/// Access to the table with the permissions of a caller. The APIs have no other.
+/// Access to the table with the permissions of a caller. The APIs can reach the table only through this type.
 pub struct LocalView<'a> {
     pub(super) local: &'a Local,
     pub(super) permissions: Permissions,
@@ -73,15 +73,15 @@ impl LocalView<'_> {
         Ok(table.services.get(id).map(|own| own.row.clone()))
     }
 
-    /// Whether a service has this ID. Any caller can tell that from a denial, too.
+    /// Whether a service with this ID exists. This needs no permission, because an ACL denial would reveal the same.
     pub fn has_service(&self, id: &str) -> bool {
         self.local.table().services.contains_key(id)
     }
 
-    /// The service that a proxy names as its own.
+    /// Looks up the service that a proxy claims to be, by ID.
     ///
     /// # Errors
-    /// Without `service:write` on the service that it acts as, or without `service:read` if it is not a proxy.
+    /// Without `service:write` on the service that the proxy acts as, or without `service:read` if the service is not a proxy.
     pub fn proxy(&self, id: &str) -> Result<Option<Arc<Service>>, Denied> {
         let Some(row) = self.local.service(id).map(|own| own.row) else {
             return Ok(None);
@@ -116,7 +116,8 @@ impl LocalView<'_> {
         }
     }
 
-    /// Warns if another proxy uses a port of this one. Only the log names the other proxy, so it may be a hidden one.
+    /// Logs a warning if another proxy uses one of this proxy's ports. Proxies that the caller may not read are included, because
+    /// only the log names them.
     pub fn warn_of_shared_ports(&self, proxy: &Service, datacenter: &str) {
         let services = self.local.services();
         let mut others = services
@@ -152,10 +153,10 @@ impl LocalView<'_> {
         Ok(instances.map(|service| self.health_of(service)).collect())
     }
 
-    /// The status that a report would replace.
+    /// Returns the check's current status, which a TTL update would replace.
     ///
     /// # Errors
-    /// If the caller may not report for this check.
+    /// If the caller may not update this check.
     pub fn reported_status(&self, id: &str) -> Result<Option<CheckStatus>, Error> {
         let table = self.local.table();
         table.authorize_check(&self.permissions, id)?;

@@ -1,7 +1,7 @@
 //! Converts the services, checks and TTL states that Consul has stored in a data directory, in both directions.
 //!
-//! Consul crashes at a file of this agent in `services/` or `checks/`. So its files stay there, and this agent keeps its
-//! own below [`REGISTRATIONS`].
+//! Consul crashes if it finds a file of this agent in `services/` or `checks/`. So Consul's files stay there, and this agent
+//! keeps its own files below [`REGISTRATIONS`].
 
 mod merge;
 #[cfg(test)]
@@ -24,14 +24,14 @@ use agent_config::service_definition::{self, CheckDefinition, Kind, RawDefinitio
 use agent_env::{Env, bounded_file, write_atomic};
 use agent_state::entries::central_config::is_empty;
 
-/// Replaces the data directory as the place of services and checks, if it exists there.
+/// Subdirectory of the data directory. If it exists, this agent stores its services and checks there.
 pub const REGISTRATIONS: &str = "registrations";
 
 const SERVICES: &str = "services";
 const CHECKS: &str = "checks";
 const RESULTS: &str = "checks/state";
 
-/// Fields in Consul's files that no user has written.
+/// Fields in Consul's files that Consul derives itself; they are not part of the user's definition.
 const DERIVED: [&str; 5] = [
     "CreateIndex",
     "ModifyIndex",
@@ -51,7 +51,7 @@ pub enum Error {
     Definition(PathBuf, #[source] service_definition::Error),
 }
 
-/// What was registered through Consul's API: the contents of this agent's files, by ID.
+/// The services, checks and results that were registered through Consul's API, converted to this agent's file format, by ID.
 #[derive(Debug, Default)]
 pub struct Registrations {
     services: BTreeMap<String, Converted>,
@@ -67,10 +67,10 @@ struct Converted {
     revision: Revision,
 }
 
-/// Identifies one write of a file. The time reveals a registration that was repeated with the same content.
+/// Identifies one write of a file. The modification time detects a registration that was repeated with the same content.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Revision {
-    /// Since the Unix epoch.
+    /// Modification time, since the Unix epoch.
     modified: Duration,
     checksum: u32,
 }
@@ -93,6 +93,7 @@ impl Registrations {
             content: json!({"Version": VERSION, "Definition": raw.0}),
             revision,
         };
+
         let mut checks = Vec::new();
         let mut checked = BTreeSet::new();
         for (path, file) in files(&directory.join(CHECKS), "Check")? {
@@ -101,6 +102,7 @@ impl Registrations {
             }
             checks.push((Revision::of(&path, &file), path, file));
         }
+
         for (path, file) in files(&directory.join(SERVICES), "Service")? {
             let revision = Revision::of(&path, &file);
             let (id, raw, unknown) =
@@ -112,6 +114,7 @@ impl Registrations {
             all.leave_out("service", &id, &unknown);
             all.services.insert(id, stored(raw, revision));
         }
+
         for (path, file) in files(&directory.join(RESULTS), "Expires")? {
             let [id, status, output] = ["CheckID", "Status", "Output"].map(|key| text(&file, key));
             let expires = file["Expires"].as_u64().unwrap_or_default();
@@ -120,6 +123,7 @@ impl Registrations {
             all.results
                 .insert(id.to_owned(), Converted { content, revision });
         }
+
         for (revision, path, file) in checks {
             let (own, raw, unknown) =
                 check(&file).map_err(|error| Error::Definition(path, error))?;
@@ -136,6 +140,7 @@ impl Registrations {
             all.leave_out("check", &own.id, &unknown);
             all.checks.insert(own.id, stored(raw, revision));
         }
+
         Ok(all)
     }
 
@@ -144,8 +149,9 @@ impl Registrations {
         &self.left_out
     }
 
-    /// Creates [`REGISTRATIONS`], or applies to it what Consul has changed since the last call. After a crash, call it
-    /// again before that directory is used. `services` and `checks` are those of the configuration files.
+    /// Creates [`REGISTRATIONS`], or merges into it the changes that Consul has made since the last call. After a crash, call
+    /// this function again before that directory is used. `services` and `checks` are the definitions from the configuration
+    /// files.
     pub fn store(
         &self,
         env: &Env,
@@ -181,7 +187,7 @@ impl fmt::Display for Registrations {
     }
 }
 
-/// The directory that has this agent's `services/` and `checks/`.
+/// Returns the directory that contains this agent's `services/` and `checks/`.
 pub(crate) fn own_directory(env: &Env, data_dir: &Path) -> PathBuf {
     let own = Some(data_dir.join(REGISTRATIONS)).filter(|own| env.disk.exists(own));
     own.unwrap_or_else(|| data_dir.to_owned())
@@ -195,7 +201,8 @@ pub fn exist(directory: &Path) -> bool {
         && !has(CHECKS, "Definition")
 }
 
-/// Replaces Consul's files with what this agent has stored. Consul reads the names of fields in any letter case.
+/// Replaces Consul's files with the services, checks and results that this agent has stored. Consul matches field names
+/// case-insensitively.
 pub fn write_back(env: &Env, directory: &Path) -> Result<(), Error> {
     type Convert = fn(&Value) -> Result<(String, Value), service_definition::Error>;
     let kinds: [(&str, &str, &str, Convert); 3] = [
@@ -203,15 +210,17 @@ pub fn write_back(env: &Env, directory: &Path) -> Result<(), Error> {
         (CHECKS, "Definition", "Check", check_for_consul),
         (RESULTS, "ExpiresUnixMs", "Expires", result_for_consul),
     ];
+
     let mut service_tokens: BTreeMap<String, Value> = BTreeMap::new();
     for (name, own_field, consul_field, convert) in kinds {
         let target = directory.join(name);
         let failed = |error| Error::File(target.clone(), error);
         let mut outdated = files(&target, consul_field)?;
         fs::create_dir_all(&target).map_err(failed)?;
+
         for (path, file) in files(&directory.join(REGISTRATIONS).join(name), own_field)? {
             let (id, mut file) = convert(&file).map_err(|error| Error::Definition(path, error))?;
-            // Consul does not use the token of a service for its checks, such as that of maintenance.
+            // Consul does not fall back to a service's token for the service's checks, such as the maintenance check.
             if name == SERVICES {
                 service_tokens.insert(id.clone(), file["Token"].clone());
             } else if file["Token"] == ""
@@ -219,7 +228,8 @@ pub fn write_back(env: &Env, directory: &Path) -> Result<(), Error> {
             {
                 file["Token"] = token.clone();
             }
-            // Versions that name files by SHA-256 rename these.
+
+            // Consul versions that name files by SHA-256 rename these MD5-named files.
             let path = target.join(format!(
                 "{:032x}",
                 u128::from_be_bytes(Md5::digest(id).into())
@@ -227,6 +237,7 @@ pub fn write_back(env: &Env, directory: &Path) -> Result<(), Error> {
             write_atomic(&*env.disk, &path, file.to_string().as_bytes()).map_err(failed)?;
             outdated.remove(&path);
         }
+
         outdated
             .keys()
             .try_for_each(fs::remove_file)
@@ -236,7 +247,7 @@ pub fn write_back(env: &Env, directory: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// The JSON files of a directory that have a field. Damaged ones are skipped, as Consul does.
+/// Reads the JSON files in `directory` that contain `field`. Damaged files are skipped, as in Consul.
 fn files(directory: &Path, field: &str) -> Result<BTreeMap<PathBuf, Value>, Error> {
     let mut found = BTreeMap::new();
     let failed = |error| Error::File(directory.to_owned(), error);
@@ -266,7 +277,7 @@ fn modified(path: &Path) -> io::Result<Duration> {
     Ok(time.duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-/// The ID, the definition and the unknown fields of a service.
+/// Converts one of Consul's service files. Returns the ID, the definition and the unknown fields.
 fn service(
     file: &Value,
 ) -> Result<(String, RawDefinition, Vec<String>), service_definition::Error> {
@@ -281,7 +292,8 @@ fn service(
     Ok((raw.to_service()?.service.id, raw, unknown))
 }
 
-/// The files of a sidecar's default checks. Consul 1.16 deletes them at a restart or reload, and keeps the checks in memory.
+/// Recreates the files of a sidecar's default checks. Consul 1.16 deletes them at a restart or reload, and keeps the checks in
+/// memory.
 fn default_sidecar_checks(id: &str, sidecar: &RawDefinition) -> Option<Vec<Value>> {
     let RawDefinition(fields) = sidecar;
     let parent = id.strip_suffix(&service_definition::sidecar_id(""))?;
@@ -328,7 +340,8 @@ fn check(
         )
     } else {
         let mut fields = file["ChkType"].as_object().cloned().unwrap_or_default();
-        // An initial status does not outlast a restart of Consul either. H2PING uses TLS by default.
+        // The initial status is dropped, because it does not survive a restart of Consul either. `H2PingUseTLS` is kept even if
+        // false, because it defaults to true.
         fields.retain(|name, value| {
             !name.eq_ignore_ascii_case("Status")
                 && (name.eq_ignore_ascii_case("H2PingUseTLS") || !is_empty(value))
@@ -346,7 +359,8 @@ fn read_check(raw: &RawDefinition) -> Result<CheckDefinition, service_definition
     maintenance::read(raw).map_or_else(|| raw.to_check(), Ok)
 }
 
-/// Consul stores no result of a check that it runs. This placeholder makes the agent take the one in the catalog.
+/// Returns a placeholder result that makes the agent adopt the result in the catalog. Consul stores no result for the checks that
+/// it runs.
 fn result_in_catalog(check: &CheckDefinition) -> Option<(String, Value)> {
     if matches!(check.kind, Kind::Ttl(_) | Kind::Maintenance) {
         return None;
@@ -378,7 +392,8 @@ fn check_for_consul(file: &Value) -> Result<(String, Value), service_definition:
     let row = json!({"CheckID": own.id, "Name": own.name, "Notes": own.notes, "ServiceID": own.service_id,
         "Status": "critical", "Type": own.kind.name()});
     let mut fields = raw.0.as_object().cloned().unwrap_or_default();
-    // Consul refuses an empty duration, empty fields of later versions, and fields that belong to the row.
+    // Consul rejects an empty duration, empty fields from later versions, and fields that belong in `Check` rather than
+    // `ChkType`.
     fields.retain(|name, value| {
         (name == "h2pingusetls" || !is_empty(value))
             && !matches!(

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::Error;
 use agent_env::{Disk, File, Shortage, text_file};
 
-/// Name of the directory of results, inside that of checks.
+/// Name of the results directory, which is inside the checks directory.
 pub(super) const RESULTS: &str = "state";
 
 /// Longest file name in bytes. File systems allow 255, and `.tmp` is appended.
@@ -43,7 +43,7 @@ impl<T> Default for Changes<T> {
 }
 
 impl<T: Clone + Eq> Changes<T> {
-    /// Adds the change that gives a file of [`Directory::files`] the wanted content, if one is needed.
+    /// Adds a write or a delete if `file`, an entry of [`Directory::files`], differs from the `wanted` content.
     pub(super) fn compare(&mut self, id: &str, wanted: Option<&T>, file: Option<&Option<T>>) {
         match (wanted, file) {
             (None, None) => {}
@@ -68,8 +68,9 @@ impl<T: Clone> Directory<T> {
         }
     }
 
-    /// Reads all files. `convert` returns the ID and the content of each, or why it is damaged. `accept` gets
-    /// the content if the file has the name of that ID: a copy would outlive the deletion of its original.
+    /// Reads all files. `convert` returns the ID and the content of a file, or the reason why it is damaged. `accept` is called
+    /// with the content only if the file name matches the ID, because a copy under another name would survive the deletion of the
+    /// original.
     pub(super) fn load<F: DeserializeOwned>(
         &mut self,
         mut convert: impl FnMut(F) -> Result<(String, T), String>,
@@ -81,17 +82,20 @@ impl<T: Clone> Directory<T> {
             Err(error) if error.kind() == io::ErrorKind::NotADirectory && !self.is_of_checks() => {
                 return Ok(());
             }
-            // To take it for empty would deregister services, and delete their checks or forget their failures.
+            // Treating an unreadable directory as empty would deregister services, and delete their checks or forget their
+            // failures.
             Err(source) => {
                 let path = self.path.clone();
                 return Err(Error::Read { path, source });
             }
         };
+
         let mut parse = |bytes: io::Result<Vec<u8>>| {
             let bytes = bytes.map_err(|e| e.to_string())?;
             let text = text_file::decode(bytes).map_err(|e| e.to_string())?;
             convert(serde_json::from_str(&text).map_err(|e| e.to_string())?)
         };
+
         for name in names {
             // Editors leave backups such as `web~` and `.web.swp`.
             let text = name.to_string_lossy();
@@ -100,6 +104,7 @@ impl<T: Clone> Directory<T> {
             if is_leftover || (self.is_of_checks() && text == RESULTS) {
                 continue;
             }
+
             let path = self.path.join(&name);
             let parsed = parse(unless_shortage(&path, self.disk.read(&path))?);
             let accepted = parsed.and_then(|(id, content)| {
@@ -127,7 +132,7 @@ impl<T: Clone> Directory<T> {
         !self.damaged.is_empty() && self.damaged.contains(&self.file(id))
     }
 
-    /// The damaged files that nothing is going to replace.
+    /// Returns the damaged files that will not be overwritten.
     pub(super) fn ignored(&self) -> impl Iterator<Item = PathBuf> {
         let mut ignored = self.damaged.clone();
         for (id, _) in self.files.iter().filter(|(_, content)| content.is_none()) {
@@ -146,7 +151,7 @@ impl<T: Clone> Directory<T> {
         writes.try_for_each(|(id, content)| self.write_temporary(id, &encode(content))?.sync_data())
     }
 
-    /// Puts the prepared files in place, in reverse order: a sidecar comes before the service that contained it.
+    /// Renames the prepared files into place, in reverse order, so that a sidecar is stored before its parent service.
     pub(super) fn commit(&mut self, changes: &Changes<T>) -> io::Result<()> {
         if changes.writes.is_empty() {
             return Ok(());
@@ -165,7 +170,7 @@ impl<T: Clone> Directory<T> {
     /// Deletes the prepared files.
     pub(super) fn discard(&self, changes: &Changes<T>) {
         for (id, _) in &changes.writes {
-            // A file that stays is never loaded.
+            // A leftover temporary file is harmless, because it is never loaded.
             let _ = self.disk.remove_file(&self.temporary(id));
         }
     }
@@ -183,11 +188,11 @@ impl<T: Clone> Directory<T> {
         Ok(())
     }
 
-    /// Tries to leave an empty file, which a full disk usually allows.
+    /// Tries to replace the file of `id` with an empty file, which usually succeeds even on a full disk.
     pub(super) fn leave_empty(&mut self, id: &str) {
         self.files.insert(id.to_owned(), None);
         let file = self.disk.create(&self.file(id));
-        // The caller reports the write that failed before.
+        // The error is ignored, because the caller reports the earlier write failure.
         let _ = file
             .and_then(|file| file.sync_data())
             .and_then(|()| self.sync());
@@ -241,7 +246,7 @@ impl<T: Clone> Directory<T> {
     }
 }
 
-/// Turns a shortage into an error, and leaves other results as they are.
+/// Returns a resource [`Shortage`] as the outer error, and any other result unchanged.
 fn unless_shortage<T>(path: &Path, result: io::Result<T>) -> Result<io::Result<T>, Error> {
     match result {
         Err(source) if Shortage::of(&source).is_some() => Err(Error::Read {
@@ -266,7 +271,7 @@ fn file_name(id: &str) -> String {
         }
     }
     if name.len() > NAME_MAX {
-        // Two checksums of different texts, because a collision of both is practically impossible.
+        // Append checksums of two different texts, because a collision of both is practically impossible.
         let one = crc32c::crc32c(id.as_bytes());
         let other = crc32c::crc32c(name.as_bytes());
         name.truncate(NAME_MAX - 20);
@@ -285,7 +290,7 @@ mod tests {
         let path = root.path().join("services");
         let mut directory = Directory::<u16>::new(agent_env::Env::real().disk, path.clone());
         assert!(directory.load_notes().is_ok());
-        // Unlike missing permissions, a loop also stops root.
+        // Unlike missing permissions, a symlink loop also makes the read fail for root.
         std::os::unix::fs::symlink(&path, &path).unwrap();
         assert!(directory.load_notes().is_err());
     }

@@ -1,4 +1,4 @@
-//! Small values beside the definitions: assigned ports, and the service that each check belongs to.
+//! Small values stored next to the definitions: assigned ports, and the service that each check belongs to.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ impl<V: Clone + Eq + Serialize + DeserializeOwned> Directory<V> {
             .collect())
     }
 
-    /// Compares the files with the values of some rows.
+    /// Returns the changes that bring the files in line with the values of `rows`.
     pub(super) fn unstored_notes<'a, T, B: Borrow<V>>(
         &'a self,
         rows: &'a BTreeMap<String, T>,
@@ -35,7 +35,8 @@ impl<V: Clone + Eq + Serialize + DeserializeOwned> Directory<V> {
         changes
     }
 
-    /// Needs no `fsync`: a power loss also ends the proxies on the ports, and leaves the definitions intact.
+    /// Applies the changes. The writes need no `fsync`: a power loss also stops the proxies that use the ports, and leaves the
+    /// definitions intact.
     pub(super) fn store_notes(&mut self, changes: &Changes<V>) -> io::Result<()> {
         self.delete(changes)?;
         let mut writes = changes.writes.iter();

@@ -22,14 +22,14 @@ const SYSTEM_TRUST_LIFETIME: Duration = Duration::from_secs(10);
 /// The TLS settings of a check.
 #[derive(Clone, Copy)]
 pub(super) struct TlsSettings<'a> {
-    /// Those in its definition.
+    /// The settings in the check's definition.
     pub(super) check: &'a Tls,
-    /// Those of the agent, if checks use them.
+    /// The agent's TLS settings, if they are enabled for checks.
     pub(super) agent: Option<&'a CheckTls>,
 }
 
 impl<'a> TlsSettings<'a> {
-    /// The configuration of a connection, with these protocols for ALPN.
+    /// Builds the TLS client configuration, with `protocols` for ALPN.
     pub(super) fn load(self, protocols: &[&[u8]]) -> Result<Arc<ClientConfig>, tls::Error> {
         let mut config = Arc::unwrap_or_clone(match self.agent {
             _ if self.check.skip_verify => tls::unverified()?,
@@ -70,8 +70,8 @@ fn system_trust() -> Result<Arc<ClientConfig>, tls::Error> {
     Ok(config)
 }
 
-/// Makes an attempt with a check's settings. If those of the agent refuse the service's certificate, it may be a public
-/// one: then a second attempt is made without them.
+/// Calls `attempt` with a check's TLS settings. If the agent's settings reject the service's certificate, retries without them,
+/// because the certificate may come from a public CA.
 pub(super) async fn with_either_trust<'a, T, F>(
     tls: TlsSettings<'a>,
     attempt: impl Fn(TlsSettings<'a>) -> F,
@@ -108,7 +108,7 @@ pub(super) async fn udp(env: &Env, address: &str, timeout: Duration) -> Outcome 
         let (host, port) = split(address)?;
         let found = env.net.resolve(host, port).await?;
         let to = *found.first().ok_or_else(|| other("no address"))?;
-        // A connected socket, because the kernel reports rejections only there.
+        // The socket is connected, because the kernel reports rejections only on connected sockets.
         let local: std::net::SocketAddr = if to.is_ipv4() {
             ([0, 0, 0, 0], 0).into()
         } else {
@@ -181,7 +181,7 @@ mod tests {
             check: &Tls::default(),
             agent: None,
         };
-        // Each read of the files makes a new provider.
+        // Each reload of the CA files creates a new crypto provider.
         let load = || Arc::clone(settings.load(&[]).unwrap().crypto_provider());
         let first = load();
         assert!(Arc::ptr_eq(&first, &load()));

@@ -19,7 +19,7 @@ use agent_types::percent::{COMPONENT, encode};
 /// Default address of the engine, if `DOCKER_HOST` is not set.
 const ENGINE: &str = "unix:///var/run/docker.sock";
 
-/// How much is kept of a response, in bytes. The output is limited further.
+/// Maximum number of bytes kept from a response. The check's output has its own, additional limit.
 const ANSWER_MAX: usize = 1 << 20;
 
 /// Exit code 0 passes, 1 warns, everything else is critical.
@@ -68,6 +68,7 @@ impl Engine<'_> {
             Some(id) if !id.is_empty() => encode(id, COMPONENT),
             _ => return Err(other("the engine returned no exec id")),
         };
+
         // The engine answers when the program has ended.
         let wanted = json!({"Detach": false, "Tty": false});
         let path = format!("/exec/{id}/start");
@@ -75,6 +76,7 @@ impl Engine<'_> {
         if status != StatusCode::OK {
             parse_response(&[], status, &output)?;
         }
+
         let path = format!("/exec/{id}/json");
         let (status, body) = self.request(Method::GET, &path, &Value::Null).await?;
         let ended = parse_response(&[StatusCode::OK], status, &body)?;
@@ -83,7 +85,7 @@ impl Engine<'_> {
         Ok((code, demultiplex(&output)))
     }
 
-    /// Sends a request on a new connection, because the response to a start takes over the connection.
+    /// Sends a request on a new connection, because the response to an exec start request takes over the connection.
     async fn request(
         &self,
         method: Method,
@@ -119,7 +121,7 @@ impl Engine<'_> {
     }
 }
 
-/// Parses a response as JSON if it has one of these status codes.
+/// Parses a response as JSON if its status is in `wanted`. Otherwise returns the engine's error message.
 fn parse_response(wanted: &[StatusCode], status: StatusCode, body: &[u8]) -> io::Result<Value> {
     let value: Value = serde_json::from_slice(body).unwrap_or_default();
     if wanted.contains(&status) {

@@ -69,6 +69,7 @@ async fn health(
     let (sender, connection) = handshake(env, address, tls).await?;
     let _driver = AbortOnDropHandle::new(tokio::spawn(connection));
     let mut sender = sender.ready().await.map_err(io::Error::other)?;
+
     let scheme = if tls.is_some() { "https" } else { "http" };
     let request = Request::builder()
         .method(Method::POST)
@@ -83,11 +84,13 @@ async fn health(
         .map_err(io::Error::other)?;
     body.send_data(encode_request(service), true)
         .map_err(io::Error::other)?;
+
     let response = response.await.map_err(io::Error::other)?;
     if !response.status().is_success() {
         return Err(other(format!("HTTP status {}", response.status())));
     }
     check_grpc_status(response.headers())?;
+
     let mut answer = BytesMut::new();
     let mut stream = response.into_body();
     while let Some(chunk) = stream.data().await {
@@ -102,6 +105,7 @@ async fn health(
     if let Some(trailers) = stream.trailers().await.map_err(io::Error::other)? {
         check_grpc_status(&trailers)?;
     }
+
     let message = answer
         .get(5..)
         .ok_or_else(|| other("the response is truncated"))?;

@@ -15,7 +15,8 @@ use agent_config::service_definition::Http;
 use agent_env::Env;
 use agent_state::CheckStatus;
 
-/// How much is read of a response's body at least, in bytes. It may be endless, and only the status counts.
+/// Reading a response body stops after this many bytes, unless the output limit is higher. The body may be endless, and only the
+/// status code decides the result.
 const BODY_MAX: usize = 64 * 1024;
 
 /// 2xx passes, 429 warns, everything else is critical.
@@ -28,7 +29,7 @@ pub(super) async fn run(
     let uri = match parse_url(&check.url) {
         Ok(uri) => uri,
         Err(error) if check.url.contains('@') => {
-            // The URL is not shown, because nobody knows where its password ends.
+            // The URL is not shown, because the password cannot be located and removed in an invalid URL.
             return critical(format!(
                 "{}: the URL is invalid ({error}): special characters in a user name or password must be percent-encoded",
                 check.method
@@ -36,16 +37,19 @@ pub(super) async fn run(
         }
         Err(error) => return critical(format!("{} {:?}: {error}", check.method, check.url)),
     };
+
     let url = match userinfo(&uri) {
         Some(secret) => check.url.replacen(&format!("{secret}@"), "", 1),
         None => check.url.clone(),
     };
     let url = truncate(&url, output_max);
+
     let attempt = |tls| get(env, check, tls, uri.clone(), output_max);
     let (status, body) = match with_either_trust(tls, attempt).await {
         Ok(answer) => answer,
         Err(error) => return critical(format!("{} {url:?}: {error}", check.method)),
     };
+
     let reason = status.canonical_reason().unwrap_or_default();
     let output = format!(
         "HTTP {} {url}: {} {reason} Output: {}",
@@ -77,6 +81,7 @@ async fn get(
     }
     let request = request.body(Bytes::from(check.body.clone()));
     let mut request = request.map_err(io::Error::other)?;
+
     let accepted = HeaderValue::from_static("text/plain, text/*, */*");
     let headers = request.headers_mut();
     headers.entry(ACCEPT).or_insert(accepted);
@@ -87,16 +92,18 @@ async fn get(
     if headers.get(HOST).is_some_and(HeaderValue::is_empty) {
         headers.remove(HOST);
     }
+
     let fetch = Fetch {
         net: &*env.net,
         tls: &|| tls.load(&[b"http/1.1"]),
         server_name: tls.server_name(),
-        // A check is about the service, not about a proxy on the way.
+        // A check tests the service itself, so it does not go through an HTTP proxy.
         proxies: None,
         follows_redirects: !check.disable_redirects,
         user_agent: "Consul Health Check",
     };
     let (head, mut body) = fetch.send(request).await?.into_parts();
+
     let mut output = Output::new(output_max);
     while output.len() < BODY_MAX.max(output_max)
         && let Some(Ok(frame)) = body.frame().await

@@ -56,7 +56,7 @@ pub(super) async fn os_service(name: &str) -> Outcome {
     }
 }
 
-/// Runs a program, and returns its status and output. The status is `None` if the time was over.
+/// Runs a program, and returns its status and output. The status is `None` if the program timed out.
 async fn execute(
     args: &[String],
     output_max: usize,
@@ -74,6 +74,7 @@ async fn execute(
         .stderr(Stdio::piped())
         .spawn()?;
     let group = ProcessGroup::led_by(child.id());
+
     let stdout = child.stdout.take();
     let stderr = child.stderr.take();
     let mut output = Output::new(output_max);
@@ -87,18 +88,20 @@ async fn execute(
     };
     let status = match tokio::time::timeout(timeout, end).await {
         Ok(ended) => {
-            // Background processes may outlive the program. Its id may soon be reused.
+            // Release the group without killing it: background processes may outlive the program, and the group ID may soon be
+            // reused.
             group.release();
             let (status, (), ()) = ended?;
             Some(status)
         }
         Err(_) => None,
     };
+
     output.append(&errors);
     Ok((status, output))
 }
 
-/// Reads to the end, so that the program can go on writing.
+/// Reads `source` to the end, so that the program does not block on a full pipe.
 async fn read(source: Option<impl AsyncRead + Unpin>, output: &mut Output) -> io::Result<()> {
     if let Some(mut source) = source {
         let mut buffer = vec![0; 4096];

@@ -19,7 +19,7 @@ async fn run(value: Value) -> (CheckStatus, String) {
     super::run(&Env::real(), &definition.expect("valid"), None, 4096).await
 }
 
-/// Starts a server that answers connections with these texts in turn. Returns its address.
+/// Starts a server that sends `answers` in rotation, one per connection. Returns its address.
 async fn serve(answers: &[&str]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
@@ -95,6 +95,7 @@ async fn http_check_sends_the_configured_request_and_follows_redirects() {
     for part in ["put / http/1.1|", "x-a: 1|x-a: 2|", "host: me|", "||hello"] {
         assert!(lower.contains(part), "{part}: {output}");
     }
+
     let redirect = "HTTP/1.1 302 Found\r\nLocation: /there?next=http://x/\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
     let address = serve(&[redirect, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{}"]).await;
     let (status, output) = run(json!({"HTTP": format!("http://{address}/here")})).await;
@@ -102,9 +103,11 @@ async fn http_check_sends_the_configured_request_and_follows_redirects() {
         status == Passing && output.contains("GET /there"),
         "{output}"
     );
+
     let without_host = address.replace("127.0.0.1", "http://");
     let (status, output) = run(json!({"HTTP": without_host, "Header": {"X-A": null}})).await;
     assert_eq!(status, Passing, "{output}");
+
     let address = serve(&[redirect]).await;
     let (status, _) =
         run(json!({"HTTP": format!("http://{address}"), "DisableRedirects": true})).await;
@@ -114,6 +117,7 @@ async fn http_check_sends_the_configured_request_and_follows_redirects() {
         status == Critical && output.contains("stopped after 10 redirects"),
         "{output}"
     );
+
     let (status, output) = run(json!({"HTTP": "ftp://127.0.0.1/"})).await;
     assert!(
         status == Critical && output.contains("unsupported protocol scheme"),
@@ -137,6 +141,7 @@ async fn credentials_in_a_url_are_sent_and_never_shown() {
         output.contains("Authorization: Basic dXNlcjpwQHNz|"),
         "{output}"
     );
+
     for wrong in [
         "ftp://user:xyz@127.0.0.1/",
         "http://user:xyz/1@127.0.0.1/",
@@ -146,7 +151,8 @@ async fn credentials_in_a_url_are_sent_and_never_shown() {
         assert_eq!(status, Critical);
         assert!(!output.contains("xyz"), "{output}");
     }
-    // Another host does not get credentials for the first one. This one is another name of 127.0.0.1.
+
+    // Credentials are not forwarded on a redirect to another host. `localhost` counts as a different host than 127.0.0.1.
     let port = address.rsplit_once(':').expect("a port").1;
     let redirect = format!(
         "HTTP/1.1 302 Found\r\nLocation: http://localhost:{port}/\r\nConnection: close\r\n\r\n"
@@ -178,6 +184,7 @@ async fn only_the_start_of_a_long_output_is_kept() {
             format!("HTTP GET http://{address}: 200 OK Output: {start} ... {end}")
         )
     );
+
     let script = "head -c 1000000 /dev/zero | tr '\\0' y; echo error >&2";
     let (status, output) = run(json!({"Args": ["sh", "-c", script], "OutputMaxSize": 4})).await;
     let wanted = "yyyy ... (captured 4 of 1000006 bytes)";
@@ -192,6 +199,7 @@ async fn open_ports_pass_and_closed_ports_are_critical() {
         run(json!({"TCP": address})).await,
         (Passing, format!("TCP connect {address}: Success"))
     );
+
     // Bound but not listening, so that no other process listens there.
     let closed = TcpSocket::new_v4().expect("a socket");
     closed
@@ -203,13 +211,15 @@ async fn open_ports_pass_and_closed_ports_are_critical() {
         status == Critical && output.starts_with(&format!("dial tcp {address}: ")),
         "{output}"
     );
+
     let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
     let address = socket.local_addr().expect("bound").to_string();
     assert_eq!(run(json!({"UDP": address})).await.0, Passing);
-    // A connected socket rejects datagrams from all others.
+    // A connected socket rejects datagrams from every other address.
     socket.connect("127.0.0.1:9").await.expect("an address");
     let (status, output) = run(json!({"UDP": address})).await;
     assert!(status == Critical && output.contains("refused"), "{output}");
+
     let (status, output) = run(json!({"TCP": "nowhere"})).await;
     assert!(
         status == Critical && output.contains("missing port"),
@@ -253,7 +263,8 @@ async fn check_is_stopped_after_its_timeout() {
         (status, output.as_str()),
         (Critical, "Timed out: the command was killed")
     );
-    // The processes that the program started are killed too, if it got that far.
+
+    // The program's child process is killed too, if the program had time to start it.
     if let Ok(pid) = std::fs::read_to_string(&file)
         && !pid.trim().is_empty()
     {
@@ -262,7 +273,8 @@ async fn check_is_stopped_after_its_timeout() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
-    // The output until then is shown. On a slow machine, the program needs more time to write it.
+
+    // The output written before the timeout is shown. On a slow machine, the program needs more time to write it.
     let mut milliseconds = 100;
     let output = loop {
         let timeout = format!("{milliseconds}ms");
@@ -274,6 +286,7 @@ async fn check_is_stopped_after_its_timeout() {
         milliseconds *= 2;
     };
     assert_eq!(output, "Timed out: the command was killed\n\nso far\n");
+
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound");
     let (status, output) =

@@ -10,16 +10,17 @@ use crate::maintenance;
 use crate::table::{CatalogToken, LocalCheck, LocalService, Table};
 use agent_state::{Check, CheckStatus, Node, SERF_HEALTH, Service};
 
-/// The order of writes. Between two of them, the catalog shows no instance as healthier than it was or will be.
+/// The order of writes. It ensures that no intermediate state of the catalog shows an instance as healthier than it was before or
+/// will be afterwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Priority {
-    /// The node while the catalog lacks it: the token of a service cannot create it.
+    /// The node, if it is missing from the catalog. It comes first, because a service's token cannot create it.
     MissingNode,
     /// A row that must no longer be listed.
     Removal,
-    /// A new or worse check of the node, which counts for all its instances.
+    /// A node check that is new or has a worse status. It affects all instances on the node.
     NodeCheck,
-    /// A worse check of an instance that is listed.
+    /// A check with a worse status, for an instance that is in the catalog.
     Failure,
     /// Everything else.
     Normal,
@@ -37,7 +38,7 @@ pub(super) enum Content {
     Removal,
 }
 
-/// The unit that succeeds or fails as a whole.
+/// A catalog change that succeeds or fails as a whole.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Change {
     pub(super) row: Row,
@@ -49,20 +50,21 @@ pub(super) struct Change {
     pub(super) is_bad_news: bool,
     /// The tokens to try, in order. At least one.
     pub(super) tokens: Vec<CatalogToken>,
-    /// Whether the tokens after the first are only for a denial by ACLs: good news must not evade the limit of its token.
+    /// Whether the next token is tried only after an ACL denial. A change that does not report a failure must not bypass the rate
+    /// limit of its token.
     obeys_limit: bool,
-    /// Rows of the catalog that this change overwrites, and that are wrong: they are removed if it is refused.
+    /// Stale catalog rows that this change overwrites. They are removed if the change is refused.
     outdates: Vec<Row>,
-    /// The row to remove if ACLs deny this status. That has the same effect on traffic, and older servers allow the
-    /// agent token nothing else: those before 0.5.0 for a failure, and those before 0.6.0 for a recovery.
+    /// The row to remove if ACLs deny this status update. The removal has the same effect on traffic, and is the only write that
+    /// older servers allow the agent token: servers before 0.5.0 for a failure, and servers before 0.6.0 for a recovery.
     pub(super) fallback: Option<Row>,
-    /// Whether this is such a removal.
+    /// Whether this change is the `fallback` removal of another change.
     pub(super) is_fallback: bool,
 }
 
 impl Change {
-    /// Whether the servers would answer both alike. Outputs do not count: one that changes all the time would keep a
-    /// failure from ever reaching its next token.
+    /// Whether the servers would give the same response to both changes. Check outputs are ignored: otherwise a constantly
+    /// changing output would keep a failed change from ever trying its next token.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let has_same_content = match (&self.content, &other.content) {
             (
@@ -85,12 +87,12 @@ impl Change {
             && (&self.fallback, self.is_fallback) == (&other.fallback, other.is_fallback)
     }
 
-    /// Whether the next token is tried after such a refusal.
+    /// Whether the next token is tried after a refusal with this `cause`.
     pub(super) fn tries_next_token(&self, cause: Cause) -> bool {
         cause == Cause::Acl || !self.obeys_limit
     }
 
-    /// Whether an agent token with `node:write` would be enough to write it, also on servers of 0.5.0.
+    /// Whether an agent token with `node:write` would be enough to write this change, even on 0.5.0 servers.
     pub(super) fn needs_agent_token(&self) -> bool {
         let is_of_node = self.service_name.is_empty();
         if is_of_node || self.is_bad_news || self.content == Content::Removal {
@@ -100,7 +102,7 @@ impl Change {
         }
     }
 
-    /// Number of rows that it writes.
+    /// Number of rows that this change writes.
     pub(super) fn rows(&self) -> usize {
         match &self.content {
             Content::Rows { service, checks } => usize::from(service.is_some()) + checks.len(),
@@ -109,7 +111,8 @@ impl Change {
     }
 }
 
-/// All changes that do not have to wait for another one. `refused` says why a change was refused with all its tokens.
+/// Returns all changes that do not have to wait for another change. `refused` returns the cause if a change was refused with all
+/// its tokens.
 pub(super) fn changes(
     table: &Table,
     confirmed: &Confirmed,
@@ -130,7 +133,7 @@ pub(super) fn changes(
             (Some(own), _) => {
                 let change = diff.service(own, theirs);
                 if let Some(theirs) = theirs.filter(|_| refused(&change).is_some()) {
-                    // If only the token is new, the checks fit the row that the catalog has.
+                    // If only the token has changed, the checks still match the service row in the catalog.
                     if !theirs.is_certain || own.row != theirs.row {
                         stuck.insert(id);
                     }
@@ -148,6 +151,7 @@ pub(super) fn changes(
     }
     // The services, or the node, with a critical check that is refused.
     let mut obsolete = Vec::new();
+    // The services, or the node, with a critical check whose write was refused.
     let mut down = BTreeSet::new();
     let mut failed = BTreeSet::new();
     for (_, own, theirs) in outer_join(&table.checks, &confirmed.checks) {
@@ -163,9 +167,10 @@ pub(super) fn changes(
         if stuck.contains(service) && !change.is_bad_news && !diff.may_change_status(own) {
             continue;
         }
+
         let cause = refused(&change);
         let is_denied = cause == Some(Cause::Acl);
-        // An agent may never get a permission for its node. Services with valid tokens do not wait for one.
+        // An agent may never be granted write access to its node. Services with valid tokens do not wait for that access.
         let holds_up_others = change.is_bad_news && !(is_denied && service.is_empty());
         if holds_up_others || cause.is_none() {
             changing.insert(service);
@@ -179,7 +184,9 @@ pub(super) fn changes(
         }
         all.push(change);
     }
-    // A check that has moved may be all that keeps an instance out of service, until other failures are written.
+
+    // A check that has moved to another service may be the only check that keeps an instance out of service. Keep it until the
+    // other failures are written.
     let has_bad_news = all
         .iter()
         .any(|change| change.is_bad_news && refused(change).is_none());
@@ -187,7 +194,8 @@ pub(super) fn changes(
         let outdated = change.outdates.iter().cloned();
         removals.extend(outdated.filter(|row| !has_bad_news || matches!(row, Row::Service(_))));
     }
-    // Without those checks, good news would put instances into service.
+
+    // While a critical check is refused, hold back changes that could put the affected instances into service.
     all.retain(|change| match (&change.row, &change.content) {
         _ if change.is_bad_news => true,
         (Row::Check(_), Content::Rows { checks, .. })
@@ -197,11 +205,13 @@ pub(super) fn changes(
         }
         _ => change.service_name.is_empty() || !down.contains(""),
     });
+
     all.extend(failed.difference(&removals).map(|row| Change {
         is_fallback: true,
         ..diff.removal(row.clone())
     }));
     all.extend(removals.into_iter().map(|row| diff.removal(row)));
+
     obsolete.retain(|check| {
         let service = check.row.service_id.as_str();
         let awaits_successor =
@@ -209,7 +219,7 @@ pub(super) fn changes(
         !changing.contains(service) && !down.contains("") && !awaits_successor
     });
     all.extend(obsolete.into_iter().map(|check| Change {
-        // The end of a critical check is good news, which must not overtake bad news.
+        // Removing a critical check makes an instance healthier, so it must not be written before changes that report failures.
         priority: Priority::Normal,
         is_fallback: table.checks.contains_key(&check.row.check_id),
         ..diff.removal(Row::Check(check.row.check_id.clone()))
@@ -306,7 +316,8 @@ impl Diff<'_> {
         }
     }
 
-    /// A failure and its end may use every token. Anything else needs that of the registration, or a lent one.
+    /// Returns the tokens to try for a check. A failure or a recovery may use every token. Any other change needs the token of
+    /// the registration, or a lent token.
     fn tokens_of_check(&self, own: &LocalCheck) -> Vec<CatalogToken> {
         let registered = self.table.token_of_check(&own.row.check_id);
         let service = self.token_of_service(&own.row.service_id);
@@ -315,10 +326,10 @@ impl Diff<'_> {
 
         let theirs = self.listed(own);
         let is_failure = self.is_failure(own) && !self.is_unproven(own);
-        // A check of the node in a file without a token is the agent's own.
+        // A node check from a configuration file without a token belongs to the agent itself.
         let is_of_agent = own.token == Some(CatalogToken::Files);
         if own.row.check_id == SERF_HEALTH {
-            // No other token may help to overwrite the leader's check.
+            // The leader maintains this check, so no other token may be used to overwrite it.
             distinct([registered])
         } else if is_failure || is_of_agent || self.is_recovery(own) {
             distinct(all)
@@ -330,7 +341,7 @@ impl Diff<'_> {
         }
     }
 
-    /// See [`Change::fallback`]. A warning has none: the removal of its check would end sessions.
+    /// See [`Change::fallback`]. A warning status has no fallback, because removing the check would invalidate sessions.
     fn fallback(&self, own: &LocalCheck) -> Option<Row> {
         let was_critical = self
             .listed(own)
@@ -346,7 +357,7 @@ impl Diff<'_> {
         }
     }
 
-    /// The removal of a service or check that is confirmed.
+    /// Builds the change that removes a service or check that the catalog has confirmed.
     fn removal(&self, row: Row) -> Change {
         let is_service = matches!(row, Row::Service(_));
         let (token, service_id, name) = if is_service {
@@ -391,7 +402,8 @@ impl Diff<'_> {
         theirs.filter(|theirs| theirs.row.service_id == own.row.service_id)
     }
 
-    /// The check in the catalog, if it belongs to another service there. To overwrite it needs permissions for both.
+    /// Returns the check's row if it belongs to another service in the catalog. Overwriting it needs permissions for both
+    /// services.
     fn moved(&self, own: &LocalCheck) -> Option<Row> {
         let id = &own.row.check_id;
         let has_moved = id != SERF_HEALTH
@@ -400,7 +412,7 @@ impl Diff<'_> {
         has_moved.then(|| Row::Check(id.clone()))
     }
 
-    /// Whether a service has checks, of which the catalog has none.
+    /// Whether a service has checks locally, but none of them is in the catalog.
     fn lacks_all_checks(&self, service: &str) -> bool {
         let mut checks = self.table.checks_of(service).peekable();
         !service.is_empty()
@@ -408,7 +420,8 @@ impl Diff<'_> {
             && checks.all(|own| self.listed(own).is_none())
     }
 
-    /// Whether a listed check has yet to run. Its initial status is no failure that the agent token should report.
+    /// Whether a check is in the catalog but has not run yet. Its initial status is not a real failure, so the agent token must
+    /// not be used to report it.
     fn is_unproven(&self, own: &LocalCheck) -> bool {
         own.awaits_result && self.listed(own).is_some()
     }
@@ -428,7 +441,7 @@ impl Diff<'_> {
                 .is_none_or(|theirs| theirs.row.status <= own.row.status)
     }
 
-    /// Whether a check is better than in the catalog, which lists the instance that was checked.
+    /// Whether a check's status is better than in the catalog, and the catalog lists the same instance that was checked.
     fn is_recovery(&self, own: &LocalCheck) -> bool {
         let id = &own.row.service_id;
         let services = self
@@ -471,7 +484,7 @@ fn is_same_service(own: &LocalService, theirs: &Entry<Service>) -> bool {
         && Some(&own.defined_tags) == theirs.defined_tags.as_ref()
 }
 
-/// Whether the catalog's row leads to the registered instance.
+/// Whether both rows have the same service name, address and port.
 fn is_same_instance(own: &Service, theirs: &Service) -> bool {
     (&own.service, &own.address, own.port) == (&theirs.service, &theirs.address, theirs.port)
 }

@@ -8,11 +8,11 @@ use super::{Cause, Row};
 use crate::table::{CatalogToken, LocalCheck, LocalService, Table, reuse};
 use agent_state::{Check, CheckStatus, Node, NodeInfo, SERF_HEALTH, Service};
 
-/// A response of the catalog about this node.
+/// The result of reading this node from the catalog.
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) found: Option<NodeInfo>,
-    /// Whether a row that is missing here is missing in the catalog.
+    /// Whether the response is unfiltered, so that a row missing from it is also missing from the catalog.
     pub(crate) is_complete: bool,
 }
 
@@ -20,10 +20,10 @@ pub(crate) struct Inventory {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Entry<T> {
     pub(super) row: Arc<T>,
-    /// The token of its registration, which may also remove it. `None` for a check with the token of its service, and
+    /// The token of the row's registration, which may also remove the row. `None` for a check that uses its service's token, and
     /// for a row that this agent does not know.
     pub(super) token: Option<CatalogToken>,
-    /// For a service, the tags in the definition that was written. The catalog's tags override only those.
+    /// For a service, the tags of the definition that was written. Tags changed in the catalog override only these tags.
     pub(super) defined_tags: Option<Arc<[String]>>,
     /// False if the catalog may have another row, or none: ACLs hide it, or the outcome of a write is unknown.
     pub(super) is_certain: bool,
@@ -52,7 +52,8 @@ impl From<&LocalCheck> for Entry<Check> {
 }
 
 impl<T: PartialEq> Entry<T> {
-    /// A row that was read, with the token and tags of `origin`. If it is redacted, `is_original` recognizes its content.
+    /// Builds an entry for a row read from the catalog, with the token and tags of `origin`. For a redacted row, `is_original`
+    /// tells whether a known row is its unredacted form.
     fn read(
         row: T,
         is_original: Option<impl Fn(&T) -> bool>,
@@ -77,7 +78,7 @@ impl<T: PartialEq> Entry<T> {
     }
 }
 
-/// The rows of this node in the catalog, without those of the leader.
+/// The rows of this node in the catalog, except those that the leader maintains.
 #[derive(Debug, Default)]
 pub(super) struct Confirmed {
     /// `None` if it is missing or unknown.
@@ -87,7 +88,7 @@ pub(super) struct Confirmed {
 }
 
 impl Confirmed {
-    /// Takes in a read of the catalog, and gives the table the values that the catalog decides.
+    /// Records the result of a catalog read, and copies the values that the catalog owns into the table.
     pub(super) fn observe(&mut self, table: &mut Table, inventory: Inventory) {
         let before = std::mem::take(self);
         if !inventory.is_complete {
@@ -98,6 +99,7 @@ impl Confirmed {
             (checks.chain(table.checks.values().map(Entry::from)))
                 .for_each(|one| self.doubt_check(one));
         }
+
         let Some(NodeInfo {
             node,
             services,
@@ -107,6 +109,7 @@ impl Confirmed {
             return;
         };
         self.node = Some(node);
+
         for theirs in services {
             let id = &theirs.id;
             let own = table.services.get(id).map(Entry::from);
@@ -129,6 +132,7 @@ impl Confirmed {
             self.services
                 .insert(id.clone(), Entry::read(row, is_original, own, origin));
         }
+
         for theirs in checks {
             let id = &theirs.check_id;
             let own = table.checks.get(id);
@@ -150,11 +154,12 @@ impl Confirmed {
         }
     }
 
-    /// Takes in a read that was refused. Tags that others may have set are not overwritten only because of that.
+    /// Records a refused catalog read. Services with `enable_tag_override` stay confirmed, so that a refused read alone does not
+    /// overwrite tags set by other clients.
     pub(super) fn observe_nothing(&mut self, table: &mut Table, cause: Cause) {
         let mut kept = self.services.clone();
         if cause == Cause::Limit && self.node.is_none() && kept.is_empty() {
-            // The agent has just started, and a later read will pass the limit. Checks are written meanwhile.
+            // The agent has just started, and a later read will get past the rate limit. Checks are written in the meantime.
             kept.extend(
                 table
                     .services
@@ -200,7 +205,7 @@ impl Confirmed {
     pub(super) fn doubt(&mut self, row: &Row, content: &Content) {
         let (service, checks) = match (row, content) {
             (_, Content::Node(node)) => {
-                // Only a read or an accepted write shows that another node has given up the name.
+                // Keep a node with another ID: only a read or an accepted write proves that the other node has released the name.
                 self.node.take_if(|known| known.id == node.id);
                 return;
             }
@@ -219,7 +224,8 @@ impl Confirmed {
         entry.or_insert(possible).is_certain = false;
     }
 
-    /// A check that is not known counts as passing, so that any failure is news.
+    /// Marks a check as uncertain. An uncertain check is assumed to be passing, so that any failure counts as a change for the
+    /// worse.
     fn doubt_check(&mut self, possible: Entry<Check>) {
         let entry = self.checks.entry(possible.row.check_id.clone());
         let entry = entry.or_insert(possible);

@@ -1,4 +1,4 @@
-//! Chooses which of the due changes go into a round, so that a steady stream of urgent ones starves no other. Pure.
+//! Chooses which of the due changes go into a round, so that a steady stream of urgent changes does not starve the others. Pure.
 
 use std::collections::BTreeMap;
 
@@ -20,15 +20,15 @@ pub(super) struct Queue {
 #[derive(Debug)]
 struct Waiting {
     change: Change,
-    /// The first plan with this content.
+    /// The number of the first plan in which the change had this content.
     since_plan: u64,
     /// The last version of the table that did not need a change of this row.
     after_version: u64,
 }
 
 impl Queue {
-    /// Keeps the changes that may be sent now, the most urgent first: each waits only for more urgent ones that are at
-    /// least as old. Returns the version of the table up to which all changes have been tried.
+    /// Retains in `due` the changes that may be sent now, the most urgent first. A change waits only for more urgent changes that
+    /// are at least as old. Returns the version of the table up to which all changes have been tried.
     pub(super) fn choose(&mut self, due: &mut Vec<Change>, version: u64) -> u64 {
         self.plans += 1;
         let mut before = std::mem::take(&mut self.waiting);
@@ -52,6 +52,7 @@ impl Queue {
                 },
             );
         }
+
         let may_go = |Waiting {
                           change, since_plan, ..
                       }: &&Waiting| {
@@ -71,8 +72,9 @@ impl Queue {
                 .map(|one| one.change.clone()),
         );
         due.sort_by_key(|change| change.priority);
+
         let oldest = self.waiting.values().map(|one| one.after_version).min();
-        // A change that appears now may continue one of the last round, as the removal of a replaced check does.
+        // A newly due change may be a follow-up to a change of the last round, such as the removal of a replaced check.
         let earlier = std::mem::replace(&mut self.oldest, oldest).unwrap_or(version);
         self.version = version;
         oldest.map_or(version, |oldest| {
@@ -80,7 +82,7 @@ impl Queue {
         })
     }
 
-    /// Records that a change is written, so that the next one of its row is new.
+    /// Records that a change has been written, so that the next change of the same row counts as new.
     pub(super) fn finish(&mut self, change: &Change) {
         self.waiting.remove(&key(change));
     }

@@ -1,4 +1,4 @@
-//! What cannot be synced, and why.
+//! Reports of the rows that cannot be synced to the catalog, with the causes.
 
 use std::fmt;
 
@@ -34,16 +34,16 @@ impl fmt::Display for Row {
     }
 }
 
-/// Why a request of the sync fails. Each cause has its own remedy.
+/// Why a sync request failed. Each cause needs a different remedy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
     /// The token does not exist, or lacks a permission.
     Acl,
     /// The state has reached its quota.
     Quota,
-    /// A limit of requests.
+    /// A request rate or concurrency limit was exceeded.
     Limit,
-    /// No leader takes requests.
+    /// No leader is available to handle requests.
     Unavailable,
     /// The catalog rejects the row itself.
     Rejected,
@@ -63,7 +63,7 @@ impl Cause {
 /// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// Its cause.
+    /// Why the request failed.
     pub cause: Cause,
     /// The error message.
     pub text: String,
@@ -93,23 +93,23 @@ pub struct Unsynced {
     pub service_name: String,
     /// Whether the catalog may list an instance as healthier than it is.
     pub is_bad_news: bool,
-    /// Whether an agent token with `node:write` would be enough to write it.
+    /// Whether an agent token with `node:write` would be enough to write the row.
     pub needs_agent_token: bool,
     /// Why the write has failed.
     pub refusal: Refusal,
 }
 
-/// What keeps the catalog from following this agent.
+/// The failures that keep the catalog from being in sync with this agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SyncReport {
     /// The rows that cannot be written.
     pub rows: Vec<Unsynced>,
-    /// Why the agent cannot read all its rows, and so cannot find those that it must remove.
+    /// Why the agent cannot read all its rows from the catalog, and so cannot find stale rows to remove.
     pub unread: Option<Refusal>,
 }
 
 impl SyncReport {
-    /// Number of rows that fail for a cause. A read that fails counts as one.
+    /// Number of rows that fail with `cause`. A failed read counts as one row.
     pub fn count(&self, cause: Cause) -> usize {
         let refusals = self.rows.iter().map(|row| &row.refusal).chain(&self.unread);
         refusals.filter(|refusal| refusal.cause == cause).count()

@@ -6,8 +6,8 @@ use crate::table::CatalogToken;
 use agent_rpc::Error;
 use agent_state::{Check, Command, Deregister, Node, Register, Service};
 
-/// Largest command, in bytes. One that exceeds a frame (64 MiB) could be neither forwarded nor replicated. A small
-/// registration can make one, because each check repeats the tags of its service.
+/// Maximum size of a command, in bytes. A command that exceeds a frame (64 MiB) could be neither forwarded nor replicated. Even a
+/// small registration can produce such a command, because each check repeats the tags of its service.
 const COMMAND_BYTES_MAX: usize = 16 << 20;
 
 /// Changes that are sent together. Only [`Content::Rows`] share a command.
@@ -49,6 +49,7 @@ impl Write {
                 }
             }
         }
+
         if postcard::experimental::serialized_size(&register)
             .is_ok_and(|size| size > COMMAND_BYTES_MAX)
         {
@@ -65,7 +66,7 @@ impl Write {
     }
 }
 
-/// Logs a success, in Consul's words.
+/// Logs a successful write, with Consul's wording.
 pub(super) fn log_applied(change: &Change) {
     match (&change.row, &change.content) {
         (Row::Node, _) => tracing::info!(target: "agent", "Synced node info"),
@@ -80,7 +81,7 @@ pub(super) fn log_applied(change: &Change) {
     }
 }
 
-/// Logs a refusal, one by ACLs in Consul's words.
+/// Logs a refused write. An ACL denial is logged with Consul's wording.
 pub(super) fn log_refused(change: &Change, Refusal { cause, text }: &Refusal) {
     let action = if change.content == Content::Removal {
         "deregistration"

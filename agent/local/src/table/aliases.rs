@@ -9,7 +9,7 @@ use agent_acl::{Access, Permissions};
 use agent_config::service_definition::{CheckDefinition, Kind};
 use agent_state::{Check, CheckStatus};
 
-/// Who has registered a check.
+/// The party that registered a check.
 #[derive(Debug, Clone)]
 pub(super) enum Registrant {
     /// The agent itself, which may read every check.
@@ -18,12 +18,12 @@ pub(super) enum Registrant {
     Caller(Permissions),
 }
 
-/// Output of a failing alias whose registration may not read the cause.
+/// Output of a failing alias check whose registrant may not read the check that causes the failure.
 pub(crate) const WITHOUT_DETAILS: &str =
     "The aliased node or service is failing or missing. Details need a token that can read it";
 
 impl Table {
-    /// Updates all of them.
+    /// Recomputes the status and output of all local alias checks.
     pub(super) fn refresh_aliases(&mut self, now: Instant) {
         let results = self.checks.iter().filter_map(|(id, check)| {
             Some((id.clone(), self.health_of(check, self.alias_target(check)?)))
@@ -41,8 +41,8 @@ impl Table {
         }
     }
 
-    /// The worst of the checks of a service and the node, and of the services that their own aliases refer to. With it,
-    /// whether only checks without a result are that bad.
+    /// Returns the worst status, with its output, among the checks of `service`, of the node, and of the services that their
+    /// alias checks refer to. Also returns whether all checks with that status still await their first result.
     fn health_of(&self, alias: &LocalCheck, service: &str) -> ((CheckStatus, String), bool) {
         let mut services = vec![service, ""];
         let mut sources = Vec::new();
@@ -68,6 +68,7 @@ impl Table {
                 }
             }
         }
+
         sources.sort_by_key(|check| &check.row.check_id);
         let mut health = worst(sources.iter().map(|check| &*check.row));
         let cause = sources.iter().find(|check| check.row.status == health.0);
@@ -76,6 +77,7 @@ impl Table {
         {
             health = hidden(health.0);
         }
+
         let awaits_result = sources
             .iter()
             .all(|check| check.awaits_result || check.row.status < health.0);
@@ -89,12 +91,12 @@ impl Table {
             Registrant::Agent => true,
             Registrant::Caller(permissions) => permissions.may(resource, name, Access::Read),
         };
-        // After a restart, only a common token shows that the registration may read the check.
+        // After a restart, the registrant's permissions are unknown, so only a shared token proves that it may read the check.
         may_read
             || self.token_of_check(&alias.row.check_id) == self.token_of_check(&other.row.check_id)
     }
 
-    /// The service that a check is a local alias of; empty for the node.
+    /// If `check` is a local alias, returns the ID of the aliased service, which is empty for the node.
     fn alias_target<'a>(&self, check: &'a LocalCheck) -> Option<&'a str> {
         match &check.definition.kind {
             Kind::Alias { service, .. } if is_local_alias(&check.definition, &self.node.node) => {

@@ -1,4 +1,4 @@
-//! The values of a service that its definition does not decide: overridden tags, and further addresses.
+//! The values of a service that do not come from its definition: overridden tags, and additional tagged addresses.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use super::Table;
 use agent_state::{CONSUL_VIRTUAL, Service, ServiceAddress};
 
 impl Table {
-    /// Copies the virtual address from the catalog's row. With `enable_tag_override` it also copies the tags, unless the
-    /// definition has other ones than when it was written.
+    /// Copies the virtual address from the catalog's row. With `enable_tag_override`, also copies the tags, unless the
+    /// definition's tags have changed since the service was written.
     pub(crate) fn adopt_catalog_values(
         &mut self,
         theirs: &Service,
@@ -28,6 +28,7 @@ impl Table {
                 None => addresses.retain(|name, _| name != CONSUL_VIRTUAL),
             }
         }
+
         let shows_tags = theirs.enable_tag_override || !theirs.is_redacted();
         if own.row.enable_tag_override
             && shows_tags
@@ -40,8 +41,8 @@ impl Table {
         }
     }
 
-    /// Adds what the catalog decides: the virtual address that the servers have assigned, and with
-    /// `enable_tag_override` the tags that others have set. New tags in the definition replace these.
+    /// Returns `row` with the values that the catalog owns: the virtual address that the servers have assigned and, with
+    /// `enable_tag_override`, the tags that other clients have set. New tags in the definition replace those tags.
     pub(super) fn with_catalog_values(&self, row: &Service) -> Service {
         let mut row = row.clone();
         add_addresses_by_family(&mut row);
@@ -66,7 +67,7 @@ impl Table {
     }
 }
 
-/// Adds the tagged addresses of the address's family that the definition does not have, as Consul does.
+/// Adds the `lan_*` and `wan_*` tagged addresses for the service's IP family, unless the definition has them, as Consul does.
 fn add_addresses_by_family(row: &mut Service) {
     let purposes = match row.address.parse() {
         Ok(IpAddr::V4(_)) => ["lan_ipv4", "wan_ipv4"],

@@ -14,20 +14,22 @@ use agent_xds::ExposedPath;
 
 const GRPC_HEALTH_PATH: &str = "/grpc.health.v1.Health/Check";
 
-/// What the registration of a sidecar says about the checks of its service.
+/// The settings in a sidecar's registration for exposing the checks of its service.
 #[derive(Debug, Clone)]
 pub(super) struct ExposeConfig {
     service_id: String,
-    /// ACLs cover only the name. Without it, a proxy could take over the checks of any instance, with their credentials.
+    /// The name must match too, because ACLs cover only service names. Otherwise a proxy could take over the checks of any
+    /// instance, including their credentials.
     service_name: String,
     is_in_registration: bool,
     is_in_central_config: bool,
-    /// The listener ports of `Expose.Paths`, which checks cannot have.
+    /// The listener ports of `Expose.Paths`, which must not be assigned to checks.
     path_ports: Vec<u16>,
 }
 
 impl ExposeConfig {
-    /// `None` unless the service is the proxy of an instance. `old` is that of the registration which it replaces.
+    /// Returns `None` unless the service is the proxy of an instance. `old` is the configuration of the registration being
+    /// replaced.
     pub(super) fn of(service: &Service, old: Option<&Self>) -> Option<Self> {
         let proxy: Value = serde_json::from_str(&service.mesh.as_ref()?.proxy).ok()?;
         let service_id = proxy["DestinationServiceID"].as_str();
@@ -48,13 +50,13 @@ impl ExposeConfig {
 pub(super) enum Exposure {
     #[default]
     Direct,
-    /// It should, but the range has no free port.
+    /// The check should be exposed, but the port range has no free port.
     WithoutPort,
     /// Through the proxy with this ID, at `ExposedPort`.
     Through(String),
 }
 
-/// What a listener of the proxy forwards to.
+/// The endpoint that a listener of the proxy forwards to.
 struct Target {
     path: String,
     port: u16,
@@ -62,7 +64,7 @@ struct Target {
 }
 
 impl Target {
-    /// `None` for checks that the listener cannot serve: it speaks HTTP and gRPC, without TLS.
+    /// Returns `None` for checks that the listener cannot serve: it supports only HTTP and gRPC, without TLS.
     fn of(kind: &Kind) -> Option<Self> {
         match kind {
             Kind::Http(http) => {
@@ -90,13 +92,13 @@ impl Target {
 }
 
 impl Table {
-    /// Records `Expose.Checks` of a proxy as it is with central configuration. Returns whether that is new.
+    /// Records a proxy's `Expose.Checks` after merging with the central configuration. Returns whether the value changed.
     pub(crate) fn expose_checks(&mut self, proxy_id: &str, enabled: bool) -> bool {
         let proxy = self.services.get_mut(proxy_id);
         let Some(config) = proxy.and_then(|proxy| proxy.expose.as_mut()) else {
             return false;
         };
-        // What the registration causes must not outlive it.
+        // A value that comes from the registration is not recorded as central, or it would outlive the registration.
         let is_central = enabled && !config.is_in_registration;
         let is_new = config.is_in_central_config != is_central;
         config.is_in_central_config = is_central;
@@ -164,8 +166,8 @@ impl Table {
         self.refresh_exposed_checks();
     }
 
-    /// Gives a port to each check that is to be exposed, and takes it from the others. A check keeps the port that it
-    /// has. Of several proxies of one service, the first exposes its checks.
+    /// Assigns a port to each check that should be exposed, and releases the ports of the other checks. A check keeps its current
+    /// port. If a service has several proxies, the first one exposes its checks.
     pub(super) fn refresh_exposed_checks(&mut self) {
         let mut proxies: BTreeMap<(&str, &str), &str> = BTreeMap::new();
         for (id, service) in &self.services {
@@ -176,6 +178,7 @@ impl Table {
                 proxies.entry(service).or_insert(id);
             }
         }
+
         let mut used = BTreeSet::new();
         let mut exposed = Vec::new();
         for check in self.checks.values_mut() {
@@ -192,6 +195,7 @@ impl Table {
         if exposed.is_empty() {
             return;
         }
+
         used.extend(
             exposed
                 .iter()
@@ -201,6 +205,7 @@ impl Table {
             used.insert(service.row.port);
             used.extend(service.expose.iter().flat_map(|config| &config.path_ports));
         }
+
         let range = self.settings.expose_ports.into_iter();
         let mut free = range
             .flat_map(|(first, last)| first..=last)

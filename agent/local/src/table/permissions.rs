@@ -1,6 +1,7 @@
 //! The permissions that requests need on the rows of the table.
 //!
-//! Callers keep the table locked from the check to the change, so a row that is missing here cannot be changed.
+//! A missing row needs no permission. This is safe, because callers keep the table locked from the authorization until the
+//! change.
 
 use super::Table;
 use crate::Row;
@@ -58,7 +59,7 @@ impl Table {
         }
     }
 
-    /// Requires write access to all that a registration adds or replaces.
+    /// Requires write access to every service and check that a registration adds or replaces.
     pub(crate) fn authorize_registration(
         &self,
         permissions: &Permissions,
@@ -72,7 +73,7 @@ impl Table {
             self.authorize_service(permissions, &check.service_id, Write)?;
             self.authorize_check(permissions, id)?;
             if let Some(owner) = reserved_for(id).filter(|owner| *owner != check.service_id) {
-                // The node keeps the reserved IDs of services that are yet to come.
+                // An ID that is reserved for a service that is not registered yet needs write access to the node.
                 let owner = if self.has_owner(owner) { owner } else { "" };
                 self.authorize_service(permissions, owner, Write)?;
             }

@@ -1,4 +1,4 @@
-//! Applies results to checks: thresholds, TTLs, and those from before a restart.
+//! Applies results to checks: thresholds, TTLs, and results stored before a restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,8 @@ impl LastResult {
         }
     }
 
-    /// Whether this is the state of the check. Only a reported output counts: the next run produces any other one again.
+    /// Whether this stored result matches the check's current state. The output is compared only for checks with a deadline;
+    /// other checks produce their output again in the next run.
     pub(crate) fn is_current(&self, check: &LocalCheck) -> bool {
         (self.status, self.expires) == (check.row.status, check.expires)
             && self.is_in_catalog == check.inherits_result
@@ -76,7 +77,7 @@ impl Table {
         self.set(id, status, output, now, random)
     }
 
-    /// Lets the result of a slow run outlive a restart, until the next one would have been due.
+    /// Makes the result of a slow run survive a restart, until the next result would have been due.
     pub(crate) fn keep_result(&mut self, definition: &Arc<CheckDefinition>, now: Instant) {
         if let Some(check) = self.checks.get_mut(&definition.id)
             && Arc::ptr_eq(&check.definition, definition)
@@ -85,8 +86,8 @@ impl Table {
         }
     }
 
-    /// Gives the checks that Consul ran last their results from the catalog, until their first run here ends. That puts
-    /// no instance into service, and ends no session. Returns whether anything changed.
+    /// Gives the checks that Consul ran last their results from the catalog, until their first run on this agent ends. This
+    /// neither puts an instance into service nor invalidates a session. Returns whether anything changed.
     pub(crate) fn inherit_results<'a>(
         &mut self,
         listed: impl Fn(&LocalCheck) -> Option<&'a Check>,
@@ -102,7 +103,7 @@ impl Table {
             let Some(theirs) = listed(check) else {
                 continue;
             };
-            // An alias has no deadline, because an outage of the servers is no result.
+            // An alias check has no deadline, because an outage of the servers must not change its status.
             if !matches!(check.definition.kind, Kind::Alias { .. }) {
                 check.expires = Some(now + check.result_lifetime());
             }
@@ -115,8 +116,8 @@ impl Table {
         has_changed
     }
 
-    /// Ends the results from before a restart that the catalog lacks: only a new run puts an instance into service.
-    /// Returns whether anything changed.
+    /// Expires the results from before a restart that the catalog does not have, so that only a new run can put an instance into
+    /// service. Returns whether anything changed.
     pub(crate) fn drop_kept_results(
         &mut self,
         is_listed: impl Fn(&LocalCheck) -> bool,
@@ -178,14 +179,16 @@ impl Table {
             false if check.definition.has_output() => output.to_owned(),
             false => truncate(output, max),
         };
+
         check.inherits_result = false;
         let is_first = std::mem::take(&mut check.awaits_result);
         let deregister_at = check.deregister_at();
         check.track_critical(status, now);
         if check.row.status == status && check.row.output == output {
-            // The timers must learn of a new deadline.
+            // Report a change if the deregistration deadline moved, so that the timer task sees it.
             return is_first || check.deregister_at() != deregister_at;
         }
+
         let same_status = check.row.status == status;
         // A new check is critical, so its first failure changes only the output.
         let explains_failure = status != CheckStatus::Passing && check.row.output.is_empty();
@@ -222,7 +225,7 @@ impl Table {
         Ok(self.set(id, status, output, now, random))
     }
 
-    /// Whether a check has a state that does not follow from the definitions.
+    /// Whether a check has a result to store, that is, a state that cannot be derived from the definitions.
     pub(crate) fn has_result(&self, check: &LocalCheck) -> bool {
         let is_initial = check.row.status.min(check.definition.status) == CheckStatus::Critical
             && check.row.output.is_empty();
@@ -241,7 +244,8 @@ impl Table {
             };
             let (status, output) = match (&check.definition.kind, result.expires) {
                 (Kind::Ttl(ttl), Some(expires)) => {
-                    // More than the TTL is left if the clock was set back, as on a machine that boots without the time.
+                    // The stored deadline can be more than one TTL away if the clock was set back, as on a machine that boots
+                    // with an unset clock.
                     check.expires = Some(expires.min(now + *ttl));
                     check.track_critical(result.status, now);
                     (result.status, result.output.clone())
@@ -301,6 +305,7 @@ impl Table {
         if changed {
             self.refresh_aliases(now);
         }
+
         for check in self.checks.values_mut() {
             if due(check.output_due) {
                 check.output_due = None;
@@ -335,7 +340,7 @@ pub(crate) enum NoHeartbeat {
 }
 
 impl LocalCheck {
-    /// Whether the catalog may have an older output for now.
+    /// Whether writing the output to the catalog is currently deferred.
     pub(crate) fn defers_output(&self) -> bool {
         self.output_due.is_some()
     }
@@ -349,7 +354,7 @@ impl LocalCheck {
     fn apply_thresholds(&mut self, result: CheckStatus) -> Option<CheckStatus> {
         let definition = &self.definition;
         match result {
-            // An alias has one result for each change, and no repeated ones to count.
+            // An alias check reports once per change, so there are no repeated results to count.
             _ if matches!(definition.kind, Kind::Alias { .. }) => Some(result),
             CheckStatus::Passing | CheckStatus::Warning => {
                 self.successes = self.successes.saturating_add(1);
@@ -371,7 +376,7 @@ impl LocalCheck {
         }
     }
 
-    /// Records since when the check has been critical, from the status of a result.
+    /// Updates `critical_since` from the status of a result.
     pub(super) fn track_critical(&mut self, status: CheckStatus, now: Instant) {
         self.critical_since = match status {
             CheckStatus::Critical => self.critical_since.or(Some(now)),
@@ -389,7 +394,7 @@ impl LocalCheck {
     }
 }
 
-/// The output of a check whose TTL has expired after this output.
+/// Returns the output of a check whose TTL has expired. `last` is the previous output.
 fn expired(last: &str) -> String {
     match last {
         "" => EXPIRED.to_owned(),

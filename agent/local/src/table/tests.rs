@@ -275,6 +275,7 @@ fn registration_is_written_exactly_once() {
         test.in_catalog("service:web"),
         Some((Passing, String::new()))
     );
+
     // Registering the same definitions again changes nothing, and the checks keep their status.
     test.table
         .heartbeat("disk", Passing, "", test.now, 0)
@@ -286,6 +287,7 @@ fn registration_is_written_exactly_once() {
         assert_eq!(test.status(id).0, Passing, "{id}");
     }
     assert_eq!(test.push(), 0);
+
     test.table.drop_service("web", test.now);
     assert_eq!(test.push(), 1);
     assert_eq!(test.in_catalog("service:web"), None);
@@ -306,11 +308,13 @@ fn checks_show_the_present_tags_of_their_service() {
     test.check(check.clone());
     test.push();
     assert_eq!(tags(&test), "active");
-    // The check is registered apart from its service, and is the same as before.
+
+    // The check is registered separately from its service, and is unchanged.
     test.put(role("standby"));
     test.check(check);
     test.push();
     assert_eq!(tags(&test), "standby");
+
     // Another client sets the tags in the catalog.
     test.apply(Command::Register(Box::new(agent_state::Register {
         node: TestTable::own(),
@@ -351,6 +355,7 @@ fn foreign_changes_in_the_catalog_are_reverted() {
         status: Passing,
         ..Check::default()
     };
+
     test.apply(Command::Register(Box::new(agent_state::Register {
         node: TestTable::own(),
         skip_node_update: true,
@@ -365,6 +370,7 @@ fn foreign_changes_in_the_catalog_are_reverted() {
         ],
         checks: vec![check("alien check"), check(agent_state::SERF_HEALTH)],
     })));
+
     assert!(test.sync() > 0);
     assert_eq!(test.sync(), 0);
     let Answer::NodeServices(Some(found)) =
@@ -382,6 +388,7 @@ fn foreign_changes_in_the_catalog_are_reverted() {
     assert_eq!(*test.table.services["open"].row.tags, ["theirs"]);
     assert!(test.in_catalog("alien check").is_none());
     assert!(test.in_catalog(agent_state::SERF_HEALTH).is_some());
+
     // Another client deregisters the node.
     test.apply(Command::Deregister(agent_state::Deregister::Node {
         node: "n".into(),
@@ -399,6 +406,7 @@ fn row_that_changes_during_a_write_is_written_again() {
         .insert("v".into(), "2".into());
     test.send(in_flight);
     assert_eq!((test.push(), test.sync()), (1, 0));
+
     test.put(json!({"Name": "web", "Check": {"TTL": "1m"}}));
     let in_flight = test.next_writes();
     test.table
@@ -462,6 +470,7 @@ fn missed_ttl_makes_a_check_critical() {
     let expired = "TTL expired (last output before timeout follows): fine";
     assert!(expired.starts_with(&test.status("c").1[..20]));
     assert_eq!(test.status("c").0, Critical);
+
     assert_eq!(
         test.table.heartbeat("zz", Passing, "", end, 0),
         Err(NoHeartbeat::NoCheck)
@@ -491,6 +500,7 @@ fn thresholds_count_consecutive_results() {
             Passing, Passing, Passing, Passing, Passing, Warning, Critical, Critical, Passing
         ]
     );
+
     test.check(json!({"Name": "d", "TCP": "h:1", "Interval": "1s", "Status": "passing", "FailuresBeforeCritical": 3}));
     test.table.report("d", Critical, "", test.now, 0);
     assert_eq!(test.status("d").0, Critical);
@@ -520,7 +530,7 @@ fn service_that_is_critical_for_too_long_is_deregistered() {
     };
     report(&mut test, Critical);
     let deadline = test.now + Duration::from_secs(90);
-    // A repeated result does not restart the time.
+    // A repeated critical result does not restart the deregistration timer.
     test.now += MINUTE;
     report(&mut test, Critical);
     assert_eq!(
@@ -552,6 +562,7 @@ fn only_time_in_critical_leads_to_deregistration() {
         test.now += 10 * MINUTE;
         assert_eq!(test.table.service_to_deregister(test.now), None);
     }
+
     // Without a result, the status is critical, but nothing is known to be wrong until the TTL expires.
     let other = json!({"Name": "other", "Check": {"TTL": "5m", limit: "1m"}});
     test.put(other);
@@ -573,6 +584,7 @@ fn alias_follows_the_status_of_its_service() {
         test.status("service:side"),
         (Passing, "All checks passing.".into())
     );
+
     test.table
         .heartbeat("service:web", Critical, "down", test.now, 0)
         .expect("a TTL check");
@@ -582,6 +594,7 @@ fn alias_follows_the_status_of_its_service() {
         output,
         "Aliased check \"Service 'web' check\" failing: down"
     );
+
     test.table.drop_service("web", test.now);
     assert_eq!(
         test.status("service:side"),
@@ -590,6 +603,7 @@ fn alias_follows_the_status_of_its_service() {
             "Service web could not be found on node n".to_owned()
         )
     );
+
     test.check(json!({"Name": "node alias", "AliasNode": "n"}));
     assert_eq!(
         test.status("node alias"),
@@ -615,7 +629,8 @@ fn alias_of_an_alias_follows_the_last_service() {
     for id in ["service:web", "service:side"] {
         assert_eq!(test.status(id), wanted, "{id}");
     }
-    // Services that refer to each other have no checks of their own.
+
+    // Two services that alias each other have no real checks, so they pass.
     test.put(json!({"Name": "a", "Check": alias("b")}));
     test.put(json!({"Name": "b", "Check": alias("a")}));
     assert_eq!(test.status("service:a").0, Passing);
@@ -663,12 +678,14 @@ fn reload_keeps_tags_that_the_catalog_has() {
             checks: vec![],
         })));
     };
+
     reload(&mut test, &open(1, "file"));
     test.sync();
     set_in_catalog(&mut test, 1, "theirs");
     test.sync();
     assert!(reload(&mut test, &open(1, "file")), "unchanged");
-    // Another port is written with the tags that were set in the meantime.
+
+    // A port change is written together with the tags that were set in the catalog in the meantime.
     set_in_catalog(&mut test, 1, "newer");
     assert!(!reload(&mut test, &open(2, "file")));
     assert!(test.state.plan(&test.table, 0, test.now).needs_read);
@@ -678,7 +695,8 @@ fn reload_keeps_tags_that_the_catalog_has() {
         (row.port, row.tags.join(","))
     };
     assert_eq!(row(&test), (2, "newer".into()));
-    // New tags in the file count, also after their first write was refused.
+
+    // New tags in the file take effect, even if their first write was refused.
     assert!(!reload(&mut test, &open(2, "second")));
     let refused = test.next_writes().remove(0);
     test.record(vec![(refused, Err(Error::RateExceeded))]);

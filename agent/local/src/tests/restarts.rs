@@ -1,4 +1,4 @@
-//! A restart changes nothing, also after a power loss or with a full disk.
+//! Tests that services and checks survive a restart unchanged, even after a power loss or with a full disk.
 
 use std::path::Path;
 

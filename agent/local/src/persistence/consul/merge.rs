@@ -1,8 +1,8 @@
 //! Merges Consul's files into [`REGISTRATIONS`].
 //!
-//! Consul may run again after a takeover, with files that lack what this agent was told meanwhile. So only the files that
-//! differ from a baseline are applied. They win a conflict, because Consul ran last. The baseline is replaced at the end,
-//! so the next start repeats an interrupted merge.
+//! Consul may run again after a takeover, and its files then lack the changes that were made through this agent. So only the
+//! files that differ from a baseline are applied. They win a conflict, because Consul ran last. The baseline is replaced at the
+//! end, so the next start repeats an interrupted merge.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -60,14 +60,14 @@ impl Baseline {
         })
     }
 
-    /// The baseline of a directory of release 0.5.0, which stored none.
+    /// Infers the baseline for a directory written by release 0.5.0, which did not store a baseline.
     fn infer(data_dir: &Path, consul: &Registrations) -> io::Result<Self> {
         let own = data_dir.join(REGISTRATIONS);
         // The directory last changed at the copy or while this agent ran, so older files of Consul were copied.
         let copied = modified(&own)?;
         let mut baseline = Self::of(consul, |revision| revision.modified <= copied);
 
-        // `undo` rewrites all of Consul's files. Whatever they lack after that was deregistered.
+        // `undo` rewrites all of Consul's files. A service or check that is missing from them afterwards was deregistered.
         if baseline.services.is_empty() && baseline.checks.is_empty() && was_given_back(data_dir)? {
             let outdated = |(id, _)| (id, Revision::default());
             let services = contents(&own.join(SERVICES), "Definition")?;
@@ -91,7 +91,7 @@ impl Baseline {
     }
 }
 
-/// See [`Registrations::store`]. `results` has those for the checks in configuration files.
+/// See [`Registrations::store`]. `results` holds the results of the checks from configuration files.
 pub(super) fn store(
     env: &Env,
     data_dir: &Path,
@@ -162,7 +162,7 @@ pub(super) fn store(
     env.disk.sync_dir(data_dir)
 }
 
-/// What Consul has registered and deregistered in one of its directories since the baseline.
+/// Returns the registrations and deregistrations in one of Consul's directories since the baseline.
 fn changes(
     directory: &Path,
     files: &BTreeMap<String, Converted>,
@@ -174,7 +174,8 @@ fn changes(
             changes.writes.push((id.clone(), file.content.clone()));
         }
     }
-    // Consul never removes the directory itself. A person or an interrupted `undo` does, which deregisters nothing.
+    // Consul never removes the directory itself. If it is missing, a user or an interrupted `undo` removed it, which does not
+    // count as a deregistration.
     if directory.is_dir() {
         changes.deletes.extend(
             baseline
@@ -201,7 +202,7 @@ fn newer_results(
         let check = consul.checks.get(id);
         let is_registered =
             check.is_some_and(|check| baseline.checks.get(id) != Some(&check.revision));
-        // Consul also changes a result by deleting an expired one, which must not replace a valid one.
+        // Consul deletes an expired result, which also counts as a change. That change must not replace a valid result.
         let is_later = own
             .get(id.as_str())
             .is_none_or(|own| deadline(own) < deadline(&result.content));
@@ -212,8 +213,8 @@ fn newer_results(
         .collect()
 }
 
-/// Whether `undo` of release 0.5.0 has left its traces: field names in lower case, or Consul's gossip snapshot back in
-/// the place of this agent's, which is JSON.
+/// Whether `undo` of release 0.5.0 has run. It leaves field names in lower case, or restores Consul's gossip snapshot in place of
+/// this agent's JSON snapshot.
 fn was_given_back(data_dir: &Path) -> io::Result<bool> {
     let services = contents(&data_dir.join(SERVICES), "Service")?;
     let gossip = fs::read(data_dir.join("serf/local.snapshot")).unwrap_or_default();

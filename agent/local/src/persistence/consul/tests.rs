@@ -7,7 +7,7 @@ impl Host {
         Self(tempfile::tempdir().unwrap())
     }
 
-    /// After the takeover, this agent has deregistered `old` and `again`, and registered `new`.
+    /// Creates a host on which this agent, after the takeover, has deregistered `old` and `again` and registered `new`.
     fn swapped() -> Self {
         let host = Self::new();
         for name in ["again", "kept", "old"] {

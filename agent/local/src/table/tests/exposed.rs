@@ -96,7 +96,7 @@ fn central_setting_outlives_a_new_registration_of_the_proxy() {
     assert!(test.table.expose_checks("proxy", false));
     assert_eq!(test.exposed_ports(), [0]);
 
-    // What the registration has enabled ends with it.
+    // `Expose.Checks` from a registration no longer applies once that registration is replaced.
     test.put(proxy(json!({"Checks": true})));
     test.table.expose_checks("proxy", true);
     test.put(proxy(json!({})));

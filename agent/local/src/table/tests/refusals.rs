@@ -6,7 +6,8 @@ use crate::{Cause, Refusal, Row};
 const NODE_WRITE: &str = r#"node "n" { policy = "write" }"#;
 
 impl TestTable {
-    /// The agent's token has only `node:write`. Each other token is the name of the service that it may write.
+    /// Creates a table with ACLs. The agent's token has only `node:write`. Every other token is named after the service that it
+    /// may write.
     fn with_acls() -> Self {
         let mut test = Self::new();
         test.table.settings.acl_enabled = true;
@@ -15,7 +16,7 @@ impl TestTable {
         test
     }
 
-    /// The catalog has the passing service `web`, whose token is deleted.
+    /// Creates a table whose catalog has the passing service `web`, and then deletes the token of that service.
     fn with_lost_token() -> Self {
         let mut test = Self::with_acls();
         test.put_passing("web");
@@ -32,7 +33,7 @@ impl TestTable {
         self.table.heartbeat(id, status, "", self.now, 0).unwrap();
     }
 
-    /// A write of somebody else.
+    /// Writes to the catalog as another client.
     fn register(&mut self, services: Vec<agent_state::Service>, checks: Vec<Check>) {
         let node = Self::own();
         let skip_node_update = true;
