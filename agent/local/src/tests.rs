@@ -538,7 +538,7 @@ async fn register(local: &Local, name: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn registration_is_in_the_catalog_when_it_returns() {
+async fn registration_is_in_the_catalog_when_the_call_returns() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let servers = TestServers::new(None);
@@ -567,7 +567,7 @@ async fn registration_is_in_the_catalog_when_it_returns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn server_without_data_gets_the_services_soon() {
+async fn services_are_synced_soon_to_a_replacement_server_without_data() {
     let agent = TestAgent::new();
     let local = agent.restart(&[json!({"name": "web"})]).await;
     let servers = TestServers::new(None);
@@ -589,7 +589,7 @@ async fn server_without_data_gets_the_services_soon() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn client_has_time_for_its_next_report_without_a_leader() {
+async fn ttl_update_returns_within_the_ttl_without_a_leader() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let disk = check(json!({"Name": "disk", "TTL": "1s"}));
@@ -625,7 +625,7 @@ async fn denied_agent_keeps_trying_at_a_limited_rate() {
     let hundred = reads.wait_for(|reads| *reads >= 100);
     let day = Duration::from_secs(86_400);
     let in_time = tokio::time::timeout(day, hundred).await;
-    assert!(in_time.is_ok(), "it has stopped trying");
+    assert!(in_time.is_ok(), "the agent has stopped retrying");
     assert!(start.elapsed() > Duration::from_secs(1000));
 }
 
@@ -638,11 +638,11 @@ async fn sync_whose_response_is_lost_is_repeated_soon() {
     let mut reads = servers.reads.subscribe();
     let second = reads.wait_for(|reads| *reads >= 2);
     let in_time = tokio::time::timeout(Duration::from_secs(2), second).await;
-    assert!(in_time.is_ok(), "it waits for longer");
+    assert!(in_time.is_ok(), "the sync was not repeated in time");
 }
 
 #[tokio::test(start_paused = true)]
-async fn broken_disk_keeps_neither_critical_services_nor_other_checks() {
+async fn broken_disk_blocks_neither_deregistration_nor_ttl_expiry() {
     let disk = MemoryDisk::default();
     let mut agent = TestAgent::new();
     agent.env.disk = Arc::new(disk.clone());

@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unreadable_directory_is_not_an_empty_one() {
+    fn unreadable_directory_is_not_treated_as_empty() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("services");
         let mut directory = Directory::<u16>::new(agent_env::Env::real().disk, path.clone());

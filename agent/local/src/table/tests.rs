@@ -238,7 +238,7 @@ fn virtual_address_is_taken_from_the_catalog() {
 }
 
 #[test]
-fn services_have_their_address_by_family() {
+fn services_get_tagged_addresses_for_their_ip_family() {
     let mut test = TestTable::new();
     let given = json!({"wan_ipv4": {"Address": "192.0.2.1", "Port": 81}});
     test.put(json!({"Name": "v4", "Address": "10.0.0.1", "Port": 80, "TaggedAddresses": given}));
@@ -295,7 +295,7 @@ fn registration_is_written_exactly_once() {
 }
 
 #[test]
-fn checks_show_the_present_tags_of_their_service() {
+fn checks_show_the_current_tags_of_their_service() {
     let mut test = TestTable::new();
     let tags = |test: &TestTable| {
         let rows = test.rows();
@@ -338,7 +338,7 @@ fn services_are_written_in_batches() {
 }
 
 #[test]
-fn foreign_changes_in_the_catalog_are_reverted() {
+fn external_changes_to_the_catalog_are_reverted() {
     let mut test = TestTable::new();
     test.put(json!({"Name": "web", "Check": {"TTL": "1m"}}));
     test.put(json!({"Name": "open", "EnableTagOverride": true}));
@@ -612,7 +612,7 @@ fn alias_follows_the_status_of_its_service() {
 }
 
 #[test]
-fn alias_of_an_alias_follows_the_last_service() {
+fn chained_alias_follows_the_service_at_the_end_of_the_chain() {
     let mut test = TestTable::new();
     let alias = |of: &str| json!({"AliasService": of});
     test.put(json!({"Name": "db", "Check": {"TTL": "1h", "Status": "passing"}}));
@@ -637,7 +637,7 @@ fn alias_of_an_alias_follows_the_last_service() {
 }
 
 #[test]
-fn reload_changes_only_changed_definitions() {
+fn reload_applies_only_changed_definitions() {
     let mut test = TestTable::new();
     let web = |port: u16, ttl: &str| json!({"Name": "web", "Address": "10.0.0.5", "Port": port, "Check": {"TTL": ttl}});
     test.reload(Some(web(1, "2m")));
@@ -661,7 +661,7 @@ fn reload_changes_only_changed_definitions() {
 }
 
 #[test]
-fn reload_keeps_tags_that_the_catalog_has() {
+fn reload_keeps_tags_overridden_in_the_catalog() {
     let mut test = TestTable::new();
     let open = |port: u16, tag: &str| json!({"Name": "open", "Port": port, "Tags": [tag], "EnableTagOverride": true});
     // Returns whether the catalog has the definition already.

@@ -37,7 +37,7 @@ fn status(local: &Local, id: &str) -> CheckStatus {
 }
 
 #[tokio::test]
-async fn checks_from_inside_a_service_stay_kept_removed_or_replaced() {
+async fn kept_removed_and_replaced_embedded_checks_stay_so_after_a_restart() {
     let (agent, disk) = with_disk();
     let local = agent.restart(&[]).await;
     for name in ["kept", "removed", "state"] {
@@ -69,7 +69,7 @@ async fn checks_from_inside_a_service_stay_kept_removed_or_replaced() {
 }
 
 #[tokio::test]
-async fn no_power_loss_leaves_a_service_without_its_checks() {
+async fn power_loss_never_leaves_a_service_without_its_checks() {
     let web = json!({"name": "web", "checks": [{"ttl": "1h"}, {"ttl": "1h"}]});
     for is_of_older_release in [false, true] {
         let mut seen = BTreeSet::new();
@@ -99,7 +99,7 @@ async fn no_power_loss_leaves_a_service_without_its_checks() {
 }
 
 #[tokio::test]
-async fn ttl_that_has_expired_meanwhile_is_critical() {
+async fn ttl_that_expired_while_the_agent_was_down_is_critical() {
     struct Later;
     impl agent_env::Clock for Later {
         fn unix_ms(&self) -> u64 {
@@ -115,7 +115,7 @@ async fn ttl_that_has_expired_meanwhile_is_critical() {
 }
 
 #[tokio::test]
-async fn check_that_the_agent_runs_keeps_its_status() {
+async fn check_that_the_agent_runs_keeps_its_status_after_a_restart() {
     for (initial, last) in [
         ("passing", Critical),
         ("critical", Critical),
@@ -158,7 +158,7 @@ async fn stored_script_is_critical_and_does_not_run_once_scripts_are_disabled() 
 }
 
 #[tokio::test]
-async fn damaged_check_is_critical_until_its_repair() {
+async fn check_with_a_damaged_file_is_critical_until_repaired() {
     let agent = TestAgent::new();
     let files = [json!({"name": "api"})];
     let local = agent.restart(&files).await;
@@ -193,7 +193,7 @@ async fn damaged_check_is_critical_until_its_repair() {
 }
 
 #[tokio::test]
-async fn deadline_that_a_full_disk_has_refused_is_not_renewed_by_a_restart() {
+async fn restart_does_not_renew_a_ttl_that_a_full_disk_could_not_store() {
     let (agent, disk) = with_disk();
     disk.set_capacity(Some(0));
     let files = [json!({"name": "web", "check": {"ttl": "1h", "status": "passing"}})];
@@ -205,7 +205,7 @@ async fn deadline_that_a_full_disk_has_refused_is_not_renewed_by_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn full_disk_takes_bad_news_and_refuses_registrations() {
+async fn full_disk_refuses_registrations_but_not_failures_or_deregistrations() {
     let (agent, disk) = with_disk();
     let local = agent.restart(&[]).await;
     local.start(TestServers::new(None));
@@ -277,7 +277,7 @@ async fn registration_that_waits_for_the_disk_does_not_undo_a_later_deregistrati
 }
 
 #[tokio::test]
-async fn request_for_an_unknown_service_waits_for_its_registration() {
+async fn deregistration_of_an_unknown_service_waits_for_its_pending_registration() {
     let local = TestAgent::new().restart(&[]).await;
     let busy_disk = local.inner.persistence.lock().await;
     let lookup = async {
@@ -307,7 +307,7 @@ async fn exposed_checks_keep_their_ports() {
 }
 
 #[tokio::test]
-async fn no_power_loss_gives_a_replaced_check_its_new_initial_status() {
+async fn power_loss_never_gives_a_replaced_check_its_new_initial_status() {
     let web = |status: &str| json!({"name": "web", "check": {"ttl": "1h", "status": status}});
     for operations in 0..30 {
         let (agent, disk) = with_disk();
@@ -324,7 +324,7 @@ async fn no_power_loss_gives_a_replaced_check_its_new_initial_status() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_check_keeps_its_listed_status_until_its_next_result_is_due() {
+async fn slow_check_keeps_its_catalog_status_until_its_next_result_is_due() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let files = [json!({"name": "web", "check": {"http": url, "interval": "1h", "timeout": "1h"}})];
@@ -354,7 +354,7 @@ async fn slow_check_keeps_its_listed_status_until_its_next_result_is_due() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn check_that_consul_ran_has_its_listed_status_until_its_first_result_is_due() {
+async fn check_taken_over_from_consul_keeps_its_catalog_status_until_its_first_result_is_due() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let files = [
@@ -388,7 +388,7 @@ async fn check_that_consul_ran_has_its_listed_status_until_its_first_result_is_d
 }
 
 #[tokio::test]
-async fn sidecar_does_not_get_the_configured_port_of_a_later_one() {
+async fn sidecar_is_not_assigned_the_configured_port_of_a_later_sidecar() {
     let files = [("a", 0), ("b", 21000)].map(
         |(name, port)| json!({"name": name, "connect": {"sidecar_service": {"port": port, "check": {"ttl": "1h"}}}}),
     );
@@ -397,7 +397,7 @@ async fn sidecar_does_not_get_the_configured_port_of_a_later_one() {
 }
 
 #[tokio::test]
-async fn copied_files_revive_nothing() {
+async fn copied_files_do_not_restore_services_or_checks() {
     let agent = TestAgent::new();
     let copies = ["/data/services/web.bak", "/data/checks/disk-old"];
     write(&agent, copies[0], &stored(json!({"name": "web"})));

@@ -103,7 +103,7 @@ fn later_swap_applies_only_what_consul_has_changed() {
 }
 
 #[test]
-fn directory_that_was_given_back_without_a_baseline_follows_consul() {
+fn merge_after_undo_without_a_baseline_adopts_consuls_services() {
     let host = Host::swapped_without_baseline();
     write_back(&Env::real(), host.0.path()).unwrap();
     host.remove("before-takeover/local.snapshot");
@@ -130,7 +130,7 @@ fn later_swap_keeps_the_last_ttl_update() {
 }
 
 #[test]
-fn sidecar_without_files_of_checks_gets_the_default_ones() {
+fn sidecar_without_check_files_gets_the_default_checks() {
     let host = Host::new();
     let sidecar = json!({"Service": "web-sidecar-proxy", "Address": "127.0.0.2", "Port": 21000});
     host.write(
@@ -176,7 +176,7 @@ fn named_ports_are_kept_and_unknown_fields_are_listed() {
 }
 
 #[test]
-fn consul_gets_no_empty_fields() {
+fn files_written_for_consul_have_no_empty_fields() {
     let proxy =
         json!({"Mode": "", "TransparentProxy": {"DialedDirectly": false}, "Config": {"a": 0}});
     let (_, file) =

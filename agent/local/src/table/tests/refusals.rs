@@ -70,7 +70,7 @@ impl TestTable {
 }
 
 #[test]
-fn oversized_service_is_not_sent_and_holds_up_no_other() {
+fn oversized_service_is_not_sent_and_does_not_block_other_services() {
     let mut test = TestTable::new();
     let checks = vec![json!({"TTL": "1h"}); 50];
     test.put(json!({"Name": "huge", "Tags": ["x".repeat(400_000)], "Checks": checks}));
@@ -84,7 +84,7 @@ fn oversized_service_is_not_sent_and_holds_up_no_other() {
 }
 
 #[test]
-fn refused_row_retries_alone() {
+fn refused_row_is_retried_separately() {
     let mut test = TestTable::new();
     test.refuse = |command| {
         format!("{command:?}")
@@ -111,7 +111,7 @@ fn refused_row_retries_alone() {
 }
 
 #[test]
-fn bad_news_goes_first() {
+fn failure_is_written_before_a_new_service() {
     let mut test = TestTable::new();
     test.put_passing("web");
     test.sync();
@@ -123,7 +123,7 @@ fn bad_news_goes_first() {
 }
 
 #[test]
-fn failure_and_recovery_need_no_token_of_the_registration() {
+fn failure_and_recovery_are_written_without_the_registration_token() {
     let mut test = TestTable::with_lost_token();
     for restarts in [false, true] {
         for status in [Warning, Critical, Warning, Passing, Critical, Passing] {
@@ -143,7 +143,7 @@ fn failure_and_recovery_need_no_token_of_the_registration() {
 }
 
 #[test]
-fn failure_is_removed_where_servers_deny_its_recovery() {
+fn critical_check_is_removed_if_servers_deny_its_recovery() {
     let mut test = TestTable::with_lost_token();
     test.refuse = |command| (!command.may_be_bad_news()).then(|| Error::Denied("no".into()));
     for (status, passing) in [(Critical, 0), (Passing, 1)].repeat(2) {
@@ -167,7 +167,7 @@ fn failure_is_removed_where_servers_deny_its_recovery() {
 }
 
 #[test]
-fn repaired_policy_of_the_agent_writes_a_status_and_removes_nothing() {
+fn fixed_agent_policy_writes_the_status_and_removes_nothing() {
     let mut test = TestTable::with_lost_token();
     for status in [Critical, Passing] {
         test.report("web", status);
@@ -180,7 +180,7 @@ fn repaired_policy_of_the_agent_writes_a_status_and_removes_nothing() {
 }
 
 #[test]
-fn recovery_does_not_evade_the_limit_of_its_token() {
+fn recovery_does_not_bypass_the_rate_limit_of_its_token() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.report("web", Critical);
@@ -194,7 +194,7 @@ fn recovery_does_not_evade_the_limit_of_its_token() {
 }
 
 #[test]
-fn change_of_a_lasting_failure_is_written_despite_the_limit_of_its_token() {
+fn change_to_a_failing_check_is_written_despite_the_rate_limit_of_its_token() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.report("web", Critical);
@@ -206,7 +206,7 @@ fn change_of_a_lasting_failure_is_written_despite_the_limit_of_its_token() {
 }
 
 #[test]
-fn lent_token_writes_its_check_and_no_service() {
+fn lent_token_writes_its_check_but_not_the_service() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
@@ -226,7 +226,7 @@ fn lent_token_writes_its_check_and_no_service() {
 }
 
 #[test]
-fn denied_failure_of_the_node_holds_up_no_service() {
+fn denied_node_check_failure_does_not_block_services() {
     let mut test = TestTable::with_acls();
     test.agent_rules = "";
     test.check(json!({"Name": "disk", "TTL": "1h"}));
@@ -243,7 +243,7 @@ fn denied_failure_of_the_node_holds_up_no_service() {
 }
 
 #[test]
-fn failure_without_any_permission_is_reported() {
+fn failure_that_no_token_may_write_is_reported_as_unsynced() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
@@ -264,7 +264,7 @@ fn failure_without_any_permission_is_reported() {
 }
 
 #[test]
-fn failed_instance_is_removed_where_only_that_is_allowed() {
+fn failed_instance_is_deregistered_if_servers_deny_the_status_update() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
@@ -292,7 +292,7 @@ fn denied_checks_are_written_with_the_new_token_of_their_service() {
 }
 
 #[test]
-fn id_gets_a_new_owner_whose_token_cannot_overwrite_it() {
+fn id_moves_to_a_new_service_whose_token_cannot_overwrite_the_old_row() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.put(json!({"Name": "api", "Token": "api"}));
@@ -350,7 +350,7 @@ fn critical_instance_never_passes_between_two_writes() {
 }
 
 #[test]
-fn write_of_unknown_outcome_is_undone_without_a_read() {
+fn write_with_unknown_outcome_is_undone_without_a_read() {
     let mut test = TestTable::new();
     test.sync();
     test.put_passing("web");
@@ -362,7 +362,7 @@ fn write_of_unknown_outcome_is_undone_without_a_read() {
 }
 
 #[test]
-fn rows_of_another_node_with_this_name_are_left_alone() {
+fn rows_of_another_node_with_the_same_name_are_not_changed() {
     let mut test = TestTable::new();
     test.put_passing("web");
     test.sync();
@@ -376,7 +376,7 @@ fn rows_of_another_node_with_this_name_are_left_alone() {
 }
 
 #[test]
-fn stream_of_deregistrations_starves_no_other_change() {
+fn stream_of_deregistrations_does_not_starve_other_changes() {
     let mut test = TestTable::new();
     (0..6).for_each(|n| test.put_passing(&n.to_string()));
     test.sync();
@@ -415,7 +415,7 @@ fn denied_read_is_repeated_once_a_denied_write_succeeds() {
 }
 
 #[test]
-fn agent_token_does_not_overwrite_the_check_of_the_leader() {
+fn agent_token_does_not_overwrite_the_serf_health_check() {
     let mut test = TestTable::with_acls();
     let serf = Check {
         check_id: agent_state::SERF_HEALTH.into(),
@@ -432,7 +432,7 @@ fn agent_token_does_not_overwrite_the_check_of_the_leader() {
 }
 
 #[test]
-fn rows_that_the_agent_may_not_read_are_compared_all_the_same() {
+fn rows_that_the_agent_may_not_read_are_still_compared() {
     let mut test = TestTable::with_acls();
     let web = |port: u16, tag: &str| json!({"Name": "web", "Token": "web", "Port": port, "Tags": [tag], "EnableTagOverride": true, "Check": {"TTL": "1h", "Status": "passing"}});
     test.put(web(1, "own"));
@@ -462,7 +462,7 @@ fn last_check_stays_until_its_replacement_is_accepted() {
 }
 
 #[test]
-fn good_news_waits_for_a_refused_failure_of_its_instance() {
+fn recovery_waits_for_a_refused_failure_of_the_same_instance() {
     let mut test = TestTable::new();
     test.put_passing("web");
     test.report("web", Critical);
@@ -478,7 +478,7 @@ fn good_news_waits_for_a_refused_failure_of_its_instance() {
 }
 
 #[test]
-fn new_instance_of_a_failing_node_is_preceded_by_a_read() {
+fn catalog_is_read_before_registering_an_instance_on_a_failing_node() {
     let mut test = TestTable::new();
     test.check(json!({"Name": "of the node", "TTL": "1h"}));
     test.sync();
@@ -524,7 +524,7 @@ fn refused_read_does_not_reset_overridden_tags() {
 }
 
 #[test]
-fn healthy_node_check_in_a_file_without_a_token_keeps_no_instance_out() {
+fn healthy_node_check_from_a_file_without_a_token_does_not_fail_instances() {
     for (agent_rules, result) in [(NODE_WRITE, Some(Passing)), ("", None)] {
         let mut test = TestTable::with_acls();
         test.agent_rules = agent_rules;
