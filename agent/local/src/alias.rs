@@ -74,7 +74,8 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
                         if registered.as_ref() != Some(&token) && found.0 != CheckStatus::Passing {
                             WITHOUT_DETAILS.clone_into(&mut found.1);
                         }
-                        (result, watch) = (found, Some((token, reply.index, WAIT)));
+                        result = found;
+                        watch = Some((token, reply.index, WAIT));
                         is_conclusive = true;
                         break;
                     }

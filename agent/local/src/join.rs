@@ -12,7 +12,7 @@ pub(super) fn outer_join<'a, L, R>(
     let mut right = right.iter().peekable();
     std::iter::from_fn(move || {
         let order = match (left.peek(), right.peek()) {
-            (Some((one, _)), Some((other, _))) => one.cmp(other),
+            (Some((left_id, _)), Some((right_id, _))) => left_id.cmp(right_id),
             (Some(_), None) => Ordering::Less,
             (None, _) => Ordering::Greater,
         };

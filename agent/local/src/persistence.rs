@@ -177,7 +177,11 @@ impl Persistence {
             let result = LastResult {
                 status: file.status,
                 output: file.output,
-                expires: now.checked_add(left).filter(|_| !left.is_zero()),
+                expires: if left.is_zero() {
+                    None
+                } else {
+                    now.checked_add(left)
+                },
                 is_in_catalog: file.is_in_catalog,
             };
             Ok((file.id, result))
@@ -221,8 +225,9 @@ impl Persistence {
 
     /// Compares the table with the files, without touching the disk.
     pub(super) fn unstored(&self, table: &Table) -> Unstored {
-        let (mut services, mut checks, mut results) =
-            <(Changes<_>, Changes<_>, Changes<_>)>::default();
+        let mut services = Changes::default();
+        let mut checks = Changes::default();
+        let mut results = Changes::default();
         for (id, own, file) in outer_join(&table.services, &self.services.files) {
             services.compare(id, own.and_then(|own| own.source.stored()), file);
         }

@@ -127,7 +127,7 @@ impl SyncState {
         if !before.is_empty() {
             self.retries = due
                 .iter()
-                .filter_map(|one| before.remove_entry(&key(one)))
+                .filter_map(|change| before.remove_entry(&key(change)))
                 .collect();
             due.retain(|change| {
                 let due = self.retry_of(change).and_then(|retry| retry.due);
@@ -208,13 +208,13 @@ impl SyncState {
                 Err(error) => Refusal::from(error),
             };
             if refusal.cause == Cause::Unavailable {
-                (self.outage, needs_read) = (Some(refusal), true);
-                for change in changes
-                    .into_iter()
-                    .filter(|_| outcome == Err(Error::Unknown))
-                {
-                    self.confirmed.doubt(&change.row, &change.content);
-                    self.isolate(change);
+                self.outage = Some(refusal);
+                needs_read = true;
+                if outcome == Err(Error::Unknown) {
+                    for change in changes {
+                        self.confirmed.doubt(&change.row, &change.content);
+                        self.isolate(change);
+                    }
                 }
             } else if changes.len() > 1 {
                 // A single change may have caused the refusal, so retry each change separately.
@@ -246,7 +246,7 @@ impl SyncState {
             needs_read |= was_denied && self.unread.iter().any(is_denial);
         }
         self.confirmed
-            .apply(applied.iter().map(|one| (&one.row, &one.content)));
+            .apply(applied.iter().map(|change| (&change.row, &change.content)));
         needs_read
     }
 
@@ -257,7 +257,9 @@ impl SyncState {
             .iter_mut()
             .filter(|((row, _), _)| is_meant(row))
         {
-            (retry.due, retry.backoff, retry.is_refused) = (None, RETRY, false);
+            retry.due = None;
+            retry.backoff = RETRY;
+            retry.is_refused = false;
         }
     }
 
@@ -281,8 +283,8 @@ impl SyncState {
             .into_iter()
             .filter_map(unsynced)
             .collect();
-        rows.sort_by(|one, other| one.row.cmp(&other.row));
-        rows.dedup_by(|one, other| one.row == other.row);
+        rows.sort_by(|a, b| a.row.cmp(&b.row));
+        rows.dedup_by(|a, b| a.row == b.row);
         SyncReport {
             rows,
             unread: self.unread.clone(),
@@ -339,13 +341,15 @@ impl SyncState {
         let refusal = retry
             .attempt
             .drain(..)
-            .min_by_key(|one| one.cause == Cause::Acl);
+            .min_by_key(|refusal| refusal.cause == Cause::Acl);
         let known = retry.refusal.as_ref().map(|known| known.cause);
         if let Some(new) = refusal.as_ref().filter(|new| Some(new.cause) != known) {
             write::log_refused(&retry.change, new);
         }
         let pause = retry.backoff.next_pause(pacing.random) * pacing.factor.max(crowd);
-        (retry.refusal, retry.is_refused, retry.due) = (refusal, true, Some(pacing.now + pause));
+        retry.refusal = refusal;
+        retry.is_refused = true;
+        retry.due = Some(pacing.now + pause);
 
         if let Some(row) = retry.change.fallback.clone()
             && let Some(removal) = self.retries.get_mut(&(row, true))

@@ -148,10 +148,14 @@ impl Table {
                 moved.insert(id.clone());
             }
             self.insert_service(&definition, source);
-            let others = self.checks_of(&id).map(|check| check.definition.clone());
-            for check in others.filter(|_| replace_checks).collect::<Vec<_>>() {
-                if check.kind != Kind::Maintenance && !definitions.checks.contains_key(&check.id) {
-                    self.remove_check(&check.id);
+            if replace_checks {
+                let others = self.checks_of(&id).map(|check| check.definition.clone());
+                for check in others.collect::<Vec<_>>() {
+                    if check.kind != Kind::Maintenance
+                        && !definitions.checks.contains_key(&check.id)
+                    {
+                        self.remove_check(&check.id);
+                    }
                 }
             }
         }
@@ -235,7 +239,7 @@ impl Table {
     pub(super) fn checks_for(&self, service: &str) -> Vec<Arc<Check>> {
         let checks = self.checks_of(service).chain(self.checks_of(""));
         let mut rows: Vec<_> = checks.map(|check| check.row.clone()).collect();
-        rows.sort_by(|one, other| one.check_id.cmp(&other.check_id));
+        rows.sort_by(|a, b| a.check_id.cmp(&b.check_id));
         rows
     }
 
@@ -324,9 +328,11 @@ impl Table {
         }
 
         let old = self.remove_check(&id);
-        let old = old
-            .as_ref()
-            .filter(|_| definition.kind != Kind::Maintenance);
+        let old = if definition.kind == Kind::Maintenance {
+            None
+        } else {
+            old.as_ref()
+        };
         let has_new_target =
             old.is_some_and(|old| !has_same_target(&old.definition.kind, &definition.kind));
         if let Some(old) = old {
@@ -335,7 +341,8 @@ impl Table {
             }
             let is_outdated = has_new_target && has_moved;
             if !is_outdated || old.row.status > row.status {
-                (row.status, row.output) = (old.row.status, old.row.output.clone());
+                row.status = old.row.status;
+                row.output = old.row.output.clone();
             }
             row.exposed_port = old.row.exposed_port;
         }
@@ -436,14 +443,14 @@ fn token_or(token: &Secret, default: CatalogToken) -> CatalogToken {
 }
 
 /// Whether two checks have the same target, ignoring headers, TLS settings and TTLs.
-fn has_same_target(one: &Kind, other: &Kind) -> bool {
-    match (one, other) {
+fn has_same_target(old: &Kind, new: &Kind) -> bool {
+    match (old, new) {
         (Kind::Ttl(_), Kind::Ttl(_)) => true,
-        (Kind::Http(one), Kind::Http(other)) => one.url == other.url,
-        (Kind::Tcp { address: one, .. }, Kind::Tcp { address, .. })
-        | (Kind::Grpc { address: one, .. }, Kind::Grpc { address, .. })
-        | (Kind::H2ping { address: one, .. }, Kind::H2ping { address, .. }) => one == address,
-        _ => one == other,
+        (Kind::Http(old), Kind::Http(new)) => old.url == new.url,
+        (Kind::Tcp { address: old, .. }, Kind::Tcp { address, .. })
+        | (Kind::Grpc { address: old, .. }, Kind::Grpc { address, .. })
+        | (Kind::H2ping { address: old, .. }, Kind::H2ping { address, .. }) => old == address,
+        _ => old == new,
     }
 }
 

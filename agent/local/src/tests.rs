@@ -278,7 +278,7 @@ async fn other_checks_of_a_service_stay_unless_replaced() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let two = json!({"name": "web", "checks": [{"ttl": "1h"}, {"ttl": "1h"}]});
-    let one = json!({"name": "web", "check": {"ttl": "1h", "checkid": "only"}});
+    let single = json!({"name": "web", "check": {"ttl": "1h", "checkid": "only"}});
     local
         .open_view()
         .register_service(&service(&two), false)
@@ -291,13 +291,13 @@ async fn other_checks_of_a_service_stay_unless_replaced() {
         .expect("valid");
     local
         .open_view()
-        .register_service(&service(&one), false)
+        .register_service(&service(&single), false)
         .await
         .expect("valid");
     assert_eq!(ids(&local).1.len(), 4);
     local
         .open_view()
-        .register_service(&service(&one), true)
+        .register_service(&service(&single), true)
         .await
         .expect("valid");
     assert_eq!(ids(&local).1, ["_service_maintenance:web", "only"]);
@@ -363,7 +363,11 @@ async fn checks_of_a_running_sidecar_and_its_service_pass_at_the_start() {
     let sidecar = json!({"sidecar_service": {"check": check}});
     let web = json!({"name": "web", "port": 80, "check": check, "connect": sidecar});
     let local = TestAgent::new().restart(&[web]).await;
-    let statuses: Vec<_> = local.checks().values().map(|one| one.row.status).collect();
+    let statuses: Vec<_> = local
+        .checks()
+        .values()
+        .map(|check| check.row.status)
+        .collect();
     assert_eq!(statuses, [CheckStatus::Passing; 2]);
 }
 

@@ -272,10 +272,10 @@ fn file_name(id: &str) -> String {
     }
     if name.len() > NAME_MAX {
         // Append checksums of two different texts, because a collision of both is practically impossible.
-        let one = crc32c::crc32c(id.as_bytes());
-        let other = crc32c::crc32c(name.as_bytes());
+        let id_checksum = crc32c::crc32c(id.as_bytes());
+        let name_checksum = crc32c::crc32c(name.as_bytes());
         name.truncate(NAME_MAX - 20);
-        name.push_str(&format!("~{one:08x}~{other:08x}"));
+        name.push_str(&format!("~{id_checksum:08x}~{name_checksum:08x}"));
     }
     name
 }

@@ -77,9 +77,9 @@ impl Change {
                 service == other_service
                     && checks.len() == other_checks.len()
                     && (checks.iter().zip(other_checks))
-                        .all(|(one, other)| is_same_but_output(&one.row, &other.row))
+                        .all(|(a, b)| is_same_but_output(&a.row, &b.row))
             }
-            (one, other) => one == other,
+            (content, other_content) => content == other_content,
         };
         has_same_content
             && (&self.tokens, self.obeys_limit) == (&other.tokens, other.obeys_limit)
@@ -123,16 +123,22 @@ pub(super) fn changes(
     if is_name_taken(table, confirmed) {
         return all;
     }
-    // Services whose checks travel with them, those whose write was refused, and those that keep their old checks for now.
-    let (mut carried, mut stuck, mut changing) =
-        <(BTreeSet<&str>, BTreeSet<&str>, BTreeSet<&str>)>::default();
+
+    // Services whose write includes their checks.
+    let mut carried = BTreeSet::<&str>::new();
+    // Services whose write was refused.
+    let mut stuck = BTreeSet::<&str>::new();
+    // Services that keep their old checks for now.
+    let mut changing = BTreeSet::<&str>::new();
     let mut removals = BTreeSet::new();
     for (id, own, theirs) in outer_join(&table.services, &confirmed.services) {
         match (own, theirs) {
             (Some(own), Some(theirs)) if is_same_service(own, theirs) => {}
             (Some(own), _) => {
                 let change = diff.service(own, theirs);
-                if let Some(theirs) = theirs.filter(|_| refused(&change).is_some()) {
+                if let Some(theirs) = theirs
+                    && refused(&change).is_some()
+                {
                     // If only the token has changed, the checks still match the service row in the catalog.
                     if !theirs.is_certain || own.row != theirs.row {
                         stuck.insert(id);
@@ -149,7 +155,7 @@ pub(super) fn changes(
             }
         }
     }
-    // The services, or the node, with a critical check that is refused.
+
     let mut obsolete = Vec::new();
     // The services, or the node, with a critical check whose write was refused.
     let mut down = BTreeSet::new();
@@ -178,7 +184,12 @@ pub(super) fn changes(
         if holds_up_others && cause.is_some() && own.row.status == CheckStatus::Critical {
             down.insert(service);
         }
-        match change.fallback.as_ref().filter(|_| is_denied) {
+        let fallback = if is_denied {
+            change.fallback.as_ref()
+        } else {
+            None
+        };
+        match fallback {
             Some(Row::Check(_)) => obsolete.extend(theirs),
             instance => failed.extend(instance.cloned()),
         }
@@ -199,7 +210,9 @@ pub(super) fn changes(
     all.retain(|change| match (&change.row, &change.content) {
         _ if change.is_bad_news => true,
         (Row::Check(_), Content::Rows { checks, .. })
-            if checks.iter().any(|one| down.contains(&*one.row.service_id)) =>
+            if checks
+                .iter()
+                .any(|check| down.contains(&*check.row.service_id)) =>
         {
             false
         }
@@ -371,7 +384,11 @@ impl Diff<'_> {
                 &theirs.row.service_name,
             )
         };
-        let check = self.confirmed.checks.get(row.id()).filter(|_| !is_service);
+        let check = if is_service {
+            None
+        } else {
+            self.confirmed.checks.get(row.id())
+        };
         let lent = check.and_then(|theirs| self.table.lent_token(&theirs.row));
         Change {
             row,
@@ -496,7 +513,7 @@ fn is_same_check(own: &LocalCheck, theirs: &Entry<Check>) -> bool {
             || (own.defers_output() && is_same_but_output(&own.row, &theirs.row)))
 }
 
-fn is_same_but_output(one: &Check, other: &Check) -> bool {
+fn is_same_but_output(check: &Check, other: &Check) -> bool {
     let Check {
         check_id,
         name,
@@ -514,7 +531,7 @@ fn is_same_but_output(one: &Check, other: &Check) -> bool {
         output: _,
         create_index: _,
         modify_index: _,
-    } = one;
+    } = check;
     (check_id, name, status, notes) == (&other.check_id, &other.name, &other.status, &other.notes)
         && (service_id, service_name) == (&other.service_id, &other.service_name)
         && (service_tags, kind, interval) == (&other.service_tags, &other.kind, &other.interval)

@@ -60,15 +60,17 @@ impl<T: PartialEq> Entry<T> {
         own: Option<&Arc<T>>,
         origin: Option<Self>,
     ) -> Self {
-        let mut known = own.into_iter().chain(origin.as_ref().map(|one| &one.row));
+        let mut known = own
+            .into_iter()
+            .chain(origin.as_ref().map(|entry| &entry.row));
         let (row, is_certain) =
-            match is_original.map(|is_original| known.find(|one| is_original(one))) {
+            match is_original.map(|is_original| known.find(|candidate| is_original(candidate))) {
                 None => (reuse(own, row), true),
                 Some(Some(original)) => (original.clone(), true),
                 Some(None) => (Arc::new(row), false),
             };
         let (token, defined_tags) =
-            origin.map_or((None, None), |one| (one.token, one.defined_tags));
+            origin.map_or((None, None), |entry| (entry.token, entry.defined_tags));
         Self {
             row,
             token,
@@ -94,10 +96,10 @@ impl Confirmed {
         if !inventory.is_complete {
             let services = before.services.values().cloned();
             (services.chain(table.services.values().map(Entry::from)))
-                .for_each(|one| self.doubt_service(one));
+                .for_each(|service| self.doubt_service(service));
             let checks = before.checks.values().cloned();
             (checks.chain(table.checks.values().map(Entry::from)))
-                .for_each(|one| self.doubt_check(one));
+                .for_each(|check| self.doubt_check(check));
         }
 
         let Some(NodeInfo {
@@ -128,7 +130,7 @@ impl Confirmed {
             let own = table.services.get(id).map(|own| &own.row);
             let is_original = theirs
                 .is_redacted()
-                .then_some(|one: &Service| one.redacted() == *theirs);
+                .then_some(|service: &Service| service.redacted() == *theirs);
             self.services
                 .insert(id.clone(), Entry::read(row, is_original, own, origin));
         }
@@ -148,7 +150,7 @@ impl Confirmed {
             };
             let is_original = theirs
                 .is_redacted()
-                .then_some(|one: &Check| one.redacted() == *theirs);
+                .then_some(|check: &Check| check.redacted() == *theirs);
             let entry = Entry::read(row, is_original, own.map(|own| &own.row), origin);
             self.checks.insert(id.clone(), entry);
         }
@@ -179,12 +181,15 @@ impl Confirmed {
             match write {
                 (_, Content::Node(node)) => self.node = Some(node.clone()),
                 (_, Content::Rows { service, checks }) => {
-                    self.services
-                        .extend(service.iter().map(|one| (one.row.id.clone(), one.clone())));
+                    self.services.extend(
+                        service
+                            .iter()
+                            .map(|entry| (entry.row.id.clone(), entry.clone())),
+                    );
                     self.checks.extend(
                         checks
                             .iter()
-                            .map(|one| (one.row.check_id.clone(), one.clone())),
+                            .map(|entry| (entry.row.check_id.clone(), entry.clone())),
                     );
                 }
                 (Row::Service(id), Content::Removal) => {
@@ -216,7 +221,7 @@ impl Confirmed {
         if let Some(service) = service {
             self.doubt_service(service);
         }
-        checks.into_iter().for_each(|one| self.doubt_check(one));
+        checks.into_iter().for_each(|check| self.doubt_check(check));
     }
 
     fn doubt_service(&mut self, possible: Entry<Service>) {

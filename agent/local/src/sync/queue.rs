@@ -69,11 +69,15 @@ impl Queue {
             self.waiting
                 .values()
                 .filter(may_go)
-                .map(|one| one.change.clone()),
+                .map(|waiting| waiting.change.clone()),
         );
         due.sort_by_key(|change| change.priority);
 
-        let oldest = self.waiting.values().map(|one| one.after_version).min();
+        let oldest = self
+            .waiting
+            .values()
+            .map(|waiting| waiting.after_version)
+            .min();
         // A newly due change may be a follow-up to a change of the last round, such as the removal of a replaced check.
         let earlier = std::mem::replace(&mut self.oldest, oldest).unwrap_or(version);
         self.version = version;

@@ -29,15 +29,16 @@ impl Write {
         for change in &self.changes {
             match &change.content {
                 Content::Node(own) => {
-                    (register.node, register.skip_node_update) = (Node::clone(own), false)
+                    register.node = Node::clone(own);
+                    register.skip_node_update = false;
                 }
                 Content::Rows { service, checks } => {
                     register
                         .services
-                        .extend(service.iter().map(|one| Service::clone(&one.row)));
+                        .extend(service.iter().map(|entry| Service::clone(&entry.row)));
                     register
                         .checks
-                        .extend(checks.iter().map(|one| Check::clone(&one.row)));
+                        .extend(checks.iter().map(|entry| Check::clone(&entry.row)));
                 }
                 Content::Removal => {
                     let node = register.node.node;

@@ -36,7 +36,8 @@ impl Table {
             check.track_critical(status, now);
             if check.row.status != status || check.row.output != output {
                 let row = Arc::make_mut(&mut check.row);
-                (row.status, row.output) = (status, output);
+                row.status = status;
+                row.output = output;
             }
         }
     }

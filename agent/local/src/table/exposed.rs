@@ -184,9 +184,11 @@ impl Table {
         for check in self.checks.values_mut() {
             let service = (&*check.row.service_id, &*check.row.service_name);
             let proxy = proxies.get(&service).map(|id| (*id).to_owned());
-            match proxy.filter(|_| Target::of(&check.definition.kind).is_some()) {
-                Some(proxy) => exposed.push((check, proxy)),
-                None => {
+            match proxy {
+                Some(proxy) if Target::of(&check.definition.kind).is_some() => {
+                    exposed.push((check, proxy))
+                }
+                _ => {
                     check.set_exposure(Exposure::Direct, 0);
                     used.extend(check.former_port);
                 }

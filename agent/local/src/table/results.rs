@@ -99,7 +99,8 @@ impl Table {
             .values_mut()
             .filter(|check| check.inherits_result)
         {
-            (check.inherits_result, has_changed) = (false, true);
+            check.inherits_result = false;
+            has_changed = true;
             let Some(theirs) = listed(check) else {
                 continue;
             };
@@ -108,7 +109,8 @@ impl Table {
                 check.expires = Some(now + check.result_lifetime());
             }
             let row = Arc::make_mut(&mut check.row);
-            (row.status, row.output) = (theirs.status, theirs.output.clone());
+            row.status = theirs.status;
+            row.output = theirs.output.clone();
         }
         if has_changed {
             self.refresh_aliases(now);
@@ -126,7 +128,8 @@ impl Table {
         let mut has_ended = false;
         for check in self.checks.values_mut() {
             if check.awaits_result && check.expires.is_some() && !is_listed(check) {
-                (check.expires, has_ended) = (Some(now), true);
+                check.expires = Some(now);
+                has_ended = true;
             }
         }
         has_ended && self.tick(now)
@@ -173,11 +176,13 @@ impl Table {
             return false;
         };
         let max = check.definition.output_max.unwrap_or(settings.output_max);
-        let output = match settings.discard_output {
-            true => String::new(),
-            // Limited where it is read.
-            false if check.definition.has_output() => output.to_owned(),
-            false => truncate(output, max),
+        let output = if settings.discard_output {
+            String::new()
+        } else if check.definition.has_output() {
+            // The probe has already limited this output.
+            output.to_owned()
+        } else {
+            truncate(output, max)
         };
 
         check.inherits_result = false;
@@ -260,7 +265,8 @@ impl Table {
                 (_, Some(expires)) if result.status < check.row.status => {
                     check.expires = Some(expires.min(now + check.result_lifetime()));
                     let row = Arc::make_mut(&mut check.row);
-                    (row.status, row.output) = (result.status, result.output.clone());
+                    row.status = result.status;
+                    row.output = result.output.clone();
                     continue;
                 }
                 // The service may have died with the agent, so only a new run improves on the initial status.
@@ -269,7 +275,8 @@ impl Table {
             };
             check.awaits_result = false;
             let row = Arc::make_mut(&mut check.row);
-            (row.status, row.output) = (status, output);
+            row.status = status;
+            row.output = output;
         }
         self.refresh_aliases(now);
     }
@@ -292,8 +299,8 @@ impl Table {
             if !matches!(check.definition.kind, Kind::Ttl(_)) {
                 if check.awaits_result {
                     let row = Arc::make_mut(&mut check.row);
-                    (row.status, row.output) =
-                        (row.status.max(check.definition.status), String::new());
+                    row.status = row.status.max(check.definition.status);
+                    row.output = String::new();
                     changed = true;
                 }
                 continue;

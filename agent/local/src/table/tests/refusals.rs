@@ -47,7 +47,7 @@ impl TestTable {
 
     fn unsynced(&self) -> Vec<(Row, Cause, bool)> {
         let rows = self.state.report(&self.table).rows.into_iter();
-        rows.map(|one| (one.row, one.refusal.cause, one.is_bad_news))
+        rows.map(|unsynced| (unsynced.row, unsynced.refusal.cause, unsynced.is_bad_news))
             .collect()
     }
 
@@ -172,7 +172,8 @@ fn fixed_agent_policy_writes_the_status_and_removes_nothing() {
     for status in [Critical, Passing] {
         test.report("web", status);
         for rules in ["", "", NODE_WRITE] {
-            (test.agent_rules, test.now) = (rules, test.now + MINUTE);
+            test.agent_rules = rules;
+            test.now += MINUTE;
             test.push();
         }
         assert_eq!(test.in_catalog("web").unwrap().0, status);
@@ -237,7 +238,8 @@ fn denied_node_check_failure_does_not_block_services() {
         test.unsynced()
             .contains(&(Row::Check("disk".into()), Cause::Acl, true))
     );
-    (test.agent_rules, test.now) = (NODE_WRITE, test.now + MINUTE);
+    test.agent_rules = NODE_WRITE;
+    test.now += MINUTE;
     test.push();
     assert_eq!(test.passing("web"), 0);
 }
@@ -247,7 +249,8 @@ fn failure_that_no_token_may_write_is_reported_as_unsynced() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
-    (test.agent_rules, test.deleted) = ("", vec!["web"]);
+    test.agent_rules = "";
+    test.deleted = vec!["web"];
     test.report("web", Critical);
     test.push();
     assert!(
@@ -402,7 +405,8 @@ fn denied_read_is_repeated_once_a_denied_write_succeeds() {
         let text = String::new();
         test.state.unread = Some(Refusal { cause, text });
         let mut write_node = |rules| {
-            (test.agent_rules, test.now) = (rules, test.now + MINUTE);
+            test.agent_rules = rules;
+            test.now += MINUTE;
             test.state.observe(&mut test.table, Err(cause));
             let writes = test.next_writes();
             assert_eq!(writes.len(), 1);
