@@ -1,10 +1,10 @@
-//! Postcard at the end of a vector.
+//! Appends postcard-encoded values to a byte vector.
 
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
 
-/// Appends `value` in postcard to `bytes`, as [`postcard::to_extend`] does. That one copies long values byte by byte when it is
-/// compiled for size.
+/// Appends the postcard encoding of `value` to `bytes`. Replaces [`postcard::to_extend`], which copies long values byte by byte
+/// when it is compiled for size.
 ///
 /// # Panics
 /// When a field is a sequence of unknown length.

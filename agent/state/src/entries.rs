@@ -65,10 +65,10 @@ pub struct ConfigEntry {
 /// Why an entry was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It cannot be parsed.
+    /// The entry cannot be parsed.
     #[error("{0}")]
     Malformed(String),
-    /// It has invalid values.
+    /// The entry has invalid values.
     #[error("{0}")]
     Invalid(String),
 }
@@ -95,6 +95,7 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     let Value::Object(mut fields) = raw else {
         return malformed("the entry is not an object".to_owned());
     };
+
     let kind = match take(&mut fields, "kind") {
         None => {
             let text = "Payload does not contain a kind/Kind key at the top level";
@@ -112,6 +113,7 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
         let text = "bound-api-gateway config entries cannot be written";
         return Err(Error::Invalid(text.to_owned()));
     }
+
     let name = match take(&mut fields, "name") {
         None | Some(Value::Null) => String::new(),
         Some(Value::String(name)) => name,
@@ -119,11 +121,13 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     };
     agent_types::name::check("config entry name", &name)
         .map_err(|error| Error::Invalid(error.to_string()))?;
+
     let mut wrong = Vec::new();
     refuse_scopes(&mut fields, &mut wrong);
     for key in COMMON_FIELDS {
         take(&mut fields, key);
     }
+
     let mut unknown = Vec::new();
     let shape = Shape::Object(kind.fields);
     let value = shape
@@ -139,6 +143,7 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     if !wrong.is_empty() {
         return malformed(together(&wrong));
     }
+
     let Value::Object(mut fields) = value else {
         return malformed("the entry is not an object".to_owned());
     };
@@ -148,13 +153,14 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     } else {
         name
     };
+
     if let Some(config) = fields.get_mut("Config") {
         *config = shape::merge_blocks(config.take());
     }
     validation::fill_in(kind.name, &mut fields);
     central_config::copy_protocol(&mut fields);
     if binding::status::has_status(kind.name) {
-        // Programs write back what they have read.
+        // Reset the status, because clients write back the entry that they have read.
         fields.insert("Status".to_owned(), serde_json::json!({"Conditions": null}));
     }
     if kind.name == intentions::KIND {
@@ -230,7 +236,7 @@ pub fn show(entry: &ConfigEntry) -> Value {
     value
 }
 
-/// The entry as clients read it: as [`show`], with the empty fields that Consul shows, too.
+/// The entry as the API returns it: as [`show`], plus the empty fields that Consul includes.
 pub fn show_whole(entry: &ConfigEntry) -> Value {
     let value = show(entry);
     let (Ok(kind), Value::Object(mut fields)) = (find(&entry.kind), value.clone()) else {
@@ -242,7 +248,7 @@ pub fn show_whole(entry: &ConfigEntry) -> Value {
             all.insert(name.to_owned(), value);
         }
     }
-    // Older versions stored some entries without them.
+    // Older versions stored some entries without these defaults.
     validation::fill_in(kind.name, &mut fields);
     central_config::hide_protocol_copy(&mut fields);
     if let Value::Object(fields) = Shape::Object(kind.fields).show(Value::Object(fields)) {

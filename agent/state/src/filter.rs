@@ -20,7 +20,7 @@ use serde::Serialize;
 use fields::Fields;
 use schema::Schema;
 
-/// Largest compiled regular expression in bytes.
+/// Maximum size of a compiled regular expression, in bytes.
 const PATTERN_MAX: usize = 1 << 20;
 
 /// Compiles a regular expression from a user. Its memory is limited, and matching takes linear time.
@@ -38,13 +38,13 @@ pub enum Error {
     /// A syntax error.
     #[error("{line}:{column} ({offset}): {message}")]
     Syntax {
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// In characters, from 1.
+        /// The column in characters, starting at 1.
         column: usize,
-        /// In bytes, from 0.
+        /// The offset in bytes, starting at 0.
         offset: usize,
-        /// What is wrong there.
+        /// A description of the error.
         message: String,
     },
     /// An unknown field.
@@ -65,7 +65,7 @@ pub enum Error {
         selector: String,
         /// The value.
         value: String,
-        /// Why not.
+        /// Why the value cannot be converted.
         why: String,
     },
 }
@@ -126,7 +126,7 @@ enum Operator {
 }
 
 impl Operator {
-    /// Consul's name for it.
+    /// Consul's name for the operator.
     fn name(self) -> &'static str {
         match self {
             Operator::Equal { not: false } => "Equal",

@@ -1,8 +1,8 @@
-//! Letter case in the names of services, nodes, config entries and prepared queries: all spellings name one object.
+//! Case-insensitive names of services, nodes, config entries and prepared queries.
 
 use std::borrow::Cow;
 
-/// The spelling under which a name is looked up.
+/// The case-folded form under which a name is looked up.
 pub fn fold(name: &str) -> Cow<'_, str> {
     if name
         .bytes()

@@ -6,9 +6,9 @@
 //!
 //! Every change records its index: the log index, plus an offset that a restore may have set.
 //!
-//! A query has two indexes. The *shown* one is `X-Consul-Index`; for an absent row it is the index of the whole table, as in
-//! Consul. The *changed* one is the index at which the result last changed. Blocking
-//! queries wait for this one, so that a watch on an absent key is not woken by writes to other keys.
+//! A query has two indexes. The *shown* index is `X-Consul-Index`; for an absent row it is the index of the whole table, as in
+//! Consul. The *changed* index is the one at which the result last changed. Blocking queries wait on the changed index, so that a
+//! watch on an absent key is not woken by writes to other keys.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -150,7 +150,7 @@ struct Tables {
     staging: Option<restore::Staging>,
     /// Log index of the last applied entry.
     last_index: u64,
-    /// Added to a log index, it gives the index that rows and queries show. See [`RestoreCommand::RaiseIndexes`].
+    /// Added to a log index to get the index that rows and queries show. See [`RestoreCommand::RaiseIndexes`].
     index_offset: u64,
 }
 
@@ -176,7 +176,7 @@ struct Change<'a> {
     changed_topics: &'a mut ChangedTopics,
     /// Services (lower case) whose mesh membership may have changed, and with it their virtual IP.
     mesh: BTreeSet<Arc<str>>,
-    /// Names (lower case) that have lost their last instance or a config entry, which may have retained a virtual IP.
+    /// Lower-case service names that lost their last instance or a config entry, either of which may have retained a virtual IP.
     removed_names: Vec<Arc<str>>,
     /// The cluster whose snapshot the command has restored.
     restored_from: Option<Uuid>,
@@ -225,11 +225,13 @@ impl Store {
             replaced: self.tables.revisions.is_on().then(Vec::new),
             writer: None,
         };
+
         self.tables.drop_abandoned_restore(stamped.unix_ms);
         let outcome = self.tables.apply(&mut change, &stamped.command);
         self.tables.update_virtual_ips(&mut change);
         self.tables.revisions.record(&mut change);
         self.restored_from = change.restored_from;
+
         let is_commit = matches!(
             stamped.command,
             Command::Restore(RestoreCommand::Commit { .. })
@@ -247,7 +249,7 @@ impl Store {
         outcome
     }
 
-    /// The other cluster whose snapshot the last command has restored, if it has.
+    /// The ID of the cluster whose snapshot the last command restored, if that is a different cluster.
     pub fn take_restored_from(&mut self) -> Option<Uuid> {
         let source = self.restored_from.take();
         source.filter(|source| Some(*source) != self.cluster_id())
@@ -269,7 +271,7 @@ impl Store {
         self.tables.last_index
     }
 
-    /// The index that a change by the last applied entry has. No row and no query has a higher one.
+    /// The last applied log index plus the index offset. No row or query has a higher index.
     pub fn state_index(&self) -> u64 {
         self.tables.state_index()
     }
@@ -300,7 +302,7 @@ impl Store {
         self.tables.indexes(query)
     }
 
-    /// The index up to which the tombstones of keys were reaped. It raises the indexes of prefixes, and wakes no query.
+    /// The index up to which KV tombstones were reaped. It raises the indexes of prefix queries, but wakes no blocking query.
     pub fn reaped_index(&self) -> u64 {
         self.tables.kv.reaped
     }
@@ -330,7 +332,7 @@ impl Store {
         self.tables.virtual_ips.counters.begun
     }
 
-    /// Whether checks of type `session` follow the sessions that they name.
+    /// Whether checks of type `session` are enabled, and track the sessions that they name.
     pub fn has_session_checks(&self) -> bool {
         self.tables.session_checks
     }
@@ -343,13 +345,12 @@ impl Store {
             && tables.has_transparent_mode()
     }
 
-    /// Whether [`Command::BeginSessionChecks`] is due, because there is such a check.
+    /// Whether [`Command::BeginSessionChecks`] is due, because a check of type `session` is registered.
     pub fn needs_session_checks(&self) -> bool {
         !self.tables.session_checks && !self.tables.catalog.session_checks.is_empty()
     }
 
-    /// The refusal of a change of a config entry that the leader must not propose, if so. The state machine would accept some
-    /// of these changes.
+    /// Returns a refusal if the leader must not propose this config entry change. Stricter than the check at apply time.
     pub fn refuse_entry(&self, change: &ConfigEntryCommand) -> Option<Outcome> {
         self.tables.entries.refuse_proposal(change)
     }
@@ -379,14 +380,14 @@ impl Store {
         &self.tables.acl
     }
 
-    /// The history of the cluster's servers, oldest entry first. Only people read it: nothing may decide by it.
+    /// The history of the cluster's servers, oldest entry first. It is for display only: no decision may depend on it.
     pub fn history(&self) -> &[Arc<HistoryEntry>] {
         &self.tables.history.entries
     }
 
-    /// This state as `snapshot save` writes it: without the histories of this cluster's servers and keys, without
-    /// [`Store::has_session_checks`] and [`Store::primary`], which the next leader sets again, and with the index offset added to its last index.
-    /// So releases that know none of these can restore the file.
+    /// This state as `snapshot save` writes it, so that older releases can restore the file. Omits the server and KV histories,
+    /// and [`Store::has_session_checks`] and [`Store::primary`], which the next leader sets again. The index offset is added to
+    /// the last index.
     #[must_use]
     pub fn without_history(&self) -> Self {
         let mut saved = self.clone();
@@ -412,7 +413,7 @@ impl Store {
         self.tables.sessions.rows.get(id).cloned()
     }
 
-    /// Keys in their lock delay, with its length, for [`Command::EndLockDelays`].
+    /// The keys under a lock delay, with the length of each delay, for [`Command::EndLockDelays`].
     pub fn lock_delays(&self) -> impl Iterator<Item = (DelayedKey, Duration)> {
         self.tables.kv.delays.lasting()
     }
@@ -487,7 +488,7 @@ pub struct DecodedKeys(Vec<KvEntry>);
 pub struct KeyTable(kv::KvTable);
 
 impl KeyTable {
-    /// Adds keys. For many, it takes about half as long as to decode them.
+    /// Adds keys to the table. For many keys, this takes about half as long as decoding them.
     pub fn add(&mut self, keys: DecodedKeys) {
         self.0.restore_entries(keys.0);
     }
@@ -638,6 +639,7 @@ impl Tables {
                 return refusal;
             }
         }
+
         let session = Session {
             node,
             ..session.clone()
@@ -649,7 +651,7 @@ impl Tables {
         Outcome::SessionId(session.id)
     }
 
-    /// Ends a session, and those that depend on checks that show it.
+    /// Ends a session, and the sessions that depend on a `session` check that tracks it.
     fn end_session(&mut self, change: &mut Change<'_>, id: &Uuid) {
         let mut ending = vec![*id];
         while let Some(id) = ending.pop() {
@@ -692,7 +694,7 @@ impl Tables {
     fn set_cluster_id(&mut self, change: &mut Change<'_>, id: Uuid) -> Outcome {
         match self.cluster_id {
             None => {
-                // The log index, by which a leader sees whether it has formed the cluster.
+                // Store the log index without the offset, so that a leader can tell whether it formed the cluster.
                 self.cluster_id = Some((id, change.index - self.index_offset));
                 change.changed_topics.cluster_id();
                 Outcome::Done

@@ -209,7 +209,7 @@ pub struct NodeWithServiceMap<'a> {
 }
 
 impl<'a> NodeWithServiceMap<'a> {
-    /// Only the services that `shows` lets pass.
+    /// The view of a node with only the services that `shows` accepts.
     pub fn of(found: &'a ServicesOfNode, shows: impl Fn(&NodeService<'_>) -> bool) -> Self {
         let services = found.services.iter();
         Self {
@@ -231,7 +231,7 @@ pub struct NodeWithServices<'a> {
 }
 
 impl<'a> NodeWithServices<'a> {
-    /// Only the services that `shows` lets pass.
+    /// The view of a node with only the services that `shows` accepts.
     pub fn of(found: Option<&'a ServicesOfNode>, shows: impl Fn(&NodeService<'_>) -> bool) -> Self {
         let services = |found: &'a ServicesOfNode| {
             let services = found.services.iter().map(|s| NodeService::of(s));
@@ -326,10 +326,10 @@ pub struct NodeInfoView<'a> {
     meta: Cow<'a, SmallMap>,
     services: Vec<NodeService<'a>>,
     checks: Vec<CheckView<'a>>,
-    /// Only in a summary.
+    /// The number of services. Set only in a summary.
     #[serde(skip_serializing_if = "Option::is_none")]
     service_count: Option<usize>,
-    /// The own version of the node's agent, if it was asked for.
+    /// The release of the node's agent, if the request asked for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
 }
@@ -357,8 +357,8 @@ impl<'a> NodeInfoView<'a> {
         }
     }
 
-    /// This entry with the number of services. Of these it keeps the one that marks a server, and of the checks those of
-    /// the node itself.
+    /// Reduces this entry to a summary with the number of services. Keeps only the `consul` service, which marks a server, and
+    /// the node-level checks.
     pub fn summary(mut self) -> Self {
         self.service_count = Some(self.services.len());
         self.services.retain(|service| service.service == "consul");
@@ -367,12 +367,12 @@ impl<'a> NodeInfoView<'a> {
     }
 }
 
-/// Several checks.
+/// The views of a list of checks.
 pub fn checks(checks: &[Arc<Check>]) -> Vec<CheckView<'_>> {
     checks.iter().map(|check| CheckView::of(check)).collect()
 }
 
-/// Lists and maps of users' texts that are `null` in some of Consul's responses if they are empty.
+/// Fields with user-defined lists and maps, which some of Consul's responses show as `null` when they are empty.
 const NULLABLE: [&str; 8] = [
     "Datacenters",
     "IgnoreCheckIDs",
@@ -384,8 +384,8 @@ const NULLABLE: [&str; 8] = [
     "Tags",
 ];
 
-/// The JSON of a row, with `null` for empty lists and maps. So Consul shows rows that it does not touch up: prepared
-/// queries, and the results of transactions. Go programs compare them with what they have written.
+/// The JSON of a row, with `null` for empty lists and maps. Consul uses this form for rows that it does not normalise: prepared
+/// queries and the results of transactions. Go clients compare these rows with the ones that they wrote.
 pub fn with_nulls(row: impl Serialize) -> Value {
     let mut shown = serde_json::to_value(row).expect("every row has a JSON form");
     put_nulls(&mut shown);

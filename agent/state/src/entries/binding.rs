@@ -26,9 +26,9 @@ pub const INLINE_CERTIFICATE: &str = "inline-certificate";
 /// Kind of the certificates that are files on the gateway's machine.
 pub const FILE_CERTIFICATE: &str = "file-system-certificate";
 
-/// Looks up what gateways and routes refer to.
+/// Looks up the certificates and services that gateways and routes refer to.
 pub trait References {
-    /// Whether there is this config entry.
+    /// Whether a certificate config entry of this kind and name exists.
     fn has_certificate(&self, kind: &'static str, name: &str) -> bool;
 
     /// The protocol of a service's discovery chain; `None` if the caller may not read it.
@@ -40,7 +40,7 @@ pub trait References {
 
 /// The listeners of a gateway with their routes.
 pub struct Binding<'a> {
-    /// All its listeners.
+    /// All listeners of the gateway.
     pub listeners: Vec<Listener<'a>>,
     /// Each reference of a route to the gateway.
     pub attachments: Vec<Attachment<'a>>,
@@ -48,23 +48,23 @@ pub struct Binding<'a> {
 
 /// A listener of a gateway. It is served if it has routes.
 pub struct Listener<'a> {
-    /// Its block in the entry.
+    /// The listener's block in the gateway's config entry.
     pub settings: &'a Value,
-    /// Kind and name of its certificates, or the name of one that does not exist.
+    /// The kind and name of each certificate, or the name of a certificate that does not exist.
     pub certificates: Result<Vec<(&'static str, &'a str)>, &'a str>,
-    /// Its routes, oldest first.
+    /// The bound routes, oldest first.
     pub routes: Vec<BoundRoute<'a>>,
-    /// An earlier listener with the same port.
+    /// The name of an earlier listener with the same port.
     port_owner: Option<&'a str>,
-    /// Whether a second TCP route refers to it.
+    /// Whether more than one TCP route refers to this listener.
     has_route_conflict: bool,
 }
 
 /// A route of a listener.
 pub struct BoundRoute<'a> {
-    /// Its entry.
+    /// The route's config entry.
     pub entry: &'a Value,
-    /// The host names that both accept, in lower case. `*` stands for all.
+    /// The host names that both the listener and the route accept, in lower case. `*` matches all.
     pub hostnames: Vec<String>,
 }
 
@@ -72,13 +72,13 @@ pub struct BoundRoute<'a> {
 pub struct Attachment<'a> {
     /// The route's entry.
     pub route: &'a Value,
-    /// The reference in its `Parents`.
+    /// The reference in the route's `Parents`.
     parent: &'a Value,
-    /// Why it is bound to no listener, if so.
+    /// An error with the reason if the route is bound to no listener.
     pub result: Result<(), String>,
 }
 
-/// Binds those of `routes` to a gateway that refer to it. Routes are ordered by `CreateIndex`, and then by name.
+/// Binds the routes that refer to `gateway` to its listeners. Routes are ordered by `CreateIndex`, and then by name.
 pub fn bind<'a>(
     gateway: &'a Value,
     routes: impl IntoIterator<Item = &'a Value>,
@@ -99,11 +99,13 @@ pub fn bind<'a>(
         listeners: listeners.collect(),
         attachments: Vec::new(),
     };
+
     let name = text(gateway, "Name").to_lowercase();
     let is_here = |parent: &&Value| gateway_of(parent).as_ref() == Some(&name);
     let mut routes: Vec<&Value> = routes.into_iter().collect();
     routes.retain(|route| list(route, "Parents").iter().any(|one| is_here(&one)));
     routes.sort_by_key(|route| (route["CreateIndex"].as_u64(), text(route, "Name")));
+
     for route in routes {
         let accepted = routes::accept(route, references);
         for parent in list(route, "Parents").iter().filter(is_here) {
@@ -127,7 +129,8 @@ fn gateway_of(parent: &Value) -> Option<String> {
     is_gateway.then(|| text(parent, "Name").to_lowercase())
 }
 
-/// There are no other namespaces and partitions, and a reference to one must not find what has its name here.
+/// Whether a reference is to the default namespace and partition. No others exist, and a reference to another must not match a
+/// local object of the same name.
 fn is_local(reference: &Value) -> bool {
     let is_default = |scope: &str| matches!(text(reference, scope), "" | "default");
     is_default("Namespace") && is_default("Partition")
@@ -147,7 +150,7 @@ fn certificates<'a>(
         let exists = is_local(reference) && references.has_certificate(kind, name);
         exists.then_some((kind, name)).ok_or(name)
     };
-    // All are looked up, so that a caller that has to fetch them learns of all at once.
+    // Look up all certificates without short-circuiting, so that a caller that has to fetch them can fetch all at once.
     let all = list(&listener["TLS"], "Certificates").iter();
     all.map(find).collect::<Vec<_>>().into_iter().collect()
 }

@@ -40,10 +40,11 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
     let global = found.find("proxy-defaults", "global").unwrap_or_default();
     let own = found.find("service-defaults", service).unwrap_or_default();
     let mut merged = proxy.as_object().cloned().unwrap_or_default();
-    // Only entries may be permissive: the `mesh` entry decides whether those can be written.
+    // Only config entries may enable permissive mode, because the `mesh` entry controls whether they can be written.
     if text(proxy, "MutualTLSMode") == "permissive" {
         merged.shift_remove("MutualTLSMode");
     }
+
     settings(&mut merged, &global, &own);
     for name in ["Mode", "MutualTLSMode"] {
         let said = [text(&own, name), text(&global, name)];
@@ -53,6 +54,7 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
             said.into_iter().find(|text| !text.is_empty()),
         );
     }
+
     inside(&mut merged, "MeshGateway", &["Mode"], [&own, &global]);
     let transparent = ["OutboundListenerPort", "DialedDirectly"];
     inside(
@@ -62,6 +64,7 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
         [&own, &global],
     );
     inside(&mut merged, "Expose", &["Checks", "Paths"], [&own, &global]);
+
     let extensions = [&global, &own]
         .map(|entry| list(entry, "EnvoyExtensions"))
         .concat();
@@ -130,7 +133,7 @@ pub(super) fn copy_protocol(entry: &mut Fields) {
     }
 }
 
-/// Undoes [`copy_protocol`], so that clients read what they have written.
+/// Undoes [`copy_protocol`], so that clients read back exactly what they wrote.
 pub(super) fn hide_protocol_copy(entry: &mut Fields) {
     if let Some(Value::Object(config)) = entry.get_mut("Config")
         && protocol_in_other_case(config) == config.get("protocol")
@@ -147,7 +150,7 @@ fn protocol_in_other_case(config: &Fields) -> Option<&Value> {
         .map(|(_, value)| value)
 }
 
-/// Whether two keys of a `Config` are different spellings of one.
+/// Whether two keys of a `Config` are different spellings of the same key.
 fn is_respelt(one: &str, other: &str) -> bool {
     one != other && normalize_key(one) == normalize_key(other)
 }
@@ -162,8 +165,8 @@ fn leave(fields: &mut Fields, name: &str, said: Option<&str>) {
     }
 }
 
-/// Whether a value is the same as none: null, false, 0, or without content. A duration of zero is a text here, `0s`, and
-/// only its field tells it from other texts.
+/// Whether a value counts as unset: null, false, 0, or empty. A zero duration is the string `0s`, and does not count, because
+/// only the field's type distinguishes it from other strings.
 pub fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
@@ -325,6 +328,7 @@ fn upstreams(merged: &mut Fields, global: &Value, own: &Value, found: &dyn Entry
         of_all: pointer(own, "/UpstreamConfig/Defaults"),
         of_one: overrides.map(|one| (text(one, "Name"), one)).collect(),
     };
+
     let named: Vec<String> = all
         .iter()
         .map(|one| text(one, "DestinationName").to_owned())

@@ -20,16 +20,16 @@ mod splits;
 #[cfg(test)]
 pub(crate) mod tests;
 
-/// Most nested splitters. Consul has no limit, but recursion needs one.
+/// Maximum nesting depth of splitters. Consul has no limit, but the recursion needs one.
 const DEPTH_MAX: usize = 64;
-/// Most splits of a splitter after nested ones are merged into it.
+/// Maximum number of splits of a splitter after nested ones are merged into it.
 const SPLITS_MAX: usize = 1024;
 /// Default protocol.
 const TCP: &str = "tcp";
 
 /// Looks up config entries.
 pub trait EntryLookup {
-    /// Finds an entry, as Consul shows it. The case of its name does not matter.
+    /// Finds an entry by case-insensitive name, in Consul's JSON.
     fn find(&self, kind: &str, name: &str) -> Option<Value>;
     /// All entries of a kind, by name.
     fn of_kind(&self, kind: &str) -> Vec<Value>;
@@ -55,7 +55,7 @@ pub struct ChainRequest {
 pub struct Chain {
     service: String,
     datacenter: String,
-    /// Protocol of all services in it.
+    /// The protocol of all services in the chain.
     pub protocol: String,
     is_default: bool,
     customization: String,
@@ -175,7 +175,7 @@ pub fn sni(service: &str, subset: &str, datacenter: &str, trust_domain: &str) ->
 /// Compiles the discovery chain of a service.
 ///
 /// # Errors
-/// When the entries are inconsistent, in Consul's words.
+/// If the entries are inconsistent, with Consul's error message.
 pub fn compile(
     request: &ChainRequest,
     trust_domain: &str,
@@ -216,7 +216,7 @@ struct Compiler<'a> {
     request: &'a ChainRequest,
     trust_domain: &'a str,
     found: &'a dyn EntryLookup,
-    /// `proxy-defaults`, or nothing.
+    /// The `proxy-defaults` entry, or null.
     global: Value,
     /// Cached `service-defaults`.
     services: BTreeMap<String, Option<Value>>,
@@ -284,6 +284,7 @@ impl Compiler<'_> {
             let target = self.target(&service, "");
             return self.splitter_or_resolver(&target);
         };
+
         self.advanced = true;
         self.record_protocol(&service)?;
         let mut routes = Vec::new();
@@ -300,6 +301,7 @@ impl Compiler<'_> {
             };
             routes.push((route.clone(), next));
         }
+
         // The default route leads to the service itself.
         let target = self.target(&service, "");
         let next = self.splitter_or_resolver(&target)?;
@@ -402,14 +404,16 @@ impl Compiler<'_> {
                 self.request.service
             ));
         }
+
         let name = format!("{service}.default.default");
-        // Inserted before its splits, so that a cycle ends here.
+        // Insert a placeholder before compiling the splits, so that a cycle ends here.
         let empty = Node::Splitter {
             name: name.clone(),
             splits: Vec::new(),
             balancer: None,
         };
         self.nodes.insert(key.clone(), empty);
+
         let mut splits = Vec::new();
         let mut balancer = None;
         for split in list(&entry, "Splits") {
@@ -425,7 +429,7 @@ impl Compiler<'_> {
                 None => {
                     let target = self.target(&other, &to.subset);
                     let key = resolver_key(&self.resolve(target, false)?);
-                    // A splitter has one hash policy, the first found.
+                    // A splitter uses the first hash policy among its resolvers.
                     if let (None, Some(Node::Resolver(node))) = (&balancer, self.nodes.get(&key)) {
                         balancer = node.balancer.clone().filter(is_hashing);
                     }
@@ -438,6 +442,7 @@ impl Compiler<'_> {
                 next,
             });
         }
+
         let whole = Node::Splitter {
             name,
             splits,
@@ -454,6 +459,7 @@ impl Compiler<'_> {
         splits::prune(&start, &mut self.nodes);
         let retained = std::mem::take(&mut self.retained);
         self.targets.retain(|id, _| retained.contains(id));
+
         let request = self.request;
         if self.advanced && !is_http(&self.protocol) {
             return Err(format!(
@@ -465,6 +471,7 @@ impl Compiler<'_> {
             self.protocol.clone_from(&request.protocol);
             self.customized.protocol = true;
         }
+
         let defaults = self.defaults(&request.service).cloned().unwrap_or_default();
         let extensions = [&self.global, &defaults];
         let extensions = extensions.map(|entry| list(entry, "EnvoyExtensions"));

@@ -1,8 +1,8 @@
 //! Consistency checks between config entries: every discovery chain, gateway and intention must stay valid. Pure.
 //!
-//! [`check`] runs while the command is applied, so that all servers decide alike and concurrent changes cannot conflict. It is
-//! part of the meaning of the log. So what it does not look at, [`check_proposal`] does, before the leader proposes the
-//! change. Source: Consul's validation of the service graph.
+//! [`check`] runs while the command is applied, so that all servers decide alike and concurrent changes cannot conflict. Changing
+//! it would change the meaning of existing log entries. So additional checks belong in [`check_proposal`], which runs before the
+//! leader proposes the change. Source: Consul's validation of the service graph.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +22,9 @@ pub(crate) const CHAIN: [&str; 3] = ["service-router", "service-splitter", "serv
 /// A proposed change of one entry.
 #[derive(Debug, Clone, Copy)]
 pub struct ProposedChange<'a> {
-    /// Its kind.
+    /// The entry's kind.
     pub kind: &'a str,
-    /// Its name.
+    /// The entry's name.
     pub name: &'a str,
     /// The current entry; `None` if it is created.
     pub old: Option<&'a Value>,
@@ -35,7 +35,7 @@ pub struct ProposedChange<'a> {
 /// Checks a change. `found` has the entries as they would be after it.
 ///
 /// # Errors
-/// The first inconsistency, in Consul's words.
+/// The first inconsistency, with Consul's error message.
 pub fn check(change: ProposedChange<'_>, found: &dyn EntryLookup) -> Checked {
     let ProposedChange {
         kind,
@@ -58,8 +58,8 @@ pub fn check(change: ProposedChange<'_>, found: &dyn EntryLookup) -> Checked {
     affected(change, found).check(found)
 }
 
-/// As [`check`], and also checks the services with intentions whose chains lead to the changed one through other services.
-/// `before` has the entries as they are.
+/// As [`check`], and also checks services with intentions whose chains reach the changed service indirectly. `before` and `after`
+/// are the entries before and after the change.
 ///
 /// # Errors
 /// As [`check`].
@@ -87,7 +87,7 @@ pub fn check_proposal(
             intentions: Some(entry).filter(looks_at_requests).into_iter().collect(),
             ..AffectedEntries::default()
         };
-        // A chain that an older version has let break must not hold up changes of other services.
+        // A chain that an older version allowed to break must not block changes of other services.
         if let Err(why) = chain.check(after)
             && (is_intention || chain.check(before).is_ok())
         {
@@ -97,7 +97,7 @@ pub fn check_proposal(
     Ok(())
 }
 
-/// The services whose chains lead to a service, directly or through others, and itself. In lower case.
+/// The lower-case names of `service` and of all services whose chains lead to it, directly or indirectly.
 fn sources_of(service: &str, found: &dyn EntryLookup) -> BTreeSet<String> {
     let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for kind in CHAIN {
@@ -167,6 +167,7 @@ fn affected(change: ProposedChange<'_>, found: &dyn EntryLookup) -> AffectedEntr
         }
         _ => {}
     }
+
     // Only L7 intentions depend on the protocol.
     affected.intentions.retain(looks_at_requests);
     for gateway in &affected.ingress {
@@ -186,6 +187,7 @@ impl AffectedEntries {
         let exports = found.find("exported-services", "default");
         let exports = exports.map(|entry| exported(&entry, found));
         let exports = exports.unwrap_or_default();
+
         for service in &self.chains {
             let request = ChainRequest {
                 service: service.clone(),
@@ -199,6 +201,7 @@ impl AffectedEntries {
             }
             chains.insert(service.as_str(), chain);
         }
+
         for gateway in &self.ingress {
             self.listeners(gateway, |service| {
                 let chain = chains.get(service)?;
@@ -232,7 +235,7 @@ impl AffectedEntries {
                 let Some((protocol, starts_with_resolver)) = chain(name) else {
                     continue;
                 };
-                // A TCP listener can pass any protocol on, if there is no routing.
+                // A TCP listener can carry any protocol, as long as the chain has no routing.
                 let passed_on = !self.strictly && wanted == "tcp" && starts_with_resolver;
                 if protocol != wanted && !passed_on {
                     let remedy = if self.strictly {
@@ -301,7 +304,7 @@ fn clash(kind: &str, name: &str, other: &str, found: &dyn EntryLookup) -> Checke
     }
 }
 
-/// Permissive mTLS needs the mesh's permission.
+/// Enabling permissive mTLS requires `AllowEnablingPermissiveMutualTLS` in the `mesh` entry.
 fn permissive(old: Option<&Value>, new: &Value, found: &dyn EntryLookup) -> Checked {
     let is_so = |entry: &Value| text(entry, "MutualTLSMode") == "permissive";
     if !is_so(new) || old.is_some_and(is_so) {

@@ -1,13 +1,13 @@
-//! What Envoy accepts in the values that entries pass on to it. Pure.
+//! Pure syntax checks for the values that config entries pass on to Envoy.
 //!
-//! A check fails only for what Envoy certainly rejects, because what fails is left out. Names of variables and of Unicode
-//! classes depend on its version, and are not checked.
+//! A check fails only for values that Envoy certainly rejects, because failing values are omitted from its configuration. Names
+//! of variables and of Unicode classes depend on Envoy's version, and are not checked.
 
 mod re2;
 
 pub use re2::check_regex;
 
-/// Longest name and value of a header that is changed. Source: Envoy's `HeaderValue`.
+/// Maximum length of the name and of the value of a modified header. Source: Envoy's `HeaderValue`.
 const HEADER_BYTES_MAX: usize = 16_384;
 
 /// Whether a text can be a part of a header, a path or a host name.
@@ -15,10 +15,10 @@ pub fn is_one_line(text: &str) -> bool {
     !text.contains(['\0', '\r', '\n'])
 }
 
-/// Checks that a header can be added, set or removed. To be removed, it has an empty value.
+/// Checks that a header can be added, set or removed. For a removal, pass an empty value.
 ///
 /// # Errors
-/// Why not.
+/// If Envoy would reject the name or the value.
 pub fn check_header_change(name: &str, value: &str) -> Result<(), String> {
     if name.eq_ignore_ascii_case("host") || name.starts_with(':') {
         return Err(format!("the header {name} cannot be changed"));
@@ -36,7 +36,7 @@ pub fn check_header_change(name: &str, value: &str) -> Result<(), String> {
     }
 }
 
-/// The variables of a header value or log format, such as `REQ(:PATH)`; `None` if it has a `%` that begins none.
+/// The variables of a header value or log format, such as `REQ(:PATH)`; `None` if it has a `%` that does not start a variable.
 pub fn variables(format: &str) -> Option<Vec<&str>> {
     let mut found = Vec::new();
     let mut rest = format;
@@ -59,7 +59,7 @@ pub fn variables(format: &str) -> Option<Vec<&str>> {
     Some(found)
 }
 
-/// What follows the optional `:LENGTH` and the `%` at the end of a variable.
+/// The text after the optional `:LENGTH` and the `%` that end a variable.
 fn after_end(text: &str) -> Option<&str> {
     let length = text.strip_prefix(':');
     let rest = length.map_or(text, |one| {

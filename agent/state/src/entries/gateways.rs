@@ -24,7 +24,7 @@ pub(crate) const SERVERS: &str = "consul";
 pub struct GatewayService {
     /// The gateway's name.
     pub gateway: String,
-    /// Its kind.
+    /// The gateway's kind.
     pub kind: String,
     /// The service's name.
     pub service: String,
@@ -36,13 +36,13 @@ pub struct GatewayService {
     pub hosts: Vec<String>,
     /// CA file for TLS to the service, on the gateway's machine.
     pub ca_file: String,
-    /// Certificate or key file, see `ca_file`.
+    /// Client certificate file for TLS to the service, on the gateway's machine.
     pub cert_file: String,
-    /// Certificate or key file, see `ca_file`.
+    /// Private key file for `cert_file`, on the gateway's machine.
     pub key_file: String,
     /// Server name (SNI) for TLS to the service.
     pub sni: String,
-    /// Whether it matches only a wildcard.
+    /// Whether the service is exposed only through a wildcard.
     pub from_wildcard: bool,
     /// `service` if it is in the catalog, `destination` if only config entries define it, empty if unknown.
     pub service_kind: String,
@@ -52,14 +52,14 @@ pub struct GatewayService {
     pub modify_index: u64,
 }
 
-/// A service of the catalog, as gateways need it.
+/// The properties of a catalog service that gateways depend on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegisteredService {
-    /// Its name.
+    /// The service's name.
     pub name: String,
-    /// Whether it has mesh endpoints.
+    /// Whether the service has mesh endpoints.
     pub in_mesh: bool,
-    /// Whether it has instances outside the mesh.
+    /// Whether the service has instances outside the mesh.
     pub outside: bool,
 }
 
@@ -79,6 +79,7 @@ pub fn services_of(
     if let Some(entry) = found.find(API, gateway) {
         api(&entry, found, &mut rows);
     }
+
     let services: BTreeMap<String, &RegisteredService> = known
         .iter()
         .map(|known| (known.name.to_lowercase(), known))
@@ -175,6 +176,7 @@ fn ingress(
             }
         }
     }
+
     for one in wild {
         let named = |known: &RegisteredService| {
             let same = |row: &GatewayService| {
@@ -243,6 +245,7 @@ fn terminating(
             _ => rows.push(one),
         }
     }
+
     let Some(one) = wild else { return };
     let outside = known
         .iter()

@@ -19,7 +19,7 @@ pub(super) const TYPE: &str = "consul";
 pub const ANY: &str = "*";
 /// Metadata key for the program that manages an entry.
 pub const EXTERNAL_SOURCE: &str = "external-source";
-/// Takes the place of the action in a description.
+/// Replaces the action in the description of an intention that requires a JWT.
 const NEEDS_JWT: &str = "Action: DENY, because JWT providers are not supported";
 
 /// One intention: a source of an entry, and its destination.
@@ -33,13 +33,13 @@ pub struct Intention {
     fields: Map<String, Value>,
     /// Metadata: its own if it has a legacy id, else the entry's.
     meta: Option<Value>,
-    /// Whether its entry asks for a JWT. No proxy verifies one, so it denies.
+    /// Whether the config entry requires a JWT. No proxy verifies JWTs, so such an intention denies.
     needs_jwt: bool,
     create_index: u64,
     modify_index: u64,
 }
 
-/// What the intention says that decides on a connection. Servers forward it.
+/// The decision of the intention that matches a connection. Servers forward it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
     /// Whether the whole connection is allowed. False if L7 permissions decide.
@@ -86,33 +86,34 @@ impl Intention {
         self.text("Action")
     }
 
-    /// Whether it allows whole connections.
+    /// Whether the intention allows whole connections.
     pub fn allows(&self) -> bool {
         self.action() == "allow" && !self.needs_jwt
     }
 
-    /// Its precedence.
+    /// The intention's precedence.
     pub fn precedence(&self) -> i64 {
         precedence(&self.source, &self.destination)
     }
 
-    /// The program that manages it; empty if unknown.
+    /// The tool that manages the intention; empty if unknown.
     pub fn external_source(&self) -> &str {
         let said = self.meta.as_ref().map(|meta| text(meta, EXTERNAL_SOURCE));
         said.unwrap_or_default()
     }
 
-    /// Whether it applies to connections from this local service.
+    /// Whether the intention applies to connections from this local service.
     pub fn is_from(&self, source: &str) -> bool {
         (self.source == source || self.source == ANY) && is_local(&self.fields)
     }
 
-    /// Whether it applies to connections to this service.
+    /// Whether the intention applies to connections to this service.
     pub fn is_to(&self, destination: &str) -> bool {
         is_same_name(&self.destination, destination) || self.destination == ANY
     }
 
-    /// Whether it has these two ends. The case of the source matters, because proxies compare it with certificates.
+    /// Whether the intention has exactly this source and destination. The source is case-sensitive, because proxies compare it
+    /// with certificates.
     pub fn is_between(&self, source: &str, destination: &str) -> bool {
         self.source == source
             && self.text("Peer").is_empty()
@@ -136,7 +137,7 @@ impl Intention {
         format!("default/{source} => default/{destination} ({id}Precedence: {precedence}, {what})")
     }
 
-    /// What it says of a connection on which it decides.
+    /// The decision for a connection that this intention matches.
     pub fn decision(&self) -> Decision {
         Decision {
             allowed: self.allows(),
@@ -222,16 +223,16 @@ pub fn all(entries: &[Arc<ConfigEntry>]) -> Vec<Intention> {
     found
 }
 
-/// The end of connections that a service is at.
+/// The side of a connection that a service is on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum End {
-    /// It connects.
+    /// The service opens the connection.
     Source,
-    /// It is connected to.
+    /// The service accepts the connection.
     Destination,
 }
 
-/// An entry with only some of its sources, by name; `None` if it has none of them.
+/// A copy of the entry with only the sources whose names `is_wanted` accepts; `None` if there are none.
 pub(crate) fn with_sources(
     entry: &ConfigEntry,
     is_wanted: impl Fn(&str) -> bool,
@@ -268,9 +269,9 @@ pub fn deciding<'a>(
         .find(|one| one.is_to(destination) && one.is_from(source))
 }
 
-/// What the entries of a destination and of the wildcard say of a connection; `None` if the default policy decides.
+/// The decision of the destination's and the wildcard's entries on a connection; `None` if the default policy decides.
 pub fn decide(entries: &[Arc<ConfigEntry>], source: &str, destination: &str) -> Option<Decision> {
-    // An entry without sources asks all of them for a JWT.
+    // An entry with a JWT requirement but no sources applies to all sources.
     let for_all_sources = |name: &str| {
         let fields = body(
             entries
@@ -326,6 +327,7 @@ pub fn put(entry: Option<&ConfigEntry>, wanted: &IntentionRequest) -> Result<Con
     let old = sources.iter().position(has_id);
     let old = old.or_else(|| sources.iter().position(is_from));
     let kept = old.map(|at| sources.remove(at)).unwrap_or(Value::Null);
+
     let mut source = Map::new();
     let mut put = |name: &str, value: Value| {
         let empty = match &value {
@@ -338,6 +340,7 @@ pub fn put(entry: Option<&ConfigEntry>, wanted: &IntentionRequest) -> Result<Con
             source.insert(name.to_owned(), value);
         }
     };
+
     put("Name", wanted.source.as_str().into());
     put("Action", wanted.action.as_str().into());
     put("Permissions", wanted.permissions.clone());

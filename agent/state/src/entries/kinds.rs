@@ -16,11 +16,11 @@ use gateways::{
 /// A kind of config entry.
 pub(super) struct Kind {
     pub(super) name: &'static str,
-    /// Its fields, without kind, name, partition, namespace and indexes.
+    /// The kind's fields, without kind, name, partition, namespace and indexes.
     pub(super) fields: &'static [Field],
     /// The only valid name; empty if any name is valid.
     pub(super) only: &'static str,
-    /// Whether its JSON has a `Name` field.
+    /// Whether the JSON of its entries has a `Name` field.
     pub(super) named: bool,
 }
 
@@ -244,7 +244,7 @@ const PROXY_DEFAULTS: &[Field] = &[
     given("MutualTLSMode", Text),
     always("MeshGateway", MODE),
     always("Expose", EXPOSE),
-    // The injector of consul-k8s panics if it is missing, and then admits no pod.
+    // Always shown: the consul-k8s injector panics if this field is missing, and then admits no pod.
     shown(
         "AccessLogs",
         Object(&[
@@ -599,7 +599,7 @@ const CLIENT_LIMIT: Shape = Object(&[
     always("Rate", Optional(&Float)),
 ]);
 
-/// Its keys are spelled as Consul's client has them.
+/// The `rate-limit` entry. Keys are spelled as in Consul's Go client.
 const RATE_LIMIT: &[Field] = &[
     given(
         "config",

@@ -9,9 +9,9 @@ use uuid::Uuid;
 use super::validation::{list, text};
 use super::{ConfigEntry, body};
 
-/// Its kind.
+/// The config entry kind.
 pub const KIND: &str = "rate-limit";
-/// The name of its only entry.
+/// The name of the only entry of this kind.
 pub const NAME: &str = "global";
 
 /// The limits of an entry.
@@ -26,8 +26,8 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    /// The limits of an entry that takes precedence over the configuration of each server; `None` for one that does not,
-    /// and so has no effect.
+    /// The limits of an entry with `Priority`, which override each server's configuration. `None` without `Priority`, because the
+    /// limits then have no effect.
     pub fn with_priority(entry: &ConfigEntry) -> Option<Self> {
         let body = body(entry);
         let config = body.get("config")?;
@@ -47,16 +47,16 @@ impl RateLimit {
     }
 }
 
-/// Somebody whose requests have a limit of their own.
+/// A client with its own rate limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LimitedClient {
     /// The token with this accessor ID.
     Token(Uuid),
-    /// An address.
+    /// A source IP address.
     Address(IpAddr),
 }
 
-/// The requests per second that each server accepts from single clients. These need no priority.
+/// The requests per second that each server accepts from individual clients. These limits apply even without `Priority`.
 pub fn client_rates(entry: &ConfigEntry) -> BTreeMap<LimitedClient, f64> {
     let body = body(entry);
     let clients = list(&body["config"], "Clients").iter();

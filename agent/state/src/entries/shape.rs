@@ -31,7 +31,7 @@ pub(super) enum Shape {
     TextMap,
     /// Any value.
     Any,
-    /// A value whose absence means something else than zero. Shown as null.
+    /// A value whose absence differs from zero. Shown as null if absent.
     Optional(&'static Shape),
     /// A list.
     List(&'static Shape),
@@ -49,9 +49,9 @@ pub(super) struct Field {
     /// Alternative name for parsing; may be empty.
     pub(super) alias: &'static str,
     pub(super) shape: Shape,
-    /// Whether it is stored and shown even if empty.
+    /// Whether the field is stored and shown even if empty.
     pub(super) always: bool,
-    /// Whether it is shown even if it is not stored, because it is empty.
+    /// Whether the field is shown with an empty value when it is not stored.
     pub(super) shown: bool,
 }
 
@@ -97,7 +97,7 @@ pub(super) const fn alias(name: &'static str, alias: &'static str, shape: Shape)
 }
 
 impl Shape {
-    /// Adds the fields to a stored value that are shown although they are empty.
+    /// Adds the empty fields that are shown but not stored to a stored value.
     pub(super) fn show(&self, value: Value) -> Value {
         match (self, value) {
             (Shape::List(of), Value::Array(items)) => {
@@ -117,7 +117,7 @@ impl Shape {
                     };
                     all.insert(field.name.to_owned(), value);
                 }
-                // Fields of another version.
+                // Keep fields that another version has stored.
                 all.extend(stored);
                 Value::Object(all)
             }
@@ -135,7 +135,7 @@ impl Shape {
         path: &str,
         unknown: &mut Vec<String>,
     ) -> Result<Value, String> {
-        // An HCL block is parsed as a list of one.
+        // An HCL block is parsed as a list with one element.
         let value = match (self, value) {
             (Shape::List(_) | Shape::Any, value) => value,
             (_, Value::Array(mut one)) if one.len() == 1 => one.remove(0),
@@ -213,7 +213,7 @@ impl Shape {
         }
     }
 
-    /// The paths of the fields inside a value at `path` that have no fields themselves.
+    /// The paths of all leaf fields inside a value at `path`.
     pub(super) fn paths(&self, path: &str) -> Vec<String> {
         match self {
             Shape::Object(known) => {
@@ -245,7 +245,7 @@ impl Shape {
     }
 }
 
-/// Merges a list of objects, which tools make of the HCL blocks of a map. Any other value stays as it is.
+/// Merges a list of objects into one, because tools convert the HCL blocks of a map to such a list. Other values are unchanged.
 pub(super) fn merge_blocks(value: Value) -> Value {
     match value {
         Value::Array(blocks) if blocks.iter().all(Value::is_object) => {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::validation::text;
 use super::{ConfigEntry, body};
 
-/// Their kind.
+/// The config entry kind.
 pub const KIND: &str = "control-plane-request-limit";
 
 /// A limit on requests from each address.
@@ -15,7 +15,7 @@ pub const KIND: &str = "control-plane-request-limit";
 pub struct SourceLimit {
     /// Whether requests over the limit are refused. Otherwise they are only counted.
     pub is_enforced: bool,
-    /// First part of the names of the operations that count, such as `KVS`; empty for all.
+    /// The prefix of the operation names that the limit applies to, such as `KVS`; empty for all.
     pub category: String,
     /// Reads per second; `None` for unlimited.
     pub read_rate: Option<f64>,
@@ -23,7 +23,7 @@ pub struct SourceLimit {
     pub write_rate: Option<f64>,
 }
 
-/// The limits of all entries. Each holds by itself, so the lowest one decides.
+/// The limits of all entries. Each applies independently, so the lowest one decides.
 pub fn source_limits(entries: &[Arc<ConfigEntry>]) -> Vec<SourceLimit> {
     let mut limits = Vec::new();
     for entry in entries.iter().filter(|entry| entry.kind == KIND) {

@@ -80,7 +80,7 @@ fn shown_entries_can_be_written_back() {
     }
 }
 
-/// One of every kind that can be written.
+/// A sample entry of every writable kind.
 fn samples() -> Vec<Value> {
     let pem = "-----BEGIN CERTIFICATE-----\nx\n-----END CERTIFICATE-----";
     vec![
@@ -284,7 +284,7 @@ fn intention_for_a_peer_does_not_apply_to_local_services() {
     let found = all(&[Arc::new(entry.unwrap())]);
     assert_eq!(found.len(), 2);
     assert!(!allows(&found, "web", "db", true));
-    // Who wrote the entry wrote its sources.
+    // Intentions inherit the external source of their entry.
     assert_eq!(found[0].external_source(), "kubernetes");
     assert_eq!(
         found[0].show()["Meta"],
@@ -334,7 +334,7 @@ fn invalid_intentions_are_refused() {
 }
 
 proptest! {
-    /// Any tree of JSON under any kind is an entry or an error, and what is an entry stays one.
+    /// Any JSON tree with any kind gives an entry or an error, and an accepted entry round-trips.
     #[test]
     fn nothing_panics(kind in 0..KINDS.len(), fields in trees()) {
         let mut raw = fields;
@@ -348,7 +348,7 @@ proptest! {
     }
 }
 
-/// Puts something else in the place of a part of a value; the number says of which.
+/// Replaces a part of `value` with `other`. `at` selects the part.
 fn with_other_part(value: &mut Value, mut at: usize, other: Value) {
     let count = match value {
         Value::Array(items) => items.len(),
@@ -374,7 +374,7 @@ fn with_other_part(value: &mut Value, mut at: usize, other: Value) {
 }
 
 proptest! {
-    /// Entries of any content that can be written can be asked of everything that is made of them.
+    /// No function that derives values from entries panics on any accepted entry.
     #[test]
     fn derived_values_never_panic_for_any_entry(
         changes in proptest::collection::vec((0..20_usize, any::<u32>(), trees()), 0..12),

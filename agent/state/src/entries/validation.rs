@@ -79,7 +79,7 @@ pub(super) fn fill_in(kind: &str, fields: &mut Fields) {
             });
         }
         "api-gateway" => {
-            // Clients with this field always send it.
+            // API clients that know this field always send it, so treat the zero value as unset.
             if fields.get("TLS") == Some(&json!({"Enabled": false})) {
                 fields.shift_remove("TLS");
             }
@@ -109,7 +109,7 @@ fn capitalize_methods(http: Option<&mut Value>) {
     }
 }
 
-/// Completes a condition of a route: without a path, it holds for all.
+/// Normalizes a route's match condition. Without a path, it matches all paths.
 fn complete_match(condition: &mut Fields) {
     if let Some(Value::String(method)) = condition.get_mut("Method") {
         *method = method.to_uppercase();
@@ -122,8 +122,8 @@ fn complete_match(condition: &mut Fields) {
     }
 }
 
-/// Gives the services of a rule the weight 1 if they have none. Go clients send 0 for none, so that excludes a service only
-/// if another one has a weight.
+/// Defaults the weights of a rule's services to 1. Go clients send 0 for an unset weight, so 0 excludes a service only if another
+/// service has a weight.
 fn set_weights(rule: &mut Fields) {
     let weight = |service: &Fields| service.get("Weight").and_then(Value::as_i64);
     let mut are_all_zero = true;
@@ -275,10 +275,12 @@ fn service_defaults(fields: &Value) -> Checked {
         }
         port("Destination", number(destination, "Port"))?;
     }
+
     proxies::max_request_headers("service-defaults", fields)?;
     if let Some(defaults) = fields.pointer("/UpstreamConfig/Defaults") {
         proxies::upstream("UpstreamConfig.Defaults", defaults)?;
     }
+
     let overrides = fields.pointer("/UpstreamConfig/Overrides");
     for (at, upstream) in overrides
         .and_then(Value::as_array)
@@ -319,6 +321,7 @@ fn service_router(fields: &Value) -> Checked {
                 ));
             }
         }
+
         let rewrite = route.pointer("/Destination/PrefixRewrite");
         let has_path = paths[..2].iter().any(|name| !text(http, name).is_empty());
         if rewrite.is_some() && !has_path {
@@ -328,6 +331,7 @@ fn service_router(fields: &Value) -> Checked {
         }
         matches(&format!("Route[{at}] Header"), list(http, "Header"))?;
         matches(&format!("Route[{at}] QueryParam"), list(http, "QueryParam"))?;
+
         let mut methods = BTreeSet::new();
         for method in list(http, "Methods").iter().filter_map(Value::as_str) {
             if !METHODS.contains(&method) {
@@ -345,7 +349,7 @@ fn service_router(fields: &Value) -> Checked {
     Ok(())
 }
 
-/// Conditions on headers and parameters: each with a name, and one of the ways to match.
+/// Validates conditions on headers and query parameters: each needs a name and exactly one match type.
 pub(super) fn matches(what: &str, conditions: &[Value]) -> Checked {
     const WAYS: [&str; 6] = ["Present", "Exact", "Prefix", "Suffix", "Contains", "Regex"];
     for (at, condition) in conditions.iter().enumerate() {
@@ -384,7 +388,7 @@ fn service_splitter(name: &str, fields: &Value) -> Checked {
                 "split weight must be between 0 and 100, not {weight}"
             ));
         }
-        // In hundredths, so that three thirds need not be exact.
+        // Sum in hundredths, so that weights such as 33.33 add up without floating-point error.
         sum += (weight * 100.0).round() as i64;
         let service = match text(split, "Service") {
             "" => name,
@@ -421,12 +425,14 @@ fn service_resolver(fields: &Value) -> Checked {
             })?;
         }
     }
+
     let default = text(fields, "DefaultSubset");
     if !default.is_empty() && !subsets.contains_key(default) {
         return Err(format!(
             "Bad DefaultSubset {default:?}: there is no such subset"
         ));
     }
+
     if let Some(redirect) = fields.get("Redirect") {
         if fields.get("Failover").is_some() {
             return Err("Redirect and Failover cannot both be set".to_owned());
@@ -438,6 +444,7 @@ fn service_resolver(fields: &Value) -> Checked {
             return Err("Redirect.ServiceSubset defined without Redirect.Service".to_owned());
         }
     }
+
     for (subset, failover) in objects("Failover") {
         if subset != "*" && !subsets.contains_key(subset) {
             return Err(format!("Bad Failover {subset:?}: there is no such subset"));
@@ -448,6 +455,7 @@ fn service_resolver(fields: &Value) -> Checked {
             ));
         }
     }
+
     let policy = fields
         .pointer("/LoadBalancer/Policy")
         .and_then(Value::as_str);

@@ -40,7 +40,7 @@ fn collection(found: Collection, bound: &mut Bound, schema: &Schema) -> Result<C
         Schema::List(inner) => (Schema::Number, *inner),
         Schema::Map(inner) => {
             if key.is_none() {
-                // A single name for a map entry is its key.
+                // For a map, a single variable binds the key.
                 (key, element) = (element, None);
             }
             (Schema::Text, *inner)
@@ -53,6 +53,7 @@ fn collection(found: Collection, bound: &mut Bound, schema: &Schema) -> Result<C
             });
         }
     };
+
     let before = bound.len();
     for (name, kind) in [(&key, key_kind), (&element, element_kind)] {
         if let Some(name) = name.as_deref().filter(|name| *name != "_") {
@@ -127,6 +128,7 @@ fn comparison(found: Match, bound: &Bound, schema: &Schema) -> Result<Match, Err
             selector: selector.join("."),
         });
     }
+
     let operand = match operand {
         Operand::Text(text) => {
             coerced(text, operator, kind).map_err(|(value, why)| Error::Value {

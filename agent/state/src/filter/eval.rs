@@ -34,7 +34,7 @@ fn start<'a, 'b>(
     }
 }
 
-/// As [`descend`]. A path ends in a whole value, because it was selected for it.
+/// As [`descend`], for selected fields. Every path ends in a whole value, because the selection was made from the paths.
 fn descend_part(part: &Part<'_>, path: &[String], found: &Match) -> bool {
     match part {
         Part::Whole(value) => descend(value, path, found),
@@ -174,7 +174,7 @@ fn lead(value: &Value, path: &[String]) -> Option<Value> {
     }
 }
 
-/// As [`lead`].
+/// As [`value_at`], for selected fields.
 fn lead_part(part: &Part<'_>, path: &[String]) -> Option<Value> {
     match part {
         Part::Whole(value) => lead(value, path),

@@ -1,5 +1,5 @@
-//! The fields that an expression reads, and the JSON of a row without all others. The whole JSON of a row would take
-//! ten times longer than the comparison.
+//! Finds the fields that an expression reads, and converts only those fields of a row to JSON. Converting the whole row would
+//! take ten times longer than the comparison.
 
 use serde::ser::{Impossible, SerializeMap, SerializeSeq, SerializeStruct};
 use serde::{Serialize, Serializer};
@@ -7,17 +7,18 @@ use serde_json::{Error, Value};
 
 use super::Expression;
 
-/// Levels of the tree below the first. Deeper fields are converted whole, so that a long selector cannot exhaust the stack.
+/// Maximum depth of the tree below the first level. Deeper fields are converted whole, so that a long selector cannot exhaust the
+/// stack.
 const DEPTH_MAX: usize = 4;
 
-/// A tree of field names and map keys. A list is not a level of it.
+/// A tree of field names and map keys. Lists do not add a level.
 #[derive(Debug, Default)]
 pub(super) struct Fields(Vec<Field>);
 
-/// `None` stands for all that is in the field.
+/// A field name with its selected subfields. `None` selects the whole field.
 type Field = (String, Option<Fields>);
 
-/// What an expression reads of a value.
+/// The parts of a value that an expression reads.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Part<'a> {
     Whole(Value),
@@ -28,7 +29,7 @@ pub(super) enum Part<'a> {
 }
 
 impl Fields {
-    /// Also has the variables of collections, which at worst select a field too many.
+    /// The fields that an expression reads. Collection variables are included too, which at worst selects an unneeded field.
     pub(super) fn of(expression: &Expression) -> Self {
         let mut fields = Self::default();
         fields.add_all(expression);
@@ -70,13 +71,13 @@ impl Fields {
         }
     }
 
-    /// These fields of a value.
+    /// Extracts the selected fields of a value.
     pub(super) fn select<T: Serialize + ?Sized>(&self, value: &T) -> Part<'_> {
         let selected = value.serialize(Selection(self));
         selected.unwrap_or_else(|NoStructure| Part::Whole(whole(value)))
     }
 
-    /// Few fields: most differ by their length, which an ordered search could not use.
+    /// Finds a field by linear search. There are few fields, and most differ in length, which a binary search could not exploit.
     fn find(&self, name: &str) -> Option<&Field> {
         self.0.iter().find(|(wanted, _)| wanted == name)
     }
@@ -108,18 +109,18 @@ impl serde::ser::Error for NoStructure {
     }
 }
 
-/// A serializer for structures, maps and lists alone.
+/// A serializer that extracts the selected fields. Accepts only structures, maps and lists.
 struct Selection<'a>(&'a Fields);
 
-/// A structure or map that is being selected from.
+/// Collects the selected fields of a structure or map.
 struct Entries<'a> {
     wanted: &'a Fields,
-    /// The field of the last key, if that is wanted.
+    /// The field of the last key, if it is selected.
     next: Option<&'a Field>,
     found: Vec<(&'a str, Part<'a>)>,
 }
 
-/// A list that is being selected from.
+/// Collects the selected fields of each element of a list.
 struct Elements<'a>(&'a Fields, Vec<Part<'a>>);
 
 /// A serializer that looks up a key.
@@ -199,7 +200,7 @@ macro_rules! refuse {
     )*};
 }
 
-/// Refuses what neither serializer takes.
+/// Implements the methods that both serializers reject.
 macro_rules! refuse_others {
     () => {
         type Error = NoStructure;

@@ -1,6 +1,6 @@
-//! Rewrites what Go's regular expressions allow and the library refuses. Pure.
+//! Rewrites syntax that Go's regular expressions allow, but `regex_lite` rejects. Pure.
 
-/// Replaces `\Q...\E`, and escapes characters that Go takes literally where they are.
+/// Replaces `\Q...\E`, and escapes characters that Go treats as literals in their position.
 pub(super) fn translate(pattern: &str) -> String {
     let mut out = String::new();
     let mut rest = pattern;
@@ -12,6 +12,7 @@ pub(super) fn translate(pattern: &str) -> String {
             rest = after;
             continue;
         }
+
         let is_literal = match first {
             '{' => !is_repetition(&rest[1..]),
             '[' => in_class && !rest.starts_with("[:"),
@@ -19,6 +20,7 @@ pub(super) fn translate(pattern: &str) -> String {
             '-' => in_class && CLASS_ENDS.iter().any(|end| out.ends_with(end)),
             _ => false,
         };
+
         let up_to = |end: char| rest.find(end).map_or(rest.len(), |at| at + 1);
         let len = match first {
             _ if is_literal => 1,
@@ -32,6 +34,7 @@ pub(super) fn translate(pattern: &str) -> String {
                 .map_or(1, str::len),
             _ => first.len_utf8(),
         };
+
         in_class = first == '[' || (in_class && first != ']');
         if is_literal {
             out.push('\\');
@@ -42,7 +45,7 @@ pub(super) fn translate(pattern: &str) -> String {
     out
 }
 
-/// How classes end that cannot begin a range.
+/// Endings of the character classes that cannot start a range.
 const CLASS_ENDS: [&str; 7] = [r"\d", r"\D", r"\s", r"\S", r"\w", r"\W", ":]"];
 
 /// Whether the text after a brace begins like `2}`, `2,}` or `2,3}`.

@@ -26,9 +26,9 @@ pub(super) enum Token {
 #[derive(Debug, Clone)]
 pub(super) struct Lexed {
     pub(super) token: Token,
-    /// Byte at which it starts.
+    /// The byte offset at which the token starts.
     pub(super) at: usize,
-    /// Whether there is a space in front of it.
+    /// Whether whitespace precedes the token.
     pub(super) spaced: bool,
 }
 

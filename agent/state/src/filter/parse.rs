@@ -3,10 +3,10 @@
 use super::lex::{Lexed, Token, error, tokens};
 use super::{Collection, Error, Expression, Match, Operand, Operator};
 
-/// Deepest nesting, far below what the stack allows.
+/// Maximum nesting depth, far below what the stack allows.
 const DEPTH_MAX: usize = 64;
 
-/// Longest expression in bytes.
+/// Maximum length of an expression, in bytes.
 const LEN_MAX: usize = 64 * 1024;
 
 /// Parses a whole expression. Operands are unconverted strings and numbers.
@@ -140,7 +140,7 @@ impl Parser<'_> {
             };
         }
         let collection = self.is_word(0, "any") || self.is_word(0, "all");
-        // A field may have this name. Then an operator follows.
+        // A field may also be named `any` or `all`. In that case an operator follows.
         if collection && matches!(self.at(1).token, Token::Word(_) | Token::Text(_)) {
             let before = self.next;
             if let Some(found) = self.collection()? {
@@ -158,6 +158,7 @@ impl Parser<'_> {
         if !self.eat_word("as") {
             return Ok(None);
         }
+
         let selector = self.selector(term)?;
         let parenthesised = self.eat(&Token::Open);
         let first = self.name()?;
@@ -169,6 +170,7 @@ impl Parser<'_> {
         if parenthesised && !self.eat(&Token::Close) {
             return Err(self.expected("\")\""));
         }
+
         if !self.eat(&Token::OpenBlock) {
             return Err(self.expected("\"{\""));
         }
@@ -178,6 +180,7 @@ impl Parser<'_> {
         if !self.eat(&Token::CloseBlock) {
             return Err(self.expected("\"and\", \"or\" or \"}\""));
         }
+
         // The schema decides whether a single name is the key or the element.
         let (key, element) = match second {
             Some(second) => (Some(first), Some(second)),

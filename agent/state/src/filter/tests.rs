@@ -225,7 +225,7 @@ fn errors_say_what_and_where() {
     assert!(refusal(&"not ".repeat(1000)).contains("nested too deeply"));
 }
 
-/// A syntax tree of our own making, to be printed and read back.
+/// Generates the text of a boolean expression, with its expected result.
 fn expression() -> impl Strategy<Value = (String, bool)> {
     let leaf = prop_oneof![
         Just(("ServiceName == web".to_owned(), true)),

@@ -46,7 +46,7 @@ pub enum AclCommand {
     SetToken {
         /// The token.
         token: Box<AclToken>,
-        /// See above.
+        /// The expected modify index; 0 for a new token.
         cas: u64,
     },
     /// Deletes tokens by accessor id. Missing ones are ignored.
@@ -55,7 +55,7 @@ pub enum AclCommand {
     SetPolicy {
         /// The policy.
         policy: Box<AclPolicy>,
-        /// See above.
+        /// The expected modify index; 0 for a new policy.
         cas: u64,
     },
     /// Deletes a policy. References to it in tokens and roles have no effect any more.
@@ -64,7 +64,7 @@ pub enum AclCommand {
     SetRole {
         /// The role.
         role: Box<AclRole>,
-        /// See above.
+        /// The expected modify index; 0 for a new role.
         cas: u64,
     },
     /// Deletes a role. References to it in tokens have no effect any more.
@@ -73,7 +73,7 @@ pub enum AclCommand {
     SetMethod {
         /// The method.
         method: Box<AclMethod>,
-        /// See above.
+        /// The expected modify index; 0 for a new auth method.
         cas: u64,
     },
     /// Deletes an auth method with its binding rules and the tokens that it created.
@@ -82,18 +82,18 @@ pub enum AclCommand {
     SetBindingRule {
         /// The rule.
         rule: Box<AclBindingRule>,
-        /// See above.
+        /// The expected modify index; 0 for a new rule.
         cas: u64,
     },
     /// Deletes a binding rule.
     DeleteBindingRule(Uuid),
     /// Writes a token with a name.
     SetNamedToken {
-        /// The token. Its own field for the name is not encoded.
+        /// The token. Its `name` field is not encoded.
         token: Box<AclToken>,
-        /// The name.
+        /// The token's name.
         name: String,
-        /// See above.
+        /// The expected modify index; 0 for a new token.
         cas: u64,
     },
 }
@@ -127,7 +127,7 @@ pub enum AclQuery {
     Policy(Uuid),
     /// One policy by name.
     PolicyNamed(String),
-    /// Roles that name this policy; `None` for all.
+    /// Roles that link this policy; `None` for all.
     Roles(Option<Uuid>),
     /// One role.
     Role(Uuid),
@@ -162,14 +162,14 @@ pub type AclNames = BTreeMap<Uuid, String>;
 /// The answer to an [`AclQuery`]. A query for one row returns a list of at most one. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AclAnswer {
-    /// To [`AclQuery::Grants`].
+    /// The answer to [`AclQuery::Grants`].
     Nothing,
-    /// Tokens by accessor id, with the names of their policies and roles, and their own. Deleted ones have no name. See
-    /// [`AclAnswer::into_tokens`].
+    /// Tokens by accessor ID, and the names of the tokens and of their policies and roles. Deleted policies and roles have no
+    /// name. See [`AclAnswer::into_tokens`].
     Tokens(Vec<Arc<AclToken>>, AclNames),
     /// Policies, by id.
     Policies(Vec<Arc<AclPolicy>>),
-    /// Roles by id, with the names of their policies. Deleted ones have no name.
+    /// Roles by ID, and the names of their policies. Deleted policies have no name.
     Roles(Vec<Arc<AclRole>>, AclNames),
     /// Auth methods, by name.
     Methods(Vec<Arc<AclMethod>>),
@@ -178,12 +178,12 @@ pub enum AclAnswer {
 }
 
 impl AclAnswer {
-    /// The tokens of [`AclAnswer::Tokens`] with their names, also after it was encoded; `None` for another answer.
+    /// The tokens of [`AclAnswer::Tokens`], with their names restored if encoding dropped them; `None` for another answer.
     pub fn into_tokens(self) -> Option<(Vec<Arc<AclToken>>, AclNames)> {
         let Self::Tokens(mut tokens, names) = self else {
             return None;
         };
-        // A server that answers itself has the names in the rows, which it shares with its state.
+        // A local answer shares its rows with the state, and they already have their names. Copy only the others.
         for token in tokens.iter_mut().filter(|token| token.name.is_empty()) {
             let mut named = AclToken::clone(token);
             named.restore_name(&names);

@@ -12,11 +12,11 @@ use super::{Change, Indexes};
 pub struct Autopilot {
     /// Whether failed servers are removed when the quorum allows it.
     pub cleanup_dead_servers: bool,
-    /// Longest time without contact to the leader before a server is unhealthy.
+    /// Maximum time without contact to the leader before a server is unhealthy.
     pub last_contact_threshold: Duration,
-    /// Most log entries that a healthy server may lag behind. Others do not become voters.
+    /// Maximum number of log entries that a healthy server may lag behind. A server that lags more is not promoted.
     pub max_trailing_logs: u64,
-    /// Least number of voters. Failed servers are not removed below it.
+    /// Minimum number of voters. Failed servers are not removed below it.
     pub min_quorum: u32,
     /// Time that a new server must be healthy before it becomes a voter.
     pub server_stabilization_time: Duration,
@@ -26,9 +26,9 @@ pub struct Autopilot {
     pub disable_upgrade_migration: bool,
     /// Stored but without effect.
     pub upgrade_version_tag: String,
-    /// Log index that first set them. Set by the state.
+    /// Log index that first set the configuration. Set by the state.
     pub create_index: u64,
-    /// Log index that last set them. Set by the state.
+    /// Log index that last set the configuration. Set by the state.
     pub modify_index: u64,
 }
 

@@ -1,16 +1,18 @@
-//! Writes that take an instance out of service. Neither the quota nor a rate limit refuses them.
+//! Detects "bad news": writes that take an instance out of service. Neither the quota nor a rate limit refuses them.
 //!
-//! Each must change the catalog for the worse, so their number is bounded by the good news that was admitted before.
+//! Each such write must make health in the catalog worse, so their number is bounded by the registrations and recoveries that
+//! were admitted before.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Check, CheckStatus, Command, Deregister, Node, Register, Service, Store};
 
-/// Most checks of one instance or node among which a new one is bad news. More are a leak: checks start as critical.
+/// Maximum number of checks of one instance or node up to which a new failing check is bad news. Checks start as critical, so
+/// without a limit, leaked checks would bypass the quota.
 const CHECKS_MAX: usize = 64;
 
 impl Command {
-    /// Whether it has the form of bad news. Only [`Store::worsens_health`] tells whether it is news.
+    /// Whether the command could be bad news, judging without the state. [`Store::worsens_health`] gives the exact answer.
     pub fn may_be_bad_news(&self) -> bool {
         match self {
             Self::Deregister(_) => true,
@@ -24,7 +26,7 @@ impl Command {
 }
 
 impl Store {
-    /// Whether a command is bad news: such a registration, or the deregistration of a row that exists.
+    /// Whether a command is bad news: a registration that worsens checks, or the deregistration of a row that exists.
     pub fn worsens_health(&self, command: &Command) -> bool {
         let row = |node| self.tables.catalog.node_row(node);
         match command {
@@ -48,19 +50,20 @@ impl Store {
         if !self.changes_only_checks(register) {
             return false;
         }
+
         let mut added = BTreeMap::<&str, usize>::new();
         let mut ids = BTreeSet::new();
         let mut is_worse = false;
         for check in &register.checks {
             let service = check.service_id.as_str();
-            // Either would make a write that changes nothing, and can be repeated forever.
+            // A missing service or a duplicate ID would allow a write that changes nothing, and can be repeated forever.
             let lacks_service = !service.is_empty() && !row.services.contains_key(service);
             if lacks_service || !ids.insert(&check.check_id) {
                 return false;
             }
             match row.checks.get(&check.check_id) {
                 Some(old) if check.status < old.status => return false,
-                // A failing check that moves is new to its next owner.
+                // A failing check that moves to another service worsens that service's health.
                 Some(old) if old.service_id != service => {
                     is_worse |= check.status != CheckStatus::Passing
                 }
@@ -124,7 +127,8 @@ impl Store {
         })
     }
 
-    /// Programs that register external services send node and service with each result.
+    /// Whether a registration leaves the node and its services unchanged. Tools that register external services resend both with
+    /// each check result.
     fn changes_only_checks(&self, register: &Register) -> bool {
         self.tables
             .catalog

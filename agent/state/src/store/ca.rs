@@ -31,7 +31,7 @@ pub struct CaConfig {
 /// A root certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaRoot {
-    /// Its fingerprint: SHA-1, in hexadecimal with colons.
+    /// The certificate's fingerprint: SHA-1, in hexadecimal with colons.
     pub id: String,
     /// Name for users.
     pub name: String,
@@ -41,18 +41,18 @@ pub struct CaRoot {
     pub signing_key_id: String,
     /// Cluster id of the trust domain in which it was issued.
     pub external_trust_domain: String,
-    /// Milliseconds since the Unix epoch.
+    /// Start of the validity period, in milliseconds since the Unix epoch.
     pub not_before_ms: u64,
-    /// Likewise.
+    /// End of the validity period, in milliseconds since the Unix epoch.
     pub not_after_ms: u64,
-    /// PEM.
+    /// The certificate in PEM.
     pub root_cert: String,
-    /// Intermediate certificates in PEM. In a secondary datacenter first the certificate that signs leaf certificates; then
-    /// this root cross-signed by the previous one, for clients that trust only that one.
+    /// Intermediate certificates in PEM. In a secondary datacenter, the first is the certificate that signs leaf certificates. It
+    /// is followed by this root cross-signed by the previous root, for clients that trust only the previous root.
     pub intermediate_certs: Vec<String>,
     /// `ec` or `rsa`.
     pub private_key_type: String,
-    /// Length of the key.
+    /// Length of the key in bits.
     pub private_key_bits: u32,
     /// Private key in PEM that signs leaf certificates: of the active root, or of the intermediate certificate in a
     /// secondary datacenter. Never shown or sent to a client.
@@ -104,7 +104,7 @@ pub enum CaCommand {
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Ca {
     pub(super) config: Option<Arc<CaConfig>>,
-    /// The newest first.
+    /// The roots, newest first.
     pub(super) roots: Arc<Vec<Arc<CaRoot>>>,
     /// The last index that changed the roots.
     pub(super) roots_index: u64,
@@ -168,7 +168,7 @@ impl Ca {
         self.config.as_ref().map(|row| row.cluster_id)
     }
 
-    /// The last index that changed anything here, for [`CaCommand::Set`].
+    /// The last index that changed the configuration or the roots, for [`CaCommand::Set`].
     pub(super) fn index(&self) -> u64 {
         let config = self.config.as_ref().map_or(0, |row| row.modify_index);
         config.max(self.roots_index)
@@ -197,7 +197,7 @@ impl Ca {
         Some(config)
     }
 
-    /// The same rows, all written at one index.
+    /// A copy in which every row was last modified at `index`.
     pub(super) fn moved_to(&self, index: u64) -> Self {
         let config = self.config.as_deref().map(|row| {
             Arc::new(CaConfig {

@@ -1,7 +1,7 @@
 //! The canonical form of the state: bytes that are the same on all servers at the same index, for a hash.
 //!
-//! It consists of the rows of a snapshot. They are ordered, and leave out what is derived from them and what a server
-//! keeps in memory only. So it does not matter whether a server applied the log or loaded a snapshot, and when.
+//! The canonical form consists of the rows of a snapshot. They are ordered, and omit derived and memory-only data. So it does not
+//! depend on whether or when a server loaded a snapshot instead of applying the log.
 
 use std::convert::Infallible;
 
@@ -22,7 +22,7 @@ impl Store {
     /// Passes every row in its canonical form to `emit`, with the name of its table. Slow for large states.
     pub fn canonical_rows(&self, emit: impl FnMut(&'static str, &[u8])) {
         let mut tables = self.tables.clone();
-        // No query shows the index that set the cluster id.
+        // Ignore the index that set the cluster ID, because no query shows it.
         tables.cluster_id = tables.cluster_id.map(|(id, _)| (id, 0));
         let row = Vec::new();
         let Ok(()) = snapshot::write_rows(&tables, &mut CanonicalRows { row, emit });

@@ -1,4 +1,5 @@
-//! Turns the state of a cluster into that of its clone. Not a command: it is done to the data of a stopped server.
+//! Converts the state of a cluster into the state of its clone. This is not a Raft command: it changes the data of a stopped
+//! server.
 
 use uuid::Uuid;
 
@@ -6,7 +7,7 @@ use super::{
     Answer, Command, Deregister, HistoryEntry, HistoryEvent, Query, SERF_HEALTH, Stamped, Store,
 };
 
-/// How a clone begins.
+/// The initial identity of a cloned cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CloneOrigin {
     /// Id of the new cluster.
@@ -25,7 +26,7 @@ impl Store {
     pub fn turn_into_clone(&mut self, index: u64, origin: &CloneOrigin) {
         let deregister = |node| Command::Deregister(Deregister::Node { node });
         let mut commands: Vec<_> = self.agent_nodes().into_iter().map(deregister).collect();
-        // A cluster without a history gets none, because release 0.1.0 could not read its data any more.
+        // A cluster without a history does not get one, because release 0.1.0 could then no longer read its data.
         if !std::mem::take(&mut self.tables.history).entries.is_empty() {
             commands.push(Command::History(self.first_entry(origin).into()));
         }
@@ -38,7 +39,7 @@ impl Store {
         }
     }
 
-    /// Names of the nodes that were registered because of gossip.
+    /// Names of the nodes that were registered through gossip.
     fn agent_nodes(&self) -> Vec<String> {
         let meta = std::collections::BTreeMap::new();
         let Answer::Nodes(nodes) = self.query(&Query::Nodes { meta }) else {
@@ -56,7 +57,7 @@ impl Store {
         let original = self.cluster_id().unwrap_or_default();
         HistoryEntry {
             unix_ms: origin.unix_ms,
-            // The formation after which no end of a `-bootstrap` is due.
+            // Unlike `FormedAlone`, this event is not followed by a `BootstrapEnded` entry.
             event: HistoryEvent::FormedTogether,
             raft_id: origin.raft_id,
             node: origin.node.clone(),

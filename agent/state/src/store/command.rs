@@ -29,7 +29,7 @@ use crate::encoding;
 /// Raised only when existing bytes change their meaning. A new [`Command`] variant at the end does not need it.
 pub(super) const VERSION: u8 = 1;
 
-/// Largest difference in milliseconds between the clocks of proposer and leader that the leader leaves as it is.
+/// Maximum clock skew in milliseconds between proposer and leader. Beyond it, the leader replaces the command's timestamp.
 const CLOCK_SKEW_MS_MAX: u64 = 1000;
 
 /// A command with its timestamp, as stored in the Raft log.
@@ -42,8 +42,7 @@ pub struct Stamped {
 }
 
 impl Stamped {
-    /// Length in bytes from which a value in the KV store may keep the memory of its command, see
-    /// [`Stamped::decode_shared`].
+    /// Minimum length in bytes of a command whose buffer a stored KV value may share. See [`Stamped::decode_shared`].
     pub const SHARED_BYTES_MIN: usize = 32 * 1024;
 
     /// Serialises the command for the Raft log: a version byte, then postcard.
@@ -70,9 +69,10 @@ impl Stamped {
         matches!(split_head(bytes), Some((_, CommandKind::Kv, _)))
     }
 
-    /// Gives an encoded command the leader's time, and a change of keys or config entries its writer, for the history.
+    /// Sets the timestamp of an encoded command to the leader's time. For a change of keys or config entries, also adds the
+    /// writer, which the history records.
     ///
-    /// The state compares the times of commands, so one agent with a wrong clock could otherwise end a restore.
+    /// The state machine compares the timestamps of commands, so one agent with a wrong clock could otherwise abort a restore.
     pub fn attribute(bytes: Bytes, writer: Option<Uuid>, unix_ms: u64) -> Bytes {
         use CommandKind::{Attributed, CheckedEntry, Kv, Revisions, Txn};
         let Some((sent_ms, kind, rest)) = split_head(&bytes) else {
@@ -82,6 +82,7 @@ impl Stamped {
         if writer.is_none() && sent_ms.abs_diff(unix_ms) <= CLOCK_SKEW_MS_MAX {
             return bytes;
         }
+
         let mut attributed = Vec::with_capacity(32 + rest.len());
         encoding::append(&(VERSION, unix_ms), &mut attributed);
         if writer.is_some() {
@@ -92,13 +93,13 @@ impl Stamped {
         attributed.into()
     }
 
-    /// Deserialises what [`Stamped::encode`] wrote.
+    /// Deserialises the output of [`Stamped::encode`].
     ///
     /// # Errors
     /// When the bytes are truncated, damaged or from a newer version. The server must then stop: skipping a command would
     /// make its state diverge.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        // Any depth of these would overflow the stack.
+        // Reject nested `Attributed` commands: unbounded nesting would overflow the stack.
         if let Some((_, CommandKind::Attributed, rest)) = split_head(bytes)
             && let Ok(((_, CommandKind::Attributed), _)) =
                 postcard::take_from_bytes::<(Option<Uuid>, CommandKind)>(rest)
@@ -120,8 +121,8 @@ impl Stamped {
         }
     }
 
-    /// As [`Stamped::decode`], but a large value of a key is not copied. It keeps the memory of `bytes` for as long as it
-    /// is stored, so a command of [`Stamped::SHARED_BYTES_MIN`] or more must not be part of a much larger allocation.
+    /// Like [`Stamped::decode`], but does not copy a large KV value. The value keeps the buffer of `bytes` alive for as long as
+    /// it is stored, so a command of [`Stamped::SHARED_BYTES_MIN`] or more must not be part of a much larger allocation.
     ///
     /// # Errors
     /// As [`Stamped::decode`].
@@ -129,7 +130,7 @@ impl Stamped {
         let Some([before, value, after]) = split_at_large_value(bytes) else {
             return Self::decode(bytes);
         };
-        // The same command with an empty value.
+        // Decode the command with an empty value, then insert the shared value.
         let mut stamped = Self::decode(&[before, &[0], after].concat())?;
         if let Command::Kv(command) = &mut stamped.command
             && let Some(empty) = command.op.value_mut()
@@ -139,7 +140,7 @@ impl Stamped {
         Ok(stamped)
     }
 
-    /// The undo in the bytes of [`Stamped::encode`]. Commands of other tables are not deserialised.
+    /// Decodes the [`Undo`] from an encoded command, if it has one. Commands for other tables are not deserialised.
     pub fn undo(bytes: &[u8]) -> Option<Box<Undo>> {
         let (_, CommandKind::Revisions, rest) = split_head(bytes)? else {
             return None;
@@ -150,8 +151,8 @@ impl Stamped {
         }
     }
 
-    /// The change of a [`Command::CheckedEntry`] in the bytes of [`Stamped::encode`]. Other commands are not deserialised, and
-    /// have none.
+    /// Decodes the change from an encoded [`Command::CheckedEntry`]. Returns `None` for other commands, without deserialising
+    /// them.
     pub fn config_entry_change(bytes: &[u8]) -> Option<ConfigEntryCommand> {
         let (_, kind, _) = split_head(bytes)?;
         if kind != CommandKind::CheckedEntry {
@@ -164,15 +165,15 @@ impl Stamped {
     }
 }
 
-/// The time of an encoded [`Stamped`], the kind of its command, and the bytes after these.
+/// Splits an encoded [`Stamped`] into its timestamp, its command kind and the remaining bytes.
 fn split_head(bytes: &[u8]) -> Option<(u64, CommandKind, &[u8])> {
     let ((version, unix_ms, kind), rest) =
         postcard::take_from_bytes::<(u8, u64, CommandKind)>(bytes).ok()?;
     (version == VERSION).then_some((unix_ms, kind, rest))
 }
 
-/// The bytes before the length of a value, the value, and the bytes after it. `None` unless the command writes one key, and
-/// is mostly a large value.
+/// Splits an encoded command into the bytes before the value's length prefix, the value, and the bytes after it. Returns `None`
+/// unless the command writes one key and a large value makes up more than half of it.
 fn split_at_large_value(bytes: &[u8]) -> Option<[&[u8]; 3]> {
     if bytes.len() < Stamped::SHARED_BYTES_MIN {
         return None;
@@ -189,7 +190,7 @@ fn split_at_large_value(bytes: &[u8]) -> Option<[&[u8]; 3]> {
         .then_some([before, value, after])
 }
 
-/// Has no value.
+/// An uninhabited type, for variants that must never be constructed.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum Never {}
 
@@ -198,11 +199,11 @@ pub enum Never {}
 #[strum_discriminants(name(CommandKind), derive(Serialize, Deserialize))]
 #[strum_discriminants(doc = "The variant of a [`Command`].")]
 pub enum Command {
-    /// Changes no row. Servers keep their state at its index for a moment, to compare it.
+    /// Changes no row. Each server briefly keeps its state at this index, so that the states can be compared.
     Noop,
     /// Writes or deletes in the KV store.
     Kv(KvCommand),
-    /// Keeps the position of a command that no release has written.
+    /// Reserves the variant index of a command that no release has written.
     Reserved(Never),
     /// Deregisters a node, a service or a check.
     Deregister(Deregister),
@@ -239,8 +240,8 @@ pub enum Command {
     Prepared(PreparedQueryCommand),
     /// Sets network coordinates of nodes. Nodes that are not in the catalog are skipped.
     SetCoordinates(Vec<NodeCoordinate>),
-    /// [`Command::CheckedEntry`] without the consistency check, for entries that the primary datacenter has checked.
-    /// Old logs have it for all entries.
+    /// Like [`Command::CheckedEntry`], but without the consistency check, for config entries that the primary datacenter has
+    /// checked. Old logs use this variant for all config entries.
     Entry(ConfigEntryCommand),
     /// Writes or deletes a config entry, if the entries stay consistent with each other (`crate::entries::consistency`). A
     /// change of those checks needs a new variant, because servers of two versions would diverge.
@@ -253,11 +254,12 @@ pub enum Command {
     Acl(AclCommand),
     /// Adds an entry to the history of the cluster's servers. Its index is ignored.
     History(Box<HistoryEntry>),
-    /// From now on, checks of type `session` follow the sessions that they name.
+    /// Enables checks of type `session`: from this index on, their status follows the sessions that they name.
     BeginSessionChecks,
     /// Configures or changes the history of keys and config entries, or undoes changes.
     Revisions(Box<RevisionCommand>),
-    /// Another command with its writer, for that history. Only the leader makes one, with [`Stamped::attribute`].
+    /// Wraps another command with its writer, for the history of keys and config entries. Only the leader creates this variant,
+    /// with [`Stamped::attribute`].
     Attributed {
         /// Accessor ID of the token.
         writer: Option<Uuid>,
@@ -299,21 +301,21 @@ pub enum KvOp {
     Set(KvWrite),
     /// Check-and-set: writes if the entry's `ModifyIndex` is `index`; 0 means that the key must not exist.
     Cas {
-        /// What to write.
+        /// The value and flags to write.
         write: KvWrite,
         /// The expected `ModifyIndex`.
         index: u64,
     },
     /// Writes and locks the key, unless another session holds it or it is in its lock delay.
     Lock {
-        /// What to write.
+        /// The value and flags to write.
         write: KvWrite,
         /// The session that acquires the lock.
         session: Uuid,
     },
     /// Writes and unlocks the key, if this session holds it.
     Unlock {
-        /// What to write.
+        /// The value and flags to write.
         write: KvWrite,
         /// The session that holds the key.
         session: Uuid,
@@ -356,7 +358,7 @@ impl KvOp {
 pub struct KvWrite {
     /// The value.
     pub value: Bytes,
-    /// Opaque number of the client.
+    /// Opaque flags that the client sets.
     pub flags: u64,
 }
 
@@ -365,7 +367,7 @@ pub struct KvWrite {
 pub struct Register {
     /// The node.
     pub node: Node,
-    /// Whether an existing node's row is kept.
+    /// Whether to leave the row of an existing node unchanged.
     pub skip_node_update: bool,
     /// Services to register. Others on the node stay.
     pub services: Vec<Service>,
@@ -408,9 +410,9 @@ pub enum Outcome {
     SessionId(Uuid),
     /// Refused. Nothing has changed.
     Error {
-        /// The reason, for programs.
+        /// The machine-readable reason.
         code: Refusal,
-        /// The error message, Consul's where it has one.
+        /// The error message. It matches Consul's, if Consul has the same error.
         text: String,
     },
     /// The results of a successful transaction.
@@ -455,7 +457,7 @@ impl fmt::Display for Outcome {
 /// Why a command was refused. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// The session that wants a lock does not exist.
+    /// The session that tries to acquire a lock does not exist.
     InvalidSession,
     /// A session with this id exists.
     DuplicateSession,
@@ -509,7 +511,7 @@ pub enum DecodeError {
         /// The error of postcard.
         source: postcard::Error,
     },
-    /// Bytes after the end.
+    /// There are trailing bytes after the encoded value.
     #[error("{bytes} bytes too many")]
     Trailing {
         /// Number of bytes.

@@ -22,7 +22,7 @@ pub struct NodeCoordinate {
 pub(super) struct Coordinates {
     /// By node name in lower case.
     pub(super) rows: OrdMap<Arc<str>, Arc<NodeCoordinate>>,
-    /// The last index that changed anything here.
+    /// The index of the last change to this table.
     pub(super) index: u64,
 }
 
@@ -54,7 +54,7 @@ impl Coordinates {
         }
     }
 
-    /// Removes the coordinate of a deleted node, given in lower case.
+    /// Removes the coordinate of a deleted node. `node` must be in lower case.
     pub(super) fn drop_node(&mut self, change: &mut Change<'_>, node: &str) {
         if self.rows.remove(node).is_some() {
             self.changed(change);

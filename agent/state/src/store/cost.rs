@@ -1,5 +1,5 @@
-//! Estimates how much work a query or a command is, so that the caller can keep large ones off threads that others wait
-//! for. An estimate takes no time itself, unless it has to count keys.
+//! Estimates the cost of a query or a command, so that the caller can move expensive ones off latency-sensitive threads.
+//! Estimating is cheap, unless it has to count keys.
 
 use super::acl::{AclAnswer, AclQuery};
 use super::catalog::CheckStatus;
@@ -10,19 +10,19 @@ use super::{
     TxnResult, VirtualIpCommand,
 };
 
-/// Most rows of a small query. Their evaluation and their JSON take less than a millisecond.
+/// Maximum number of rows of a small query. Evaluating them and encoding them as JSON takes less than a millisecond.
 pub const SMALL_ROWS_MAX: usize = 256;
 
-/// Most rows that a command visits in a few milliseconds.
+/// Maximum number of rows that a command can visit in a few milliseconds.
 const QUICK_COMMAND_ROWS_MAX: usize = 4096;
 
 /// Bytes of a value that count as one row.
 const ROW_BYTES: usize = 1024;
 
-/// Names and tags of services that count as one row.
+/// Number of service names and tags that count as one row.
 const NAMES_PER_ROW: usize = 4;
 
-/// Rows that take as long as decoding a config entry and compiling its discovery chain.
+/// The cost, in rows, of decoding a config entry and compiling its discovery chain.
 const ROWS_PER_ENTRY: usize = 32;
 
 impl Store {
@@ -31,13 +31,13 @@ impl Store {
         self.tables.rows(query, SMALL_ROWS_MAX + 1) > SMALL_ROWS_MAX
     }
 
-    /// Whether even the indexes of a query take long.
+    /// Whether computing only the indexes of a query is already slow.
     pub fn has_slow_index(&self, query: &Query) -> bool {
         let is_of_prefix = query.key_prefix().is_some_and(|prefix| !prefix.is_empty());
         is_of_prefix && self.is_large(query)
     }
 
-    /// About how many rows a query visits.
+    /// The approximate number of rows that a query visits.
     pub fn rows(&self, query: &Query) -> usize {
         self.tables.rows(query, usize::MAX)
     }
@@ -66,7 +66,7 @@ impl Store {
 }
 
 impl Tables {
-    /// The rows that a query visits. Keys are counted only until there are `enough`.
+    /// The number of rows that a query visits. Counting keys stops at `enough`.
     fn rows(&self, query: &Query, enough: usize) -> usize {
         let catalog = &self.catalog;
         let lookups = &self.catalog.lookups;
@@ -190,7 +190,7 @@ fn rows_of_entry(entry: &KvEntry) -> usize {
 }
 
 impl Answer {
-    /// About how many rows it has.
+    /// The approximate number of rows in the answer.
     pub fn rows(&self) -> usize {
         match self {
             Answer::KvList(entries) => entries.iter().map(rows_of_entry).sum(),

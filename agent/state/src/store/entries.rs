@@ -46,11 +46,11 @@ type Key = (Arc<str>, Arc<str>);
 pub(super) struct Entries {
     /// By kind, then by name in lower case.
     pub(super) rows: OrdMap<Key, Arc<ConfigEntry>>,
-    /// The last index that changed anything here.
+    /// The index of the last change to this table.
     pub(super) index: u64,
     /// The last index that changed a terminating gateway.
     pub(super) gateways: u64,
-    /// No entry but intentions has changed after this index. Snapshots do not store it.
+    /// An upper bound for the index of the last change to an entry other than intentions. Snapshots do not store it.
     beyond_intentions: u64,
 }
 
@@ -124,15 +124,15 @@ impl Entries {
         refusal.unwrap_or_else(|| self.apply(change, step))
     }
 
-    /// The refusal of a change that the leader must not propose, if so.
+    /// Returns the refusal if the leader must not propose this change.
     pub(super) fn refuse_proposal(&self, step: &ConfigEntryCommand) -> Option<Outcome> {
         self.refusal(step, |proposed, before, after| {
             consistency::check_proposal(proposed, before, after)
         })
     }
 
-    /// The refusal of a change by a check, which gets the entries before and after it. Changes without effect, or with a
-    /// failing check-and-set, are not checked.
+    /// Runs `check` with the entries before and after a change, and returns the refusal if it fails. Changes without effect, or
+    /// with a failing check-and-set, are not checked.
     fn refusal(
         &self,
         step: &ConfigEntryCommand,
@@ -154,6 +154,7 @@ impl Entries {
         if same || cas.is_some_and(|cas| cas != modified) {
             return None;
         }
+
         let (kind, name) = key.clone();
         let name = new.map_or(&*name, |new| &new.name);
         let old = old.map(|old| entries::body(old));
@@ -168,6 +169,7 @@ impl Entries {
             rows: self,
             change: Some((key, new)),
         };
+
         let why = check(proposed, &View::of(self), &after).err()?;
         Some(Outcome::refuse(Refusal::InvalidEntry, why))
     }
@@ -183,6 +185,7 @@ impl Entries {
         if cas.is_some_and(|cas| cas != modified) {
             return Outcome::Bool(false);
         }
+
         let replaced = || Replaced::Entry(format!("{}/{name}", key.0).into(), old.cloned());
         match step {
             // An equal entry changes nothing and wakes no query.
@@ -225,10 +228,10 @@ impl Entries {
         if kind == gateways::TERMINATING {
             self.gateways = change.index;
             change.changed_topics.all_mesh();
-            // Its instances show the virtual IPs of its services.
+            // The gateway's instances list the virtual IPs of its services.
             change.changed_topics.service(name);
         } else if kind == "service-defaults" {
-            // A destination puts the service behind the wildcard gateways.
+            // An entry with a destination links the service to the gateways that have a wildcard.
             change.changed_topics.service(name);
         }
     }
@@ -255,7 +258,7 @@ impl Entries {
         Answer::Entries(found)
     }
 
-    /// The same rows, all written at one index.
+    /// A copy in which every row was last modified at `index`.
     pub(super) fn moved_to(&self, index: u64) -> Self {
         let rows = self.rows.values().map(|row| {
             Arc::new(ConfigEntry {
@@ -271,7 +274,8 @@ impl Entries {
         Indexes::same(self.index)
     }
 
-    /// For a result that does not depend on intentions. They change most often, and each proxy watches dozens of entries.
+    /// The indexes for a result that does not depend on intentions. Intentions change most often, and each proxy watches dozens
+    /// of entries.
     pub(super) fn indexes_without_intentions(&self) -> Indexes {
         Indexes {
             shown: self.index,
@@ -279,7 +283,7 @@ impl Entries {
         }
     }
 
-    /// For one entry of a kind.
+    /// The indexes for a query for one entry of this kind.
     pub(super) fn indexes_of_kind(&self, kind: &str) -> Indexes {
         if kind == INTENTIONS {
             self.indexes()

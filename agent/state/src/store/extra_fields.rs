@@ -1,7 +1,7 @@
 //! Fields of a service that release 0.1.0 does not know: its locality and its named ports.
 //!
-//! The layout of [`Service`] is fixed, because logs and snapshots hold it. So these fields are stored in the JSON text of
-//! `Connect`, where servers of every version keep them.
+//! The layout of [`Service`] is fixed, because it is stored in logs and snapshots. So these fields are stored in the JSON text of
+//! `Connect`, which servers of every version preserve.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use super::catalog::Service;
 /// The key of the locality in [`Mesh::connect`](super::Mesh::connect).
 const LOCALITY: &str = "Locality";
 
-/// The key of the named ports there.
+/// The key of the named ports in [`Mesh::connect`](super::Mesh::connect).
 const PORTS: &str = "Ports";
 
 /// Where a service runs.
@@ -27,15 +27,15 @@ pub struct Locality {
     pub zone: String,
 }
 
-/// A port of a service that has several.
+/// A named port of a multi-port service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServicePort {
-    /// Unique in its service.
+    /// The port's name, unique within the service.
     pub name: String,
     /// The port.
     pub port: u16,
-    /// Whether it is the port for everybody who does not ask for a name. One port of a service is.
+    /// Whether clients that do not ask for a port name get this port. Each service has one default port.
     pub default: bool,
 }
 
@@ -47,8 +47,8 @@ impl Service {
         self
     }
 
-    /// Sets the named ports, and makes the default one the service's [`port`](Service::port), which is all that older
-    /// agents and clients know. Without named ports, the port stays.
+    /// Sets the named ports, and copies the default port to [`port`](Service::port), the only port that older agents and clients
+    /// know. If `ports` is empty, that field is unchanged.
     #[must_use]
     pub fn with_ports(mut self, ports: &[ServicePort]) -> Self {
         if let Some(default) = ports.iter().find(|port| port.default) {
@@ -58,7 +58,7 @@ impl Service {
         self
     }
 
-    /// Where the service runs, if its registration says it.
+    /// The locality of the service, if its registration has one.
     pub fn locality(&self) -> Option<Locality> {
         self.stored_field(LOCALITY)
     }
@@ -75,7 +75,7 @@ impl Service {
         stored
     }
 
-    /// Also removes what a client has put into `Connect` under this key.
+    /// Sets or removes a field in `Connect`, replacing any value that a client has put under this key.
     fn store_field(&mut self, key: &str, value: Option<Value>) {
         let mut stored = self.stored_connect();
         match value {
@@ -148,7 +148,7 @@ mod tests {
         }
     }
 
-    /// The form that logs, snapshots and answers of release 0.1.0 have, field by field.
+    /// Compares the encoding, field by field, with that in the logs, snapshots and answers of release 0.1.0.
     #[test]
     fn a_service_with_named_ports_has_the_layout_of_0_1_0() {
         let web = Service {

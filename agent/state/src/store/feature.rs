@@ -1,4 +1,5 @@
-//! Features of the state that not every release has. A server stops at a command of a feature that it lacks.
+//! Features of the state that not every release supports. A server stops when it has to apply a command of a feature that it
+//! lacks.
 
 use strum::VariantArray;
 
@@ -8,26 +9,26 @@ use super::{
     VirtualIpCommand,
 };
 
-/// A feature of the replicated state. Each server announces those that it has in its gossip tags.
+/// A feature of the replicated state. Each server announces the features that it supports in its gossip tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum Feature {
     /// The ACL tables.
     Acl,
     /// The history of the cluster's servers.
     History,
-    /// Indexes above those of the log.
+    /// State indexes that are offset above the Raft log's indexes.
     IndexOffset,
     /// Intermediate certificates of the CA.
     Intermediate,
     /// Virtual IPs and the CA.
     Mesh,
-    /// The primary datacenter's cluster, in a secondary one.
+    /// A secondary datacenter's record of the primary datacenter's cluster.
     Primary,
     /// Virtual IPs that outlast the proxies of their service.
     RetainedIps,
     /// The history of keys and config entries.
     Revisions,
-    /// Checks that follow sessions.
+    /// Checks of type `session`, whose status follows a session.
     SessionChecks,
     /// Names of ACL tokens.
     TokenNames,
@@ -39,7 +40,7 @@ impl Feature {
         Self::VARIANTS.iter().copied()
     }
 
-    /// Whether the previous release lacks it.
+    /// Whether the previous release lacks this feature.
     pub fn is_new(self) -> bool {
         match self {
             Self::Acl
@@ -93,7 +94,7 @@ impl Store {
 impl Command {
     /// The feature that a server needs to apply this command.
     ///
-    /// No pattern here has a wildcard for a variant, so that a new command or operation does not compile without a decision.
+    /// The match has no wildcard, so a new command or operation does not compile until its feature is specified here.
     pub fn feature(&self) -> Option<Feature> {
         match self {
             Self::Noop

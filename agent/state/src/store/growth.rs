@@ -1,4 +1,4 @@
-//! The rows that a command would add to the state, and what they reveal about the application that writes them.
+//! Computes the rows that a command would add to the state, and groups them to identify the application that writes them.
 
 use std::ops::Bound;
 
@@ -10,10 +10,11 @@ use super::{
     Service, Store, TxnOp,
 };
 
-/// Largest value that overwrites a smaller one without counting as growth. The state of a semaphore varies in length.
+/// Maximum size of a value that may overwrite a smaller one without counting as growth. The state of a semaphore varies in
+/// length.
 const SMALL_VALUE_BYTES_MAX: usize = 1024;
 
-/// Most words of a name that are compared with other names.
+/// Maximum number of words of a name that are compared with other names.
 const WORDS_MAX: usize = 16;
 
 /// A row that a command adds or enlarges.
@@ -23,7 +24,7 @@ pub struct Growth {
     pub row: GrownRow,
     /// The additional memory.
     pub bytes: u64,
-    /// What the row has in common with others. The rows of one leak share most of these.
+    /// The groups that the row belongs to. Rows from the same leak share most of their groups.
     pub groups: Vec<RowGroup>,
 }
 
@@ -49,13 +50,14 @@ pub enum GrownRow {
 /// Rows that have something in common.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum RowGroup {
-    /// Those of one table.
+    /// The rows of one table.
     Table(&'static str),
-    /// Those on one node.
+    /// The rows on one node.
     Node(String),
-    /// Those whose names are equal but for words with digits, such as `job-17` and `job-3f`.
+    /// Rows whose names differ only in words with digits, such as `job-17` and `job-3f`.
     Pattern(String),
-    /// Keys or services whose names branch off the existing ones after this prefix, or sessions with this first word. It groups random names, too.
+    /// Keys or services whose names diverge from all existing names after this prefix, or sessions whose names have this first
+    /// word. This also groups random names.
     Branch(String),
 }
 
@@ -101,7 +103,7 @@ impl Store {
         rows.into_iter().flatten().collect()
     }
 
-    /// Whether the row exists; a key only with a larger value than before.
+    /// Whether the row exists. A key must also have a larger value than before.
     pub fn has_grown(&self, row: &GrownRow) -> bool {
         let tables = &self.tables;
         match row {
@@ -208,7 +210,8 @@ fn pattern(name: &str) -> RowGroup {
     RowGroup::Pattern(fixed.collect())
 }
 
-/// `exists` tells whether any name has a prefix.
+/// Groups a name by its longest prefix of whole words that an existing name shares. `exists` returns whether any name has the
+/// given prefix.
 fn branch(name: &str, exists: impl Fn(&str) -> bool) -> RowGroup {
     let mut end = 0;
     for word in words(name) {

@@ -1,6 +1,7 @@
-//! The history of the cluster's servers: how the cluster was formed, and who joined, became a voter, led or left.
+//! The history of the cluster's servers: how the cluster was formed, and which servers joined, became voters, became the leader
+//! or left.
 //!
-//! Only people read it. Nothing may decide by it who belongs to the cluster: that is in the Raft configuration alone.
+//! The history is informational. No code may derive cluster membership from it: only the Raft configuration defines that.
 
 use std::sync::Arc;
 
@@ -9,32 +10,32 @@ use strum::{EnumString, IntoStaticStr};
 
 use super::{Change, Indexes};
 
-/// Most entries that are kept.
+/// Maximum number of entries that are kept.
 ///
-/// All servers must drop the same entries, so this limit and the next two belong to the meaning of the command.
+/// All servers must drop the same entries, so this limit and the next two are part of the command's semantics.
 const ENTRIES_MAX: usize = 200;
 
-/// Most changes of leadership among them, so that an unstable leadership does not push out the rest.
+/// Maximum number of entries about leader changes, so that unstable leadership does not evict the other entries.
 const LEADERS_MAX: usize = 50;
 
-/// Most characters of each text.
+/// Maximum number of characters in each text field.
 const TEXT_CHARS_MAX: usize = 300;
 
-/// Start of the evidence of an entry about a repair. Agents up to release 0.6.0 could not decode another event, so a repair
-/// is stored as a repeated [`HistoryEvent::Voter`] with this mark.
+/// Prefix of the evidence of an entry about a repair. Agents up to release 0.6.0 cannot decode a new event type, so a repair is
+/// stored as a repeated [`HistoryEvent::Voter`] with this prefix.
 const REPAIR_MARK: &str = "repair ";
 
-/// Start of the evidence of an entry about a [`ServerRun`], which is stored like a repair.
+/// Prefix of the evidence of an entry about a [`ServerRun`], which is stored like a repair.
 const RUN_MARK: &str = "process ";
 
-/// What happened. Append only.
+/// The type of event that a history entry records. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryEvent {
     /// A server formed the cluster alone, with `-bootstrap`.
     FormedAlone,
     /// A server formed the cluster together with others, with `-bootstrap-expect`.
     FormedTogether,
-    /// A server was added without a vote.
+    /// A server was added as a non-voter.
     Joined,
     /// A server became a voter.
     Voter,
@@ -62,28 +63,28 @@ impl HistoryEvent {
 /// An entry of the history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryEntry {
-    /// When the leader saw it, in milliseconds since the Unix epoch.
+    /// When the leader observed the event, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
     /// What happened.
     pub event: HistoryEvent,
-    /// Raft id of the server that it is about.
+    /// Raft id of the server that the entry is about.
     pub raft_id: u64,
     /// Node name of that server.
     pub node: String,
-    /// A sentence for people.
+    /// A human-readable description.
     pub text: String,
-    /// The facts that it was told from, such as log indexes.
+    /// The facts from which the event was inferred, such as log indexes.
     pub evidence: String,
-    /// Log index that wrote it. Set by the state.
+    /// The log index that wrote the entry. Set by the state machine.
     pub index: u64,
 }
 
-/// What gossip says about one run of a voter's process.
+/// One run of a voter's process, as observed through gossip.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerRun {
     /// The gossip generation, which increases with every start.
     pub generation: u64,
-    /// How far the run has got.
+    /// The stage that the run has reached.
     pub stage: RunStage,
     /// The server's release; empty if it announces none.
     pub release: String,
@@ -123,7 +124,7 @@ impl HistoryEntry {
         })
     }
 
-    /// The evidence of the entry about a repair. `id` tells the repairs of one server apart.
+    /// The evidence of the entry about a repair. `id` distinguishes the repairs of one server.
     pub fn repair_evidence(id: &str) -> String {
         format!("{REPAIR_MARK}{id}")
     }
@@ -167,7 +168,7 @@ impl History {
         }
         if entries.len() > ENTRIES_MAX {
             let oldest = (0..entries.len()).find(|at| !is_needed(&entries, *at));
-            // There are never so many servers that all entries are needed. If there were, the first one would stay.
+            // There are never so many servers that all entries are needed. The fallback keeps the first entry.
             entries.remove(oldest.unwrap_or(1));
         }
         self.entries = Arc::new(entries);
@@ -179,8 +180,8 @@ impl History {
     }
 }
 
-/// Whether an entry stays, however old it is: how the cluster was formed, and the present state of each server. Without
-/// these, the leader would take old facts for new ones, and write them again.
+/// Whether an entry must be kept regardless of its age: it records how the cluster was formed, or the current state of a server.
+/// Without these entries, the leader would treat old facts as new and record them again.
 fn is_needed(entries: &[Arc<HistoryEntry>], at: usize) -> bool {
     let entry = &entries[at];
     let later = &entries[at + 1..];
@@ -195,7 +196,7 @@ fn is_needed(entries: &[Arc<HistoryEntry>], at: usize) -> bool {
             true
         }
         HistoryEvent::Joined | HistoryEvent::Voter => is_latest_state(),
-        // The first entry says that this server was there.
+        // The first entry is always kept and names this server, so its removal must be kept too.
         HistoryEvent::Left | HistoryEvent::Removed => {
             entry.raft_id == entries[0].raft_id && is_latest_state()
         }

@@ -21,10 +21,10 @@ use crate::entries::ConfigEntry;
 
 /// The rows of another system, with its indexes.
 ///
-/// They must fit together: the node of each session is there, and the session of each lock.
+/// The rows must be consistent: the node of each session and the session of each lock must exist.
 #[derive(Debug, Clone, Default)]
 pub struct ImportedRows {
-    /// The last index that changed anything.
+    /// The index of the last change.
     pub last_index: u64,
     /// Entries of the KV store.
     pub keys: Vec<KvEntry>,

@@ -36,7 +36,7 @@ pub(super) struct Tombstone {
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct KvTable {
     pub(super) entries: OrderedEntries,
-    /// Memory of the entries.
+    /// Memory used by the entries, in bytes.
     pub(super) bytes: u64,
     /// The deletion index of each absent key.
     deletion_indexes: OrdMap<Arc<str>, u64>,
@@ -46,7 +46,7 @@ pub(super) struct KvTable {
     held: OrdMap<Uuid, OrdSet<Arc<str>>>,
     /// Keys in their lock delay.
     pub(super) delays: LockDelays,
-    /// The last index that changed anything here.
+    /// The index of the last change to this table.
     pub(super) index: u64,
     /// The highest reaped index. Deletions up to here may have no tombstone any more.
     pub(super) reaped: u64,
@@ -79,7 +79,7 @@ impl KvTable {
         }
     }
 
-    /// The table of a snapshot, once it has all entries.
+    /// Completes a table that is restored from a snapshot, after all entries have been added.
     pub(super) fn restored(
         mut self,
         tombstones: Vec<(u64, Tombstone)>,
@@ -217,7 +217,7 @@ impl KvTable {
 
     /// The highest index of tombstones at or before a time.
     pub(super) fn expired(&self, before_unix_ms: u64) -> Option<u64> {
-        // Earlier ones are at least as old, whatever their time says: the clock of a server may have been ahead.
+        // Tombstones with a lower index are at least as old, regardless of their timestamp: a server's clock may have been ahead.
         let mut newest_first = self.tombstones.iter().rev();
         newest_first
             .find(|(_, tombstone)| tombstone.unix_ms <= before_unix_ms)
@@ -242,7 +242,7 @@ impl KvTable {
             let folder = &key[..prefix.len() + at + separator.len()];
             if keys.last().is_some_and(|last| **last == *folder) {
                 in_folder += 1;
-                // Only once per folder: the few keys that sort after the bound are walked.
+                // Seek only once per folder, and iterate over the few keys that sort after the bound.
                 if in_folder == SEEK_AFTER {
                     let beyond = format!("{folder}\u{10ffff}");
                     rest = self.entries.rows(prefix, &beyond);
@@ -339,6 +339,7 @@ impl KvTable {
         {
             return;
         }
+
         let fresh_lock = session.is_some() && before.session.is_none();
         self.hold(key, before.session, session);
         self.deletion_indexes.remove(key);
@@ -349,6 +350,7 @@ impl KvTable {
             create_index: before.create_index,
             modify_index: change.index,
         };
+
         let entry = KvEntry::new(key, &write.value, meta);
         self.bytes = self.bytes + bytes_of_key(&entry) - existing.map_or(0, bytes_of_key);
         change.replaces(|| {
@@ -378,11 +380,12 @@ impl KvTable {
             change.changed_topics.key(entry.row);
             keys.push(key);
         }
+
         if keys.is_empty() {
             return;
         }
         self.index = change.index;
-        // One command can delete many times, as an undo does. Its earlier keys must not be copied each time.
+        // One command, such as an undo, can delete many times. Append in place, to avoid copying its earlier keys each time.
         let tombstone = self.tombstones.entry(change.index).or_default();
         tombstone.unix_ms = change.unix_ms;
         let all = Arc::make_mut(&mut tombstone.keys);
@@ -419,5 +422,5 @@ enum Lock {
     Drop,
 }
 
-/// Keys of the same folder after which a listing seeks past the folder. A seek costs about as much as this many steps.
+/// Number of keys in the same folder after which a listing seeks past the folder. A seek costs about as much as this many steps.
 const SEEK_AFTER: usize = 16;

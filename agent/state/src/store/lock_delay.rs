@@ -9,7 +9,7 @@ use std::time::Duration;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-/// Longest lock delay, whatever the session has asked for. Consul's value.
+/// Maximum lock delay, regardless of the session's setting. Same value as in Consul.
 const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// The lock delay of a key.

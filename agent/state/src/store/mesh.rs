@@ -10,7 +10,8 @@ use super::{Indexes, Service, ServiceAddress, ServiceHealth, ServiceNode, Tables
 use crate::entries::gateways::{self, INGRESS, TERMINATING};
 use crate::entries::{self, central_config, chain, consistency};
 
-/// Consul's prefix of the tagged addresses of terminating gateways. The name of a service follows, whose virtual IP it is.
+/// Consul's prefix for the tagged addresses of terminating gateways. It is followed by the name of the service that has the
+/// virtual IP.
 const BEHIND_GATEWAY: &str = "consul-virtual:";
 
 impl Tables {
@@ -61,7 +62,7 @@ impl Tables {
                 };
             }
             Query::Chain(_) => {
-                // The trust domain of another cluster's CA changes with its roots.
+                // If the CA comes from another cluster, the trust domain can change when the roots change.
                 let own = self.cluster_id.map(|(id, _)| id);
                 let foreign = self.ca.cluster_id().filter(|id| Some(*id) != own);
                 let domain = foreign.map_or(0, |_| self.ca.roots_index);
@@ -93,7 +94,7 @@ impl Tables {
             let names = names.filter(|name| catalog.is_of_kind(name, "mesh-gateway"));
             return names.map(|name| name.to_string()).collect();
         }
-        // By their name in lower case. Server names and certificates have it as it was registered.
+        // Keyed by the lower-case name. The value is the name as registered, which server names and certificates use.
         let mut names = BTreeMap::new();
         let addressed = self.virtual_ips.rows.values().map(|row| &*row.service);
         for name in addressed.chain(catalog.mesh.keys().map(|name| &**name)) {
@@ -180,7 +181,7 @@ impl Tables {
         found
     }
 
-    /// The same with their checks, on demand only those whose checks all pass.
+    /// The instances of a service with their checks. With `passing`, only instances whose checks all pass.
     pub(super) fn health(
         &self,
         service: &str,
@@ -206,8 +207,8 @@ impl Tables {
         }
     }
 
-    /// Adds the virtual IPs of their services to instances of terminating gateways. The rows do not have them, because what
-    /// a command writes cannot change.
+    /// Adds the virtual IPs of the linked services to each terminating gateway instance. The stored rows do not contain them,
+    /// because the effect of an existing command must not change.
     fn show_gateway_addresses<'a>(&self, services: impl Iterator<Item = &'a mut Arc<Service>>) {
         if self.entries.gateways == 0 || !self.virtual_ips.counters.begun {
             return;
@@ -218,13 +219,13 @@ impl Tables {
                 .entry(service.service.clone())
                 .or_insert_with_key(|gateway| self.addresses_behind(gateway));
             let shown = &mut Arc::make_mut(service).tagged_addresses;
-            // Programs may register what they have read.
+            // A client may have registered these addresses after reading them.
             shown.retain(|name, _| !name.starts_with(BEHIND_GATEWAY));
             shown.extend(addresses.clone());
         }
     }
 
-    /// The virtual IPs of the services that a terminating gateway names, by the keys that Consul gives them.
+    /// The virtual IPs of the services that a terminating gateway names, under Consul's tagged address keys.
     fn addresses_behind(&self, gateway: &str) -> BTreeMap<String, ServiceAddress> {
         let Some(entry) = self.entries.find(TERMINATING, gateway) else {
             return BTreeMap::new();
@@ -232,7 +233,7 @@ impl Tables {
         let body = entries::body(entry);
         let addresses = gateways::named_by_terminating(&body).filter_map(|name| {
             let address = self.virtual_ips.find(name)?.address().to_string();
-            // Connections to any port of it go through the gateway.
+            // Connections to any port of this address go through the gateway.
             let address = ServiceAddress { address, port: 0 };
             Some((format!("{BEHIND_GATEWAY}{name}"), address))
         });

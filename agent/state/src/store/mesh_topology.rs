@@ -29,19 +29,19 @@ pub enum GraphQuery {
         /// The gateway's name; case does not matter.
         gateway: String,
     },
-    /// What intentions say of connections from one service to another. Release 0.1.0 does not know it.
+    /// The decision of the intentions on connections from one service to another. Release 0.1.0 does not support this query.
     Connection {
-        /// The name of the service that connects.
+        /// The name of the source service.
         source: String,
-        /// The name of the other one.
+        /// The name of the destination service.
         destination: String,
     },
-    /// The intentions that apply to services, as entries with no other ones. Answered with [`Answer::Entries`]. Release
-    /// 0.1.0 does not know it.
+    /// The intentions that apply to the given services, as config entries that contain only those intentions. Answered with
+    /// [`Answer::Entries`]. Release 0.1.0 does not support this query.
     Matching {
-        /// Where the services are.
+        /// Whether the services are matched as sources or as destinations.
         end: End,
-        /// Their names.
+        /// The service names.
         services: Vec<String>,
     },
 }
@@ -49,11 +49,11 @@ pub enum GraphQuery {
 /// The answer to a [`GraphQuery`]. Append only: servers forward it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GraphAnswer {
-    /// To [`GraphQuery::Topology`].
+    /// Answers [`GraphQuery::Topology`].
     Topology(Box<ServiceTopology>),
-    /// To [`GraphQuery::Gateway`], by service.
+    /// Answers [`GraphQuery::Gateway`], sorted by service.
     Gateway(Vec<GatewayBackend>),
-    /// To [`GraphQuery::Connection`]; `None` if no intention applies.
+    /// Answers [`GraphQuery::Connection`]; `None` if no intention applies.
     Connection(Option<Decision>),
 }
 

@@ -45,7 +45,7 @@ macro_rules! with_rows {
 }
 
 impl Query {
-    /// Whether the answer is a list for which there are patches.
+    /// Whether the answer is a list that supports patches.
     pub fn has_patches(&self) -> bool {
         matches!(
             self,
@@ -96,15 +96,15 @@ impl Patch {
         self.splices.is_empty()
     }
 
-    /// Its size, in the unit of [`Answer::rows`]. A splice that only removes rows counts as one.
+    /// The size of the patch, in the unit of [`Answer::rows`]. A splice that only removes rows counts as one row.
     pub fn rows(&self) -> usize {
         self.inserted.rows().max(self.splices.len())
     }
 }
 
-/// A row of a sorted list. Rows that share their memory are found equal at once.
+/// A row of a sorted list. Rows that share their memory compare equal without comparing their contents.
 trait Row: Clone + PartialEq {
-    /// The order in the list. Where a list deviates from it, the patch is larger, but still right.
+    /// The sort order of the list. If a list deviates from this order, the patch is larger, but still correct.
     fn order(&self, other: &Self) -> Ordering;
 }
 

@@ -20,9 +20,9 @@ pub struct PreparedQuery {
     pub id: Uuid,
     /// Name; may be empty. Unique, ignoring case. For a template, the prefix of the names that it matches.
     pub name: String,
-    /// Session with which the query is deleted; empty for none.
+    /// The session that the query is bound to; empty for none. The query is deleted when the session ends.
     pub session: String,
-    /// Secret of the token that it runs with; empty for the caller's.
+    /// Secret of the token that the query runs with; empty to use the caller's token.
     pub token: String,
     /// Template settings.
     pub template: QueryTemplate,
@@ -98,7 +98,7 @@ pub struct QueryFailover {
 /// DNS settings of a prepared query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryDns {
-    /// TTL as a Go duration; empty for the one of `dns_config`.
+    /// TTL as a Go duration; empty to use the TTL from `dns_config`.
     #[serde(rename = "TTL")]
     pub ttl: String,
 }
@@ -118,7 +118,7 @@ pub enum PreparedQueryCommand {
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Prepared {
     pub(super) rows: OrdMap<Uuid, Arc<PreparedQuery>>,
-    /// The last index that changed anything here.
+    /// The index of the last change to this table.
     pub(super) index: u64,
 }
 
@@ -228,7 +228,7 @@ impl Prepared {
         templates.max_by_key(|query| query.name.len()).cloned()
     }
 
-    /// The same rows, all written at one index.
+    /// A copy in which every row was last modified at `index`.
     pub(super) fn moved_to(&self, index: u64) -> Self {
         let rows = self.rows.values().map(|row| {
             Arc::new(PreparedQuery {

@@ -1,4 +1,4 @@
-//! The cluster from which a secondary datacenter has its replicated data.
+//! The cluster that a secondary datacenter replicates its data from.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -8,12 +8,12 @@ use uuid::Uuid;
 pub struct PrimaryLineage {
     /// Name of the datacenter.
     pub datacenter: String,
-    /// The ID of its cluster, then those of the clusters whose data it has restored.
+    /// The ID of the primary's cluster, followed by the IDs of the clusters whose snapshots it has restored.
     pub clusters: Vec<Uuid>,
 }
 
 impl PrimaryLineage {
-    /// Whether both have a cluster in common.
+    /// Whether this lineage and `former` have a cluster in common.
     pub fn continues(&self, former: &Self) -> bool {
         self.clusters.iter().any(|id| former.clusters.contains(id))
     }

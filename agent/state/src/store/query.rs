@@ -45,7 +45,7 @@ pub enum Query {
     KvKeys {
         /// The prefix; empty for all.
         prefix: String,
-        /// Keys are cut after its first occurrence that follows the prefix; empty for whole keys.
+        /// Keys are truncated after the first separator that follows the prefix; empty for whole keys.
         separator: String,
     },
     /// All nodes.
@@ -211,20 +211,20 @@ pub enum Query {
     Graph(GraphQuery),
     /// The history of the cluster's servers.
     History,
-    /// Names of services, as [`Answer::Services`] without tags. Release 0.2.0 does not know it.
+    /// Names of services, as [`Answer::Services`] without tags. Release 0.2.0 does not support this query.
     ServiceGroup(ServiceGroup),
-    /// The history of keys and config entries. Release 0.3.0 does not know it.
+    /// The history of keys and config entries. Release 0.3.0 does not support this query.
     Revisions(Box<RevisionQuery>),
-    /// One node as [`Answer::NodeInfos`], for the sync of its agent. With `node:write`, rows that the token may not read
-    /// are redacted instead of left out. Release 0.4.0 does not know it.
+    /// One node as [`Answer::NodeInfos`], for the anti-entropy sync of its agent. With `node:write`, rows that the token may not
+    /// read are redacted instead of omitted. Release 0.4.0 does not support this query.
     NodeInventory {
         /// Its name; case does not matter.
         node: String,
     },
-    /// The instances that a prepared query finds with its own token, as [`Answer::ServiceHealth`]. A server turns it into
-    /// other queries, and the store has no answer to it. Release 0.4.0 does not know it.
+    /// The instances that a prepared query finds with its own token, as [`Answer::ServiceHealth`]. A server translates this into
+    /// other queries; the store does not answer it. Release 0.4.0 does not support this query.
     PreparedSearch(Box<PreparedSearch>),
-    /// A page of the keys with a prefix, or their changes. Release 0.6.0 does not know it.
+    /// A page of the keys with a prefix, or their changes. Release 0.6.0 does not support this query.
     KvPage(Box<KvPageQuery>),
 }
 
@@ -235,9 +235,9 @@ pub struct PreparedSearch {
     pub name: String,
     /// `ModifyIndex` of the query, so that no cache or lagging server answers for an earlier definition.
     pub modify_index: u64,
-    /// Whether it asks for mesh endpoints.
+    /// Whether to search for mesh endpoints.
     pub connect: bool,
-    /// A datacenter of its failover; `None` for its own.
+    /// The failover datacenter to search; `None` for the query's own datacenter.
     pub failover: Option<String>,
     /// If set, the answer is [`Answer::Keys`]: the nodes of the instances that have a known distance, nearest first.
     pub origin: Option<SearchOrigin>,
@@ -255,7 +255,8 @@ pub enum SearchOrigin {
 /// Services that the control plane for Envoy lists. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ServiceGroup {
-    /// Those that the mesh leads to: by sidecars, native instances, terminating gateways, or routers, splitters and resolvers.
+    /// Services that are reachable through the mesh: through sidecars, native instances, terminating gateways, or routers,
+    /// splitters and resolvers.
     Mesh,
     /// Mesh gateways.
     MeshGateways,
@@ -306,7 +307,7 @@ pub enum Mergeable {
 }
 
 impl Mergeable {
-    /// The same query without the merge.
+    /// The underlying query, without merging central configuration.
     pub(super) fn plain(&self) -> Query {
         match self.clone() {
             Mergeable::Instances { service, tags } => Query::ServiceNodes { service, tags },
@@ -380,7 +381,7 @@ impl Query {
         })
     }
 
-    /// The prefix, if this is a query for the keys with one.
+    /// The prefix, if this query lists keys by prefix.
     pub fn key_prefix(&self) -> Option<&str> {
         match self {
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => Some(prefix),
@@ -389,7 +390,7 @@ impl Query {
         }
     }
 
-    /// Whether the answer has nodes, services and checks alone.
+    /// Whether the answer contains only nodes, services and checks.
     pub fn is_of_catalog(&self) -> bool {
         matches!(
             self,
@@ -433,76 +434,76 @@ impl Query {
 /// The result of a [`Query`]. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// To [`Query::Noop`].
+    /// Answers [`Query::Noop`].
     Nothing,
-    /// To [`Query::KvGet`].
+    /// Answers [`Query::KvGet`].
     Kv(Option<KvEntry>),
-    /// To [`Query::KvList`], by key.
+    /// Answers [`Query::KvList`], sorted by key.
     KvList(Vec<KvEntry>),
-    /// To [`Query::KvKeys`], ascending.
+    /// Answers [`Query::KvKeys`], in ascending order.
     Keys(Vec<Arc<str>>),
-    /// To [`Query::Nodes`], by name.
+    /// Answers [`Query::Nodes`], sorted by name.
     Nodes(Vec<Arc<Node>>),
-    /// To [`Query::Node`].
+    /// Answers [`Query::Node`].
     Node(Option<Arc<Node>>),
-    /// To [`Query::Services`].
+    /// Answers [`Query::Services`].
     Services(BTreeMap<String, BTreeSet<String>>),
-    /// To [`Query::ServiceNodes`] and [`Query::Instances`], by node and service id.
+    /// Answers [`Query::ServiceNodes`] and [`Query::Instances`], sorted by node and service id.
     ServiceNodes(Vec<ServiceNode>),
-    /// To [`Query::NodeServices`].
+    /// Answers [`Query::NodeServices`].
     NodeServices(Option<ServicesOfNode>),
-    /// To the queries for checks, by node and check id.
+    /// Answers the queries for checks, sorted by node and check id.
     Checks(Vec<Arc<Check>>),
-    /// To [`Query::ServiceHealth`], [`Query::MeshHealth`] and [`Query::IngressHealth`], by node and service id.
+    /// Answers [`Query::ServiceHealth`], [`Query::MeshHealth`] and [`Query::IngressHealth`], sorted by node and service id.
     ServiceHealth(Vec<ServiceHealth>),
-    /// To [`Query::Session`].
+    /// Answers [`Query::Session`].
     Session(Option<Arc<Session>>),
-    /// To [`Query::Sessions`] and [`Query::NodeSessions`], by id.
+    /// Answers [`Query::Sessions`] and [`Query::NodeSessions`], sorted by id.
     Sessions(Vec<Arc<Session>>),
-    /// To [`Query::ClusterId`].
+    /// Answers [`Query::ClusterId`].
     ClusterId(Option<Uuid>),
-    /// To [`Query::Autopilot`].
+    /// Answers [`Query::Autopilot`].
     Autopilot(Option<Autopilot>),
-    /// To [`Query::Txn`].
+    /// Answers [`Query::Txn`].
     Txn(Result<Vec<TxnResult>, Vec<TxnError>>),
-    /// To [`Query::AddressOwners`].
+    /// Answers [`Query::AddressOwners`].
     AddressOwners {
-        /// By name.
+        /// Nodes with this address, sorted by name.
         nodes: Vec<Arc<Node>>,
-        /// Services with this address of their own, by node and id.
+        /// Services whose own address is this one, sorted by node and id.
         services: Vec<Arc<Service>>,
     },
-    /// To [`Query::PreparedQueries`], by id.
+    /// Answers [`Query::PreparedQueries`], sorted by id.
     PreparedQueries(Vec<Arc<PreparedQuery>>),
-    /// To [`Query::PreparedQuery`], with its variables unexpanded.
+    /// Answers [`Query::PreparedQuery`]. Template variables are not expanded.
     PreparedQuery(Option<Arc<PreparedQuery>>),
-    /// To [`Query::Coordinates`] and [`Query::NodeCoordinate`], by name.
+    /// Answers [`Query::Coordinates`] and [`Query::NodeCoordinate`], sorted by node name.
     Coordinates(Vec<Arc<NodeCoordinate>>),
-    /// To [`Query::Entries`] and [`Query::Entry`], by kind and name.
+    /// Answers [`Query::Entries`] and [`Query::Entry`], sorted by kind and name.
     Entries(Vec<Arc<ConfigEntry>>),
-    /// To [`Query::Chain`]: Consul's JSON, or why the entries are inconsistent.
+    /// Answers [`Query::Chain`] with Consul's JSON, or with the reason why the config entries are inconsistent.
     Chain(Result<String, String>),
-    /// To [`Query::GatewayServices`], by service and port.
+    /// Answers [`Query::GatewayServices`], sorted by service and port.
     GatewayServices(Vec<GatewayService>),
-    /// To [`Query::ExportedServices`]: service names with their peers.
+    /// Answers [`Query::ExportedServices`]: service names with their peers.
     ExportedServices(Vec<(String, Vec<String>)>),
-    /// To [`Query::VirtualIp`].
+    /// Answers [`Query::VirtualIp`].
     VirtualIp(Option<Arc<VirtualIp>>),
-    /// To [`Query::CaRoots`].
+    /// Answers [`Query::CaRoots`].
     CaRoots(CaRoots),
-    /// To [`Query::CaConfig`].
+    /// Answers [`Query::CaConfig`].
     CaConfig(Option<CaConfig>),
-    /// To [`Query::Acl`].
+    /// Answers [`Query::Acl`].
     Acl(AclAnswer),
-    /// To [`Query::NodeInfos`], by name.
+    /// Answers [`Query::NodeInfos`], sorted by name.
     NodeInfos(Vec<NodeInfo>),
-    /// To [`Query::Graph`].
+    /// Answers [`Query::Graph`].
     Graph(GraphAnswer),
-    /// To [`Query::History`], oldest first.
+    /// Answers [`Query::History`], oldest first.
     History(Vec<Arc<HistoryEntry>>),
-    /// To [`Query::Revisions`].
+    /// Answers [`Query::Revisions`].
     Revisions(Box<RevisionAnswer>),
-    /// To [`Query::KvPage`].
+    /// Answers [`Query::KvPage`].
     KvPage(Box<KvPage>),
 }
 

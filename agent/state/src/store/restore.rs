@@ -1,9 +1,9 @@
-//! Restores a snapshot through the Raft log, so that every server does it.
+//! Restores a snapshot through the Raft log, so that every server applies it.
 //!
 //! A snapshot may be larger than a log entry, so it is sent in parts. A final commit command decodes them and replaces the
 //! tables; an invalid snapshot changes nothing. All rows get the index of the commit, so that no index decreases and every
-//! blocking query sees a change. Clients of another cluster may know higher indexes than this log has: a command before the
-//! commit raises the indexes above these.
+//! blocking query sees a change. Clients of another cluster may have seen indexes that are higher than this log's, so a command
+//! before the commit raises the state's index above them.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use super::{Autopilot, Change, Store, Tables, snapshot};
 /// Size of a part in bytes.
 pub const RESTORE_PART_BYTES: usize = 1 << 20;
 
-/// Highest index that a restore raises the state to. Above twice that, JavaScript's numbers are no longer exact.
+/// Maximum index that a restore raises the state to. JavaScript numbers are exact only up to twice this value.
 pub const INDEX_MAX: u64 = 1 << 52;
 
 /// Milliseconds after which an unfinished restore is dropped.
@@ -49,10 +49,10 @@ pub enum RestoreCommand {
         /// CRC32C of all parts.
         crc32c: u32,
     },
-    /// Gives all later changes an index above this one, whatever their log index. It always leaves an offset in the
-    /// state, which shows that the log has a command that release 0.3.0 cannot read.
+    /// Gives all later changes an index greater than `above`, regardless of their log index. The state always keeps a non-zero
+    /// offset afterwards, which records that the log has a command that release 0.3.0 cannot read.
     RaiseIndexes {
-        /// Counts as [`INDEX_MAX`] if it is higher.
+        /// The index to exceed, capped at [`INDEX_MAX`].
         above: u64,
     },
 }
@@ -93,8 +93,8 @@ impl Staging {
 }
 
 impl Store {
-    /// Removes all tombstones of a snapshot if one is larger than a part, and returns whether it did. A restore keeps no
-    /// tombstone, and would refuse a huge one.
+    /// Removes all tombstones if any of them is larger than a restore part, and returns whether it did. A restore discards
+    /// tombstones anyway, and would refuse a huge one.
     pub fn reap_if_tombstone_is_large(&mut self) -> bool {
         let kv = &mut self.tables.kv;
         let is_large = kv
@@ -159,7 +159,7 @@ impl Tables {
         Outcome::Done
     }
 
-    /// Replaces all tables except the cluster id and what belongs to this cluster's Raft log.
+    /// Replaces all tables, except the cluster id and the state that belongs to this cluster's Raft log.
     fn replace_tables(&mut self, change: &mut Change<'_>, saved: Tables) {
         let index = change.index;
         let Tables {
@@ -174,10 +174,10 @@ impl Tables {
             virtual_ips,
             ca,
             acl,
-            // It tells of this cluster's servers, which stay.
+            // The history describes this cluster's servers, which a restore does not change.
             history: _,
             revisions: _,
-            // What its servers support does not change either.
+            // The features that this cluster's servers support do not change either.
             session_checks: _,
             retains_virtual_ips: _,
             primary: _,
@@ -186,7 +186,8 @@ impl Tables {
             index_offset: _,
         } = saved;
         change.restored_from = source.map(|(id, _)| id);
-        // Each entry is freed when its copy is made.
+
+        // Drop the table first, so that each entry is freed as soon as it has been copied.
         let entries: Vec<_> = kv.entries.iter().collect();
         drop(kv);
         let entries = entries.into_iter().map(|entry| {
@@ -197,8 +198,9 @@ impl Tables {
                 ..meta
             })
         });
-        // Without lock delays: the sessions behind them ended before the snapshot.
+        // Lock delays are not restored: their sessions ended before the snapshot was taken.
         self.kv = KvTable::restore(entries, index, index);
+
         self.catalog = catalog.moved_to(index);
         let rows = sessions.rows.values().map(|session| {
             Arc::new(Session {
@@ -208,6 +210,7 @@ impl Tables {
             })
         });
         self.sessions = Sessions::restore(rows.collect(), index, index);
+
         if let Some(autopilot) = autopilot {
             self.autopilot = Some(Autopilot {
                 create_index: autopilot.create_index.min(index),
@@ -222,12 +225,13 @@ impl Tables {
             index,
             ..coordinates
         };
+
         // A snapshot without a CA keeps the current one, because its certificates are in use.
         if ca.config.is_some() {
             self.ca = ca.moved_to(index);
         }
-        // A snapshot from before the ACL bootstrap keeps the current ACLs. Without them, access would be open to everybody
-        // or closed to everybody.
+        // A snapshot from before the ACL bootstrap keeps the current ACLs. Without them, all requests would be allowed or all
+        // would be denied.
         if !acl.is_empty() {
             self.acl = acl.moved_to(index);
         }

@@ -19,12 +19,12 @@ mod undo;
 pub use read::{Difference, Edit, RevisionAnswer, RevisionQuery};
 pub use undo::{Undo, UndoPlan, UndoProposal, UndoTarget};
 
-/// Revisions of one name that stay when the list is full, so that a busy key does not push out the others.
+/// Number of revisions per name that are kept when the list is full, so that a frequently written key does not evict the others.
 ///
-/// All servers must drop the same revisions, so this number and the next belong to the meaning of the commands.
+/// All servers must drop the same revisions, so this number and the next are part of the commands' semantics.
 const PER_NAME_MAX: usize = 20;
 
-/// Memory of a revision beside its name and value, in bytes.
+/// Memory overhead of a revision in bytes, in addition to its name and value.
 const REVISION_BYTES: u64 = 160;
 
 /// How much history is kept.
@@ -47,7 +47,7 @@ pub enum RevisionCommand {
     Expire(u64),
     /// Deletes revisions.
     Purge(Scope),
-    /// Gives keys their earlier values.
+    /// Reverts keys to their earlier values.
     Undo(Undo),
 }
 
@@ -80,7 +80,7 @@ pub enum RowVersion {
     Entry(Arc<ConfigEntry>),
 }
 
-/// What a change has replaced. Append only.
+/// The row that a change has replaced. Append only.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Replaced {
     Key(KvEntry),
@@ -100,7 +100,7 @@ pub(super) struct Revision {
     replaced: Replaced,
 }
 
-/// All but the revisions themselves. One row in a snapshot.
+/// The state of the history other than the revisions themselves. Stored as one row in a snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct RevisionState {
     /// `None` while the history is off.
@@ -186,7 +186,7 @@ impl Store {
         self.tables.revisions.state.settings.as_ref()
     }
 
-    /// All versions of the one row that a scope names: those in the history, and the current one.
+    /// All versions of the single row that `scope` names: those in the history, and the current one.
     pub fn versions(&self, scope: &Scope) -> Vec<RowVersion> {
         let old = self
             .tables
@@ -258,14 +258,14 @@ impl Revisions {
         self.state.floor.0 > 0
     }
 
-    /// Number of revisions that the next write may have to look at.
+    /// Number of revisions that the next write may have to scan.
     pub(super) fn rows_of_next_write(&self) -> usize {
         let settings = self.state.settings.as_ref();
         let is_full = settings.is_some_and(|one| self.bytes + (64 << 10) > one.max_bytes);
         if is_full { self.list.len() } else { 0 }
     }
 
-    /// Adds what a command has replaced.
+    /// Records the rows that a command has replaced.
     pub(super) fn record(&mut self, change: &mut Change<'_>) {
         let (Some(settings), Some(all)) = (&self.state.settings, change.replaced.take()) else {
             return;
@@ -288,7 +288,7 @@ impl Revisions {
         }
     }
 
-    /// Drops all revisions, because the rows are no longer those that they tell of.
+    /// Drops all revisions, because they no longer describe the current rows.
     pub(super) fn clear(&mut self, change: &Change<'_>) {
         self.set_list(Vec::new());
         Arc::make_mut(&mut self.state).floor = (change.index, change.unix_ms);
@@ -313,10 +313,11 @@ impl Revisions {
         }
     }
 
-    /// Drops the older revisions of busy names, and then the oldest of all.
+    /// Shrinks the history to `bytes`: drops the older revisions of frequently written names first, then the oldest revisions
+    /// overall.
     fn shrink_to(&mut self, bytes: u64) {
         let mut kept: Vec<Arc<Revision>> = Vec::new();
-        // For each name, the number of revisions and the place of the oldest one that is kept.
+        // For each name, the number of revisions and the position of the oldest one that is kept.
         let mut names: HashMap<_, (usize, usize)> = HashMap::new();
         for revision in self.list.iter().rev() {
             let (count, oldest) = names.entry(revision.name()).or_default();

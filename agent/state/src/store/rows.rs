@@ -1,4 +1,4 @@
-//! Looks up single rows by their key. The owners of these rows decide whether a write is authorized.
+//! Looks up single rows by their key, for authorizing writes: the required permission depends on the existing row.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl Store {
         self.tables.catalog.node_row(node)?.checks.get(id).cloned()
     }
 
-    /// The prepared query with this ID, not one with such a name.
+    /// The prepared query with this ID. Names are not matched.
     pub fn prepared_query(&self, id: Uuid) -> Option<Arc<PreparedQuery>> {
         self.tables.prepared.rows.get(&id).cloned()
     }

@@ -16,7 +16,7 @@ pub struct Session {
     /// Random id, set by the proposer.
     #[serde(rename = "ID")]
     pub id: Uuid,
-    /// Name for users.
+    /// Human-readable name.
     pub name: String,
     /// The node that it depends on.
     pub node: String,
@@ -92,7 +92,7 @@ pub(super) struct Sessions {
     pub(super) rows: OrdMap<Uuid, Arc<Session>>,
     /// Session ids by node name in lower case.
     by_node: OrdMap<Arc<str>, OrdSet<Uuid>>,
-    /// The last index that changed anything here.
+    /// The index of the last change to this table.
     pub(super) index: u64,
     /// The last index that ended a session.
     pub(super) ended: u64,
@@ -103,7 +103,8 @@ pub(super) struct Sessions {
 pub struct SessionTable(pub(super) OrdMap<Uuid, Arc<Session>>);
 
 impl SessionTable {
-    /// The sessions that differ from an earlier version; `None` for one that has ended. Skips what both share.
+    /// The sessions that differ from an earlier version of the table; `None` for a session that has ended. Skips the structure
+    /// that both versions share.
     pub fn changes_since<'a>(
         &'a self,
         earlier: &'a Self,
@@ -116,7 +117,8 @@ impl SessionTable {
 }
 
 impl Store {
-    /// Whether this version of a key may have been meant to end with its session. Written back, it would never end.
+    /// Whether this version of a key may have been meant to be deleted with its session. If it were written back, it would never
+    /// be deleted.
     pub fn is_ephemeral(&self, entry: &KvEntry) -> bool {
         self.tables.sessions.is_ephemeral(entry)
     }
@@ -175,7 +177,7 @@ impl Sessions {
         Some(session)
     }
 
-    /// Sessions bound to a node, given in lower case.
+    /// The sessions bound to a node. `node` must be in lower case.
     pub(super) fn on_node(&self, node: &str) -> impl Iterator<Item = &Arc<Session>> {
         let ids = self.by_node.get(node).into_iter().flat_map(OrdSet::iter);
         ids.filter_map(|id| self.rows.get(id))

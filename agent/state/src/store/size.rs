@@ -8,22 +8,22 @@ use serde::{Deserialize, Serialize};
 use super::snapshot::{self, RowSink};
 use super::{KvEntry, Store};
 
-/// Memory beside the encoded form, in bytes. Measured: docs/operate/sizing.md.
+/// Memory overhead in bytes, in addition to the encoded form. For the measurements, see docs/operate/sizing.md.
 pub(super) const KEY_BYTES: u64 = 112;
 pub(super) const INSTANCE_BYTES: u64 = 1500;
 pub(super) const ROW_BYTES: u64 = 300;
 
-/// Memory of a tombstone in bytes. Less than that of any key, so that each delete makes room.
+/// Memory of a tombstone in bytes. Less than that of any key, so that every delete reduces the state's size.
 const TOMBSTONE_BYTES: u64 = 96;
 
-/// Most prefixes and services in a list of the largest.
+/// Maximum number of entries in the lists of the largest prefixes and services.
 const LARGEST_MAX: usize = 5;
 
-/// Most groups of keys that are told apart in one folder, and most levels of folders that are entered.
+/// Maximum number of key groups that are tracked in one folder, and maximum folder depth that is searched.
 const GROUPS_MAX: usize = 10_000;
 const DEPTH_MAX: usize = 4;
 
-/// Most characters that are added to the name of a group, to exclude other keys.
+/// Maximum number of characters that are appended to a group's prefix to exclude other keys.
 const NARROWING_CHARS_MAX: usize = 8;
 
 /// A part of the state.
@@ -34,9 +34,9 @@ pub struct StatePart {
     pub name: String,
     /// Number of keys or instances.
     pub count: u64,
-    /// Their memory.
+    /// The memory that the keys or instances use.
     pub bytes: u64,
-    /// The memory of those that were created lately.
+    /// The memory that the recently created keys or instances use.
     pub added_bytes: u64,
 }
 
@@ -45,7 +45,7 @@ pub(super) fn bytes_of_key(entry: &KvEntry) -> u64 {
 }
 
 impl Store {
-    /// Bytes of the tables that count them at each change, so this takes no time.
+    /// Sizes in bytes of the tables that track their size on each change. Runs in constant time.
     pub fn counted_bytes(&self) -> [(&'static str, u64); 3] {
         let kv = &self.tables.kv;
         [
@@ -63,12 +63,12 @@ impl Store {
         sizes.0
     }
 
-    /// The prefixes with the most bytes. Each counts exactly the keys that its recursive delete removes, and none is empty.
-    /// Keys that were created after the index `since` count as added.
+    /// The prefixes that use the most memory. Each covers exactly the keys that a recursive delete of it would remove, and no
+    /// prefix is empty. Keys that were created after the index `since` count as added.
     pub fn largest_prefixes(&self, since: u64) -> Vec<StatePart> {
         let mut largest = self.groups_below("", since);
         for part in &mut largest {
-            // An application's folder says less than the one folder in it that has grown.
+            // Prefer a subfolder that holds most of the bytes: it is more informative than the application's folder.
             for _ in 0..DEPTH_MAX {
                 if !part.name.ends_with('/') {
                     break;
@@ -83,7 +83,7 @@ impl Store {
         keep_largest(largest)
     }
 
-    /// The services with the most bytes, as [`Store::largest_prefixes`].
+    /// The services that use the most memory. See [`Store::largest_prefixes`] for `since`.
     pub fn largest_services(&self, since: u64) -> Vec<StatePart> {
         let mut services: BTreeMap<&str, StatePart> = BTreeMap::new();
         for node in self.tables.catalog.nodes.values() {
@@ -97,12 +97,12 @@ impl Store {
         keep_largest(services.into_iter().map(|(name, part)| part.named(name)))
     }
 
-    /// The largest groups of keys in a folder, each by a prefix that no other key has.
+    /// The largest groups of keys in a folder, each named by a prefix that no key outside the group has.
     fn groups_below(&self, folder: &str, since: u64) -> Vec<StatePart> {
         let mut groups: BTreeMap<String, StatePart> = BTreeMap::new();
         for entry in self.tables.kv.entries.with_prefix(folder) {
             let name = group_of(entry.key(), folder);
-            // The command line drops a leading slash, and would delete other keys.
+            // Skip names with a leading slash: the CLI strips it, and would delete other keys.
             if !groups.contains_key(name) && groups.len() < GROUPS_MAX && !name.starts_with('/') {
                 groups.insert(name.to_owned(), StatePart::default().named(name));
             }
@@ -114,7 +114,8 @@ impl Store {
         keep_largest(largest.filter_map(|group| self.narrow(group, folder, since)))
     }
 
-    /// The largest part of a group that has a prefix of its own: `job1` for `job10` to `job19` beside `jobs/`.
+    /// Narrows a group to its largest part that has an exclusive prefix, such as `job1` for `job10` to `job19` if `jobs/` also
+    /// exists.
     fn narrow(&self, mut part: StatePart, folder: &str, since: u64) -> Option<StatePart> {
         let group = part.name.clone();
         let entries = &self.tables.kv.entries;
@@ -147,7 +148,8 @@ impl Store {
     }
 }
 
-/// The start of a key that names its group in a folder: a subfolder, or the name up to a number or with a separator.
+/// The prefix of a key that names its group in a folder: the subfolder, or else the name up to its first digit or up to and
+/// including its first separator.
 fn group_of<'a>(key: &'a str, folder: &str) -> &'a str {
     let name = &key[folder.len()..];
     let stem = || {
@@ -194,7 +196,7 @@ impl RowSink for Sizes {
         rows: impl IntoIterator<Item = T>,
     ) -> Result<(), Infallible> {
         let table = snapshot::table_name(tag);
-        // The first two are counted, and the quota leaves room for the last.
+        // `kv` and `revisions` are in `counted_bytes`, and the quota leaves room for `restore`.
         if !["kv", "revisions", "history", "indexes", "restore"].contains(&table) {
             let sizes = rows.into_iter().map(|row| ROW_BYTES + encoded_len(&row));
             *self.0.entry(table).or_default() += sizes.sum::<u64>();

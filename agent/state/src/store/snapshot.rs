@@ -86,12 +86,12 @@ struct TableState {
 /// Size in bytes at which a piece ends.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// Largest piece in bytes, well below the limits of a snapshot file's section and of an RPC frame. A row can be larger: a
-/// tombstone has all keys that one command deleted, and a node all its services and checks.
+/// Maximum size of a piece in bytes, well below the limits of a snapshot file's section and of an RPC frame. A row can be larger:
+/// a tombstone has all keys that one command deleted, and a node has all its services and checks.
 const PIECE_BYTES_MAX: usize = 16 << 20;
 
-/// Most bytes of an incomplete row that a restore buffers. All servers must refuse the same restores, so this number
-/// belongs to the meaning of the command.
+/// Maximum number of bytes of an incomplete row that a restore buffers. All servers must refuse the same restores, so this limit
+/// is part of the command's semantics.
 const RESTORED_ROW_BYTES_MAX: usize = 64 << 20;
 
 /// Serialises all tables in pieces, so that the whole snapshot is never in memory. Stops at the first error of `emit`.
@@ -119,7 +119,7 @@ pub(super) trait RowSink {
     ) -> Result<(), Self::Error>;
 }
 
-/// The name by which people know the rows with a tag.
+/// The human-readable table name for a section tag.
 pub(super) fn table_name(tag: u8) -> &'static str {
     match tag {
         KV | TOMBSTONES | LOCK_DELAYS => "kv",
@@ -140,7 +140,7 @@ pub(super) fn table_name(tag: u8) -> &'static str {
     }
 }
 
-/// Consul's name for the rows with a tag, if `json_rows` prints them as they are.
+/// Consul's type name for a section tag, if `json_rows` prints the section's rows unchanged.
 pub(super) fn type_name(tag: u8) -> Option<&'static str> {
     Some(match tag {
         KV => "KVS",
@@ -163,7 +163,7 @@ pub(super) fn type_name(tag: u8) -> Option<&'static str> {
     })
 }
 
-/// Passes all rows to `pieces`, in an order that depends on their contents alone.
+/// Passes all rows to `pieces`, in an order that depends only on their contents.
 pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<(), S::Error> {
     let Tables {
         kv,
@@ -195,6 +195,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
         sessions_ended: sessions.ended,
         catalog: catalog.index,
     };
+
     pieces.rows(INDEXES, [state])?;
     pieces.rows(KV, kv.entries.iter())?;
     pieces.rows(TOMBSTONES, kv.tombstones.iter())?;
@@ -208,6 +209,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     pieces.rows(AUTOPILOT, autopilot)?;
     let parts = staging.iter().flat_map(Staging::dump);
     pieces.rows(STAGING, parts)?;
+
     pieces.rows(PREPARED, prepared.rows.values())?;
     let index = Some(prepared.index).filter(|index| *index > 0);
     pieces.rows(PREPARED_INDEX, index)?;
@@ -219,6 +221,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     pieces.rows(ENTRIES_INDEX, index)?;
     let index = Some(entries.gateways).filter(|index| *index > 0);
     pieces.rows(GATEWAYS_INDEX, index)?;
+
     pieces.rows(VIRTUAL_IPS, virtual_ips.rows.values())?;
     let counters = Some(virtual_ips.counters).filter(|counters| counters.begun);
     pieces.rows(VIRTUAL_COUNTERS, counters)?;
@@ -228,6 +231,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     pieces.rows(CA_ROOTS, ca.roots.iter())?;
     let index = Some(ca.roots_index).filter(|index| *index > 0);
     pieces.rows(CA_ROOTS_INDEX, index)?;
+
     let parts = acl.parts();
     pieces.rows(ACL_TOKENS, parts.tokens)?;
     pieces.rows(ACL_TOKEN_NAMES, parts.token_names)?;
@@ -236,6 +240,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     pieces.rows(ACL_METHODS, parts.methods)?;
     pieces.rows(ACL_RULES, parts.rules)?;
     pieces.rows(ACL_STATE, (!acl.is_empty()).then_some(parts.state))?;
+
     let offset = Some(*index_offset).filter(|offset| *offset > 0);
     pieces.rows(INDEX_OFFSET, offset)?;
     let state = revisions.is_used().then_some(&*revisions.state);
@@ -348,12 +353,12 @@ impl<E, F: FnMut(Vec<u8>) -> Result<(), E>> SnapshotWriter<F> {
     }
 }
 
-/// Deserialises what [`encode`] wrote, from pieces of any length.
+/// Deserialises the output of [`encode`], from pieces of any length.
 #[derive(Default)]
 pub(super) struct Decoder {
     /// Bytes that are not decoded yet. They begin with a row that was incomplete.
     rest: Vec<u8>,
-    /// The limit of `rest`, if any.
+    /// The maximum length of `rest`, if any.
     rest_bytes_max: Option<usize>,
     version: bool,
     /// Tag and remaining bytes of the current section.
@@ -419,7 +424,7 @@ impl Decoder {
             return Ok(());
         }
         let mut given = std::mem::take(&mut self.rest);
-        // Mostly nothing is left of the bytes before.
+        // Usually no bytes are left over from the previous call, which avoids a copy.
         let mut rest = if given.is_empty() {
             bytes
         } else {
@@ -474,12 +479,12 @@ impl Decoder {
         }
     }
 
-    /// Takes the entries out that were decoded since the last call.
+    /// Removes and returns the KV entries that were decoded since the last call.
     pub(super) fn take_entries(&mut self) -> Vec<KvEntry> {
         std::mem::take(&mut self.rows.entries)
     }
 
-    /// Returns the tables after the last bytes. `kv` has the entries that were taken out.
+    /// Returns the tables after all bytes have been pushed. `kv` holds the entries that `take_entries` has returned.
     pub(super) fn finish(self, kv: KvTable) -> Result<Tables, DecodeError> {
         if !self.version {
             return Err(if self.rest.is_empty() {
@@ -703,33 +708,37 @@ mod tests {
     fn damaged_snapshots_are_errors() {
         let bytes = encoded(&with_keys(20, 10));
         for len in 0..bytes.len() {
-            // A cut between two sections is the checksum's to find; every other one is seen here.
+            // Only the checksum detects truncation between two sections. The decoder detects truncation anywhere else.
             let at_boundary = decode(&bytes[..len], 64).is_ok();
             let sections_seen = bytes[..len].len() >= 4 + 9;
             assert!(!at_boundary || sections_seen, "cut at {len}");
         }
+
         let mut newer = bytes.clone();
         newer[0] = 2;
         assert!(matches!(
             decode(&newer, 64),
             Err(DecodeError::Version { found: 2, .. })
         ));
+
         let mut unknown = bytes.clone();
         unknown.extend([99, 1, 0, 0, 0, 0, 0, 0, 0, 5]);
         assert!(matches!(
             decode(&unknown, 64),
             Err(DecodeError::Section { tag: 99 })
         ));
+
         let mut twice = bytes.clone();
         twice.extend_from_slice(&bytes[4..]);
         assert!(matches!(
             decode(&twice, 64),
             Err(DecodeError::Inconsistent { .. })
         ));
+
         let mut endless = bytes[..4].to_vec();
         endless.push(KV);
         endless.extend(u64::MAX.to_le_bytes());
-        // A key that would be longer than all memory.
+        // A key length that exceeds any possible memory size.
         endless.extend([0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f]);
         assert!(decode(&endless, 4).is_err());
     }

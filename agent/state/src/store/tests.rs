@@ -1,4 +1,4 @@
-//! Facts about the tables, told through commands and queries alone.
+//! Tests of the tables, using only commands and queries.
 
 use std::collections::BTreeMap;
 
@@ -34,14 +34,14 @@ impl Fixture {
         }
     }
 
-    /// Applies at the next index.
+    /// Applies a command at the next index.
     fn apply(&mut self, command: Command) -> Outcome {
         let index = self.store.last_index() + 1;
         let stamped = Stamped {
             unix_ms: index * 1000,
             command,
         };
-        // Every command goes through its wire form.
+        // Round-trip every command through its wire format.
         let stamped = Stamped::decode(&stamped.encode()).unwrap();
         let outcome = self.store.apply(index, &stamped);
         assert!(
@@ -69,7 +69,7 @@ impl Fixture {
         }
     }
 
-    /// A node whose serfHealth passes.
+    /// Registers a node whose serfHealth check passes.
     fn node(&mut self, name: &str) {
         let outcome = self.register(name, vec![], vec![serf(CheckStatus::Passing)]);
         assert_eq!(outcome, Outcome::Done);
@@ -293,7 +293,7 @@ fn large_value_shares_the_memory_of_its_command() {
 
 #[test]
 fn the_wire_form_of_commands_does_not_change() {
-    // A log that an older version wrote must be read the same: these bytes are fixed for ever.
+    // Logs written by older versions must stay readable, so these bytes must never change.
     let encoded = |command| {
         Stamped {
             unix_ms: 1,
@@ -341,6 +341,6 @@ fn the_wire_form_of_commands_does_not_change() {
     });
     let authority = encoded(authority);
     assert_eq!(authority[..5], [1, 1, 18, 0, 16]);
-    // An empty cluster id, three empty texts and two indexes; no roots.
+    // An empty cluster id, three empty strings and two indexes; no roots.
     assert_eq!(authority[5..], [&[0; 21][..], &[0, 3]].concat());
 }

@@ -1,4 +1,4 @@
-//! Computes the upstreams and downstreams of a service from the catalog and the config entries. Pure.
+//! Computes the upstreams and downstreams of a service from the catalog and the config entries, without side effects.
 //!
 //! A connection between two services follows from an upstream of a sidecar proxy, an ingress gateway's entry, a discovery
 //! chain from one service to another, or, for transparent proxies, from intentions. Source: the topology view of Consul's
@@ -21,12 +21,12 @@ use crate::name::is_same_name;
 /// Service kind of sidecar proxies.
 pub const CONNECT_PROXY: &str = "connect-proxy";
 
-/// The source of a connection. Append only: servers forward it.
+/// The reason why two services are connected. Append only: servers forward it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
     /// An upstream of a proxy, or an ingress gateway's entry.
     Registration,
-    /// As `Registration`, to a name that has only a router, splitter or resolver.
+    /// Like `Registration`, but the upstream has only a router, splitter or resolver, and no instances.
     Routing,
     /// An intention for exactly these two services.
     SpecificIntention,
@@ -102,7 +102,7 @@ pub struct TopologyRequest {
 /// A mesh endpoint: a sidecar proxy or a native instance.
 #[derive(Debug, Clone)]
 struct MeshEndpoint {
-    /// The service behind it.
+    /// The service that the endpoint belongs to.
     service: String,
     /// Whether it is a transparent proxy.
     transparent: bool,
@@ -167,7 +167,7 @@ pub struct MeshCatalog {
 }
 
 impl MeshCatalog {
-    /// Takes the services that are neither proxies nor gateways, and the names of services with a virtual IP.
+    /// Creates a catalog from the services that are neither proxies nor gateways, and the names of services with a virtual IP.
     pub fn new(known: Vec<RegisteredService>, addressed: Vec<String>) -> Self {
         Self {
             known,
@@ -293,6 +293,7 @@ fn upstreams(
         let deciding = from.iter().find(|one| one.is_to(name));
         decision(deciding.copied(), request.default_allow)
     };
+
     let mut connections = Connections::default();
     for end in catalog.ends_of(service) {
         for name in &end.upstreams {
@@ -314,6 +315,7 @@ fn upstreams(
             connections.by_intention(service, name, &decide(name));
         }
     }
+
     let mut links = connections.links(catalog, decide);
     for link in &mut links {
         let is_routed = || {
@@ -347,6 +349,7 @@ fn downstreams(
     };
     let doors = leading_to(service, found);
     let leads = |name: &String| doors.contains(&name.to_lowercase());
+
     let mut connections = Connections::default();
     for end in &catalog.ends {
         if end.upstreams.iter().any(leads) {
@@ -369,6 +372,7 @@ fn downstreams(
             connections.by_intention(service, name, &decide(name));
         }
     }
+
     let mut links = connections.links(catalog, decide);
     links.retain(|link| catalog.has(&link.name) || catalog.ends_of(&link.name).next().is_some());
     links
@@ -408,6 +412,7 @@ fn leading_to(service: &str, found: &dyn EntryLookup) -> BTreeSet<String> {
         doors.insert(name);
         next.retain(|name| !doors.contains(name));
     }
+
     doors.retain(|name| {
         let request = ChainRequest {
             service: name.clone(),

@@ -166,7 +166,7 @@ impl Results {
 impl Tables {
     /// Runs the operations in order, each seeing the effects of the earlier ones. Undoes all if one fails.
     pub(super) fn transact(&mut self, change: &mut Change<'_>, ops: &[TxnOp]) -> Outcome {
-        // Cloning is cheap. Queries woken in vain check their index and wait on.
+        // Cloning is cheap. After a rollback, queries that were woken needlessly check their index and keep waiting.
         let before = self.clone();
         let (results, errors) = run(ops, |op, results| self.operate(change, op, results));
         if errors.is_empty() {
@@ -376,7 +376,7 @@ impl Tables {
         self.get_check(check, results)
     }
 
-    /// Writes what belongs to a node, which must be there and stays as it is.
+    /// Registers services and checks on an existing node, without changing the node's row.
     fn register_on(
         &mut self,
         change: &mut Change<'_>,
@@ -436,7 +436,7 @@ impl Tables {
     }
 }
 
-/// Every operation in order; after a failed one the others are tried too, so that all errors are told at once.
+/// Runs every operation in order. Continues after a failure, so that all errors are reported at once.
 fn run(
     ops: &[TxnOp],
     mut operate: impl FnMut(&TxnOp, &mut Results) -> Result<(), String>,
@@ -451,7 +451,7 @@ fn run(
     (results.results, errors)
 }
 
-/// Whether the condition of a verb holds, for a row that was last changed at `found`.
+/// Checks the condition of a verb. `found` is the row's modify index, or `None` if the row does not exist.
 fn allowed(verb: CatalogVerb, found: Option<u64>, row: impl Fn() -> String) -> Result<(), String> {
     match verb {
         CatalogVerb::Get if found.is_none() => Err(missing(&row())),
@@ -473,7 +473,7 @@ fn missing(row: &str) -> String {
     format!("{row} doesn't exist")
 }
 
-/// Why a write of a key was not made.
+/// The error message for a KV write whose condition did not hold.
 fn unmet(command: &KvCommand, delayed: bool) -> String {
     let key = &command.key;
     match &command.op {

@@ -1,5 +1,4 @@
-//! Virtual IPs of services, from 240.0.0.0/4. Transparent proxies recognise the destination service of a connection by
-//! them.
+//! Virtual IPs of services, from 240.0.0.0/4. Transparent proxies use them to identify the destination service of a connection.
 //!
 //! A service has a virtual IP while it is part of the mesh: it has a sidecar proxy or a native instance, a router, splitter
 //! or resolver, or a terminating gateway names it. The leader enables them with [`VirtualIpCommand::Begin`], so that
@@ -18,7 +17,7 @@ use crate::entries::ConfigEntry;
 use crate::entries::{self, gateways};
 use crate::topology;
 
-/// Key of the virtual IP in a service's tagged addresses. Consul's.
+/// Key of the virtual IP in a service's tagged addresses. Same key as in Consul.
 pub const CONSUL_VIRTUAL: &str = "consul-virtual";
 /// 240.0.0.0, the base of all offsets.
 const BASE: u32 = 240 << 24;
@@ -69,13 +68,13 @@ pub enum VirtualIpCommand {
     Begin,
     /// Replaces the manually assigned addresses of a service, and takes them from other services.
     Assign {
-        /// Its name, in any case.
+        /// The service's name; case does not matter.
         service: String,
         /// IP addresses in their usual form.
         addresses: Vec<String>,
     },
-    /// From now on, a service that leaves the mesh keeps its virtual IP while it has an instance, `service-defaults` or
-    /// intentions. Release 0.4.0 does not know it.
+    /// From this index on, a service that leaves the mesh keeps its virtual IP while it has an instance, `service-defaults` or
+    /// intentions. Release 0.4.0 does not support this command.
     Retain,
 }
 
@@ -95,7 +94,7 @@ pub(super) struct Counters {
     pub(super) begun: bool,
     /// The highest offset ever assigned.
     last: u32,
-    /// The last index that changed anything here.
+    /// The index of the last change to this table.
     pub(super) index: u64,
 }
 
@@ -111,7 +110,7 @@ impl VirtualIps {
         }
     }
 
-    /// Addresses that another system has assigned. New ones follow the highest of them.
+    /// Imports addresses that another system has assigned. New addresses are assigned after the highest imported one.
     pub(super) fn import(rows: Vec<VirtualIp>) -> Self {
         let counters = Counters {
             last: rows.iter().map(|row| row.offset).max().unwrap_or(0),
@@ -125,7 +124,7 @@ impl VirtualIps {
         Indexes::same(self.counters.index)
     }
 
-    /// The same rows, all written at one index.
+    /// A copy in which every row was last modified at `index`.
     pub(super) fn moved_to(self, index: u64) -> Self {
         if !self.counters.begun {
             return self;
@@ -192,6 +191,7 @@ impl VirtualIps {
                 taken_from: Vec::new(),
             };
         };
+
         let mut taken_from = Vec::new();
         let others: Vec<_> = self.rows.values().cloned().collect();
         for other in others {
@@ -205,6 +205,7 @@ impl VirtualIps {
             self.rows
                 .insert(Arc::from(other.service.as_str()), Arc::new(left));
         }
+
         if !taken_from.is_empty() || own.manual != addresses {
             let row = VirtualIp {
                 manual: addresses.to_vec(),
@@ -222,7 +223,7 @@ impl VirtualIps {
 
     fn changed(&mut self, change: &mut Change<'_>) {
         self.counters.index = change.index;
-        // Chains show them.
+        // Discovery chains include virtual IPs.
         change.changed_topics.entries();
     }
 }
@@ -290,7 +291,7 @@ impl Tables {
 
     /// Whether a config entry or a registration turns transparent proxies on.
     pub(super) fn has_transparent_mode(&self) -> bool {
-        // Most rows need not be parsed.
+        // The substring test avoids parsing most rows.
         let is_on = |json: &str| {
             json.contains("\"transparent\"")
                 && topology::is_transparent(&serde_json::from_str(json).unwrap_or_default())

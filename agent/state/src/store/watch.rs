@@ -1,4 +1,4 @@
-//! Which blocking queries a write wakes.
+//! Determines which blocking queries a write wakes.
 //!
 //! Each blocking query waits for one topic: a key, a prefix, a row or a table. A write wakes only the queries whose topic
 //! it changes.
@@ -14,11 +14,11 @@ use super::kv::Row;
 use super::mesh_topology::GraphQuery;
 use super::query::Query;
 
-/// Most topics recorded between two publications; with more, every query is woken. Only a log replay reaches this, and it
-/// has no waiters.
+/// Maximum number of topics recorded between two publications; beyond it, every query is woken. Only a log replay reaches this
+/// limit, and no query waits during a replay.
 const CHANGED_TOPICS_MAX: usize = 4096;
 
-/// A place in a wait list, for [`WaitLists::leave`].
+/// Identifies a waiter's wait list, for [`WaitLists::leave`].
 pub struct Ticket(Topic);
 
 /// What a blocking query waits for.
@@ -105,7 +105,7 @@ impl Topic {
 /// The topics that changed since the last publication.
 #[derive(Clone, Default)]
 pub(super) struct ChangedTopics {
-    /// All but keys.
+    /// All changed topics except keys.
     topics: Vec<Topic>,
     /// Rows of written and deleted keys. They become topics only if a query waits, so that other writes allocate no name.
     keys: Vec<Row>,
@@ -172,7 +172,7 @@ impl ChangedTopics {
         self.push(Topic::Entries);
     }
 
-    /// Records a change of a terminating gateway, which may stand for any service.
+    /// Records a change of a terminating gateway, which may be a mesh endpoint of any service.
     pub(super) fn all_mesh(&mut self) {
         self.push(Topic::AllMesh);
     }
@@ -199,7 +199,7 @@ impl ChangedTopics {
         }
     }
 
-    /// Whether another topic is to be recorded.
+    /// Whether another topic needs to be recorded. At the limit, switches to waking every query.
     fn has_room(&mut self) -> bool {
         if self.topics.len() + self.keys.len() >= CHANGED_TOPICS_MAX {
             *self = Self::everything();
@@ -208,15 +208,15 @@ impl ChangedTopics {
     }
 }
 
-/// What a store has to publish.
+/// The changes of a store that have not been published yet.
 pub struct Changes {
     topics: ChangedTopics,
-    /// The version right after the last `Noop`, if one was applied. Servers compare their state by it.
+    /// The version of the store right after the last `Noop`, if one was applied. Servers use it to compare their states.
     pub checkpoint: Option<Arc<Store>>,
 }
 
 impl Store {
-    /// Takes out the changes since the last call.
+    /// Removes and returns the changes since the last call.
     pub fn take_changes(&mut self) -> Changes {
         Changes {
             topics: std::mem::take(&mut self.changed_topics),
@@ -230,7 +230,7 @@ impl Store {
     }
 }
 
-/// The wait lists of all topics that have waiters. The waiters of a topic share one `N`, by which they are notified.
+/// The wait lists of all topics that have waiters. The waiters of a topic share one notifier of type `N`.
 #[derive(Default)]
 pub struct WaitLists<N> {
     by_topic: BTreeMap<Topic, WaitList<N>>,
@@ -263,7 +263,7 @@ impl<N: Default> WaitLists<N> {
         (Ticket(topic), notify)
     }
 
-    /// Whether nothing is kept for any waiter.
+    /// Whether there are no waiters.
     pub fn is_empty(&self) -> bool {
         self.by_topic.is_empty() && self.prefix_lengths.is_empty()
     }
@@ -298,6 +298,7 @@ impl<N: Default> WaitLists<N> {
             let all = self.by_topic.values();
             return all.map(|wait_list| wait_list.notify.clone()).collect();
         }
+
         let mut found = Vec::new();
         let applied = self.by_topic.get(&Topic::Applied);
         found.extend(applied.map(|wait_list| wait_list.notify.clone()));
@@ -307,6 +308,7 @@ impl<N: Default> WaitLists<N> {
             let mesh = mesh.take_while(|(topic, _)| matches!(topic, Topic::Mesh(_)));
             found.extend(mesh.map(|(_, wait_list)| wait_list.notify.clone()));
         }
+
         let mut look = |topic: &Topic| {
             let wait_list = self.by_topic.get(topic);
             found.extend(wait_list.map(|wait_list| wait_list.notify.clone()));
@@ -314,10 +316,11 @@ impl<N: Default> WaitLists<N> {
         for topic in &changed_topics.topics {
             look(topic);
             if let Topic::Service(service) = topic {
-                // A wildcard gateway may stand for the service because it exists.
+                // A wildcard gateway becomes a mesh endpoint of the service as soon as the service exists.
                 look(&Topic::Mesh(service.clone()));
             }
         }
+
         for row in &changed_topics.keys {
             let key = row.key();
             look(&Topic::Key(key.into()));

@@ -24,7 +24,7 @@ pub(super) fn intersection(listener: &str, route: &Value) -> Vec<String> {
     names.into_iter().collect()
 }
 
-/// Whether it has one of the three forms, perhaps with a port.
+/// Whether a host name is `*`, `*.SUFFIX` or a full name, optionally with a port.
 pub(super) fn is_valid(name: &str) -> bool {
     let name = normalized(name);
     let mut labels = name.strip_prefix("*.").unwrap_or(&name).split('.');
@@ -32,7 +32,7 @@ pub(super) fn is_valid(name: &str) -> bool {
     name == ALL || labels.all(|label| !label.is_empty() && label.bytes().all(is_letter))
 }
 
-/// In lower case and without a port.
+/// The host name in lower case and without a port.
 fn normalized(name: &str) -> String {
     match name.rsplit_once(':') {
         _ if name.is_empty() => ALL.to_owned(),

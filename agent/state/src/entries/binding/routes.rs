@@ -1,7 +1,7 @@
-//! Whether a route is accepted.
+//! Decides whether a route is accepted.
 //!
-//! Envoy gets all routes of a listener as one resource. A route that it would reject is therefore not accepted, so that
-//! the others can still change.
+//! Envoy gets all routes of a listener as one resource. A route that Envoy would reject is therefore not accepted, so that it
+//! cannot block updates of the other routes.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use super::{References, TCP_ROUTE, hostnames, is_local};
 
 /// Why a route is not accepted.
 pub(super) struct Refusal {
-    /// The `Reason` of its condition.
+    /// The `Reason` of the route's `Accepted` condition.
     pub(super) reason: &'static str,
     pub(super) message: String,
 }

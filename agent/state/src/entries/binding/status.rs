@@ -1,6 +1,7 @@
 //! The `Status` of gateways and routes, with Consul's types and reasons.
 //!
-//! It is computed for each read and never stored. So it needs no command, is never behind, and changes no `ModifyIndex`.
+//! The status is computed for each read and never stored. So it needs no Raft command, is never stale, and does not change
+//! `ModifyIndex`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ pub(crate) fn has_status(kind: &str) -> bool {
     matches!(kind, API | HTTP_ROUTE | TCP_ROUTE)
 }
 
-/// Gives gateways and routes their status. Entries of other kinds must not be passed.
+/// Sets the status of gateways and routes. Entries of other kinds must not be passed.
 pub(crate) fn add(entries: &mut [Arc<ConfigEntry>], found: &dyn EntryLookup) {
     if entries.is_empty() {
         return;
@@ -28,6 +29,7 @@ pub(crate) fn add(entries: &mut [Arc<ConfigEntry>], found: &dyn EntryLookup) {
         found,
         protocols: RefCell::default(),
     };
+
     let bodies: Vec<Value> = entries.iter().map(|entry| body(entry)).collect();
     let mut gateways = BTreeMap::new();
     for entry in &bodies {
@@ -37,11 +39,13 @@ pub(crate) fn add(entries: &mut [Arc<ConfigEntry>], found: &dyn EntryLookup) {
             (gateways.entry(name)).or_insert_with_key(|name| found.find(API, name));
         }
     }
+
     let routes = [HTTP_ROUTE, TCP_ROUTE].map(|kind| found.of_kind(kind));
     let bindings: BTreeMap<&str, Binding<'_>> = (gateways.iter())
         .filter_map(|(name, gateway)| Some((&**name, gateway.as_ref()?)))
         .map(|(name, gateway)| (name, bind(gateway, routes.iter().flatten(), &references)))
         .collect();
+
     let mut bound: BTreeMap<(&str, &str), Vec<Value>> = BTreeMap::new();
     for one in bindings.values().flat_map(|binding| &binding.attachments) {
         let condition = match &one.result {
@@ -51,6 +55,7 @@ pub(crate) fn add(entries: &mut [Arc<ConfigEntry>], found: &dyn EntryLookup) {
         let route = (text(one.route, "Kind"), text(one.route, "Name"));
         bound.entry(route).or_default().push(condition);
     }
+
     for (entry, mut fields) in entries.iter_mut().zip(bodies) {
         let conditions = match bindings.get(&*entry.name.to_lowercase()) {
             Some(binding) if entry.kind == API => of_gateway(&entry.name, binding),
@@ -75,7 +80,7 @@ pub(crate) fn add(entries: &mut [Arc<ConfigEntry>], found: &dyn EntryLookup) {
 const ACCEPTED: &str = "Accepted";
 const BOUND: &str = "Bound";
 
-/// The references in the state.
+/// Resolves references from the stored config entries.
 struct Stored<'a> {
     found: &'a dyn EntryLookup,
     protocols: RefCell<BTreeMap<String, Result<String, String>>>,
@@ -119,6 +124,7 @@ fn of_gateway(name: &str, binding: &Binding<'_>) -> Vec<Value> {
         )
     };
     let mut conditions = vec![condition(ACCEPTED, is_valid, reason, message, &Value::Null)];
+
     for listener in &binding.listeners {
         let section = text(listener.settings, "Name");
         let of = json!({"Kind": API, "Name": name, "SectionName": section});

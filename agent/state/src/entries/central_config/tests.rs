@@ -31,7 +31,7 @@ fn registration_wins_over_service_defaults_and_those_over_proxy_defaults() {
     assert_eq!(found["TransparentProxy"]["OutboundListenerPort"], 5);
     assert_eq!(found["Expose"], json!({"Checks": true}));
     assert_eq!(found["AccessLogs"]["Enabled"], true);
-    // Of another service, only what is said of all.
+    // Another service gets only the `proxy-defaults`.
     let found = merged("other", &Value::Null, &entries);
     assert_eq!(
         (&found["Config"]["protocol"], &found["MeshGateway"]["Mode"]),

@@ -51,6 +51,7 @@ impl Compiler<'_> {
             }
             break (entry, to);
         };
+
         let subset = entry.get("Subsets").and_then(|all| all.get(&to.subset));
         if !to.subset.is_empty() && subset.is_none() {
             return Err(format!(
@@ -64,7 +65,8 @@ impl Compiler<'_> {
         if for_failover {
             return Ok(id);
         }
-        // Inserted before its failover targets, which may lead back here.
+
+        // Insert the node before resolving its failover targets, which may lead back to it.
         let key = resolver_key(&id);
         self.nodes.insert(key.clone(), Node::Resolver(node));
         let failover = self.failover(&id, &to, &entry)?;
@@ -135,6 +137,7 @@ impl Compiler<'_> {
                 ));
             }
         }
+
         let gateway = |of: &Value| {
             let mode = of.pointer("/MeshGateway/Mode").and_then(Value::as_str);
             mode.unwrap_or_default().to_owned()
@@ -154,6 +157,7 @@ impl Compiler<'_> {
             mesh_gateway.clone_from(asked);
             self.customized.mesh_gateway = true;
         }
+
         if let Some(target) = self.targets.get_mut(id) {
             target.connect_timeout = connect_timeout;
             target.subset = subset;
@@ -196,6 +200,7 @@ impl Compiler<'_> {
         if others.is_empty() {
             others.push(TargetRef::of(failover));
         }
+
         let mut targets = Vec::new();
         for other in others {
             let other = self.rewrite(to, other);

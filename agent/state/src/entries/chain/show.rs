@@ -103,7 +103,7 @@ fn show_split(split: &Split) -> Value {
     ])
 }
 
-/// The shortest number with this precision.
+/// A weight as the shortest JSON number that identifies the `f32`.
 fn weight(weight: f32) -> Value {
     match weight {
         0.0 => Value::Null,

@@ -27,7 +27,7 @@ pub(super) fn check_circles(start: &str, nodes: &Nodes) -> Result<(), String> {
     visit(start, nodes, &mut Vec::new(), &mut done)
 }
 
-/// Recursion depth is limited by the nesting of splitters. Each node is visited once.
+/// Depth-first search for a cycle. The nesting limit of splitters bounds the recursion, and each node is visited once.
 fn visit<'a>(
     key: &'a str,
     nodes: &'a Nodes,

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::*;
 use crate::entries::{body, read};
 
-/// Entries as somebody wrote them.
+/// Parsed config entries, as an in-memory lookup.
 pub(crate) struct Written(Vec<Value>);
 
 impl Written {
@@ -20,7 +20,7 @@ impl EntryLookup for Written {
     fn find(&self, kind: &str, name: &str) -> Option<Value> {
         let same = |entry: &&Value| {
             let other = match text(entry, "Name") {
-                // One of its kind.
+                // A singleton kind has no name.
                 "" => name.to_owned(),
                 other => other.to_lowercase(),
             };
@@ -132,7 +132,7 @@ fn a_router_leads_to_splitters_and_resolvers_and_ends_in_the_service_itself() {
     let target = &chain["Targets"]["v1.web.default.default.dc1"];
     assert_eq!(target["Subset"], json!({"Filter": "Service.Meta.v == 1"}));
     assert_eq!(target["SNI"], "v1.web.default.dc1.internal.t.consul");
-    // The target without a subset was on the way only.
+    // The intermediate target without a subset is not retained.
     assert_eq!(chain["Targets"].as_object().unwrap().len(), 3);
 }
 
@@ -196,7 +196,7 @@ fn redirects_are_followed_and_failover_is_listed() {
         chain["Targets"]["third.default.default.dc1"]["MeshGateway"],
         json!({"Mode": "local"})
     );
-    // Redirected to a default resolver is not the default.
+    // A chain that redirects to a default resolver is not a default chain.
     let entries =
         [json!({"Kind": "service-resolver", "Name": "web", "Redirect": {"Service": "other"}})];
     assert_eq!(compiled("web", &entries)["Default"], Value::Null);
@@ -255,7 +255,7 @@ fn request_can_override_settings() {
     let target = &shown["Targets"]["web.default.default.dc1"];
     assert_eq!(target["MeshGateway"]["Mode"], "remote");
     assert_eq!(target["ConnectTimeout"], "9s");
-    // What changes nothing is no customization.
+    // An override without effect is not a customization.
     let asked = ChainRequest {
         protocol: "http".into(),
         ..request("web")
@@ -348,7 +348,7 @@ fn chains_have_size_limits() {
         refused("s0", &entries),
         "discovery chain \"s0\" has more than 64 nested splitters"
     );
-    // Each doubles the ways: 2^60 of them.
+    // Each level doubles the number of paths, to 2^60.
     let twice = |at: usize, name: &str| {
         let next = at + 1;
         splitter(
@@ -366,7 +366,7 @@ fn chains_have_size_limits() {
     );
 }
 
-/// Entries that lead to each other at random.
+/// Generates entries that refer to each other at random.
 fn entries() -> impl Strategy<Value = Vec<Value>> {
     let name = || prop::sample::select(vec!["a", "b", "c", "d", "A"]);
     let subset = || prop::sample::select(vec!["", "v1", "v2"]);
@@ -411,7 +411,7 @@ fn entries() -> impl Strategy<Value = Vec<Value>> {
 }
 
 proptest! {
-    /// A chain comes to an end, says the same each time, and names nothing that is not in it.
+    /// Compilation terminates, is deterministic, and leaves no dangling references.
     #[test]
     fn compilation_of_random_chains_is_deterministic(raw in entries(), protocol in prop::sample::select(vec!["", "tcp", "http"])) {
         let readable: Vec<_> = raw.into_iter().filter(|raw| read(raw.clone()).is_ok()).collect();

@@ -1,11 +1,11 @@
-//! Which changes are refused, and in which words.
+//! Tests of which changes are refused, and with which messages.
 
 use serde_json::json;
 
 use super::*;
 use crate::entries::chain::tests::Written;
 
-/// The refusal of a new entry among others.
+/// The error for writing `new` when `others` exist.
 fn refused(others: &[Value], new: Value) -> String {
     written(others, new).unwrap_err()
 }
@@ -14,7 +14,7 @@ fn written(others: &[Value], new: Value) -> Checked {
     checked(others, new, |change, _, after| check(change, after))
 }
 
-/// What the leader says of a new entry among others.
+/// The result of the leader's check before it proposes `new`, when `others` exist.
 fn proposed(others: &[Value], new: Value) -> Checked {
     checked(others, new, check_proposal)
 }
@@ -43,7 +43,7 @@ fn checked(
     check(change, &Written::new(others), &Written::new(&all))
 }
 
-/// The refusal of a deletion from among entries.
+/// The result of the check for deleting one entry from `all`.
 fn kept(mut all: Vec<Value>, kind: &str, name: &str) -> Checked {
     let of = |entry: &Value| (text(entry, "Kind"), text(entry, "Name")) == (kind, name);
     let old = all.iter().find(|entry| of(entry)).cloned();
@@ -75,7 +75,7 @@ const TCP: &str = "discovery chain \"web\" uses a protocol \"tcp\" that does not
 fn routers_and_splitters_need_an_http_protocol() {
     assert_eq!(refused(&[], splitter("web")), TCP);
     assert_eq!(refused(&[global("tcp")], splitter("web")), TCP);
-    // What a service says of itself counts more than what is said of all.
+    // `service-defaults` takes precedence over `proxy-defaults`.
     assert_eq!(
         refused(&[global("http"), defaults("web", "tcp")], splitter("web")),
         TCP
@@ -104,7 +104,7 @@ fn protocol_that_a_chain_needs_cannot_change() {
         "web",
     )
     .unwrap();
-    // Chains that lead to a service are looked at as well as its own.
+    // Chains that lead to a service are checked, as well as its own chain.
     let mesh = [
         global("http"),
         json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 50}, {"Weight": 50, "Service": "b"}]}),
@@ -128,7 +128,7 @@ fn leader_checks_chains_that_lead_to_a_service_through_others() {
         router,
     ];
     let wrong = "uses inconsistent protocols; service \"db\" has \"http\" which is not \"grpc\"";
-    // Like Consul, it leaves services without intentions alone, until they get one.
+    // As in Consul, services without intentions are not checked until they get one.
     proposed(&mesh, defaults("db", "http")).unwrap();
     proposed(&mesh, intentions.clone()).unwrap();
     let mut broken = mesh.clone();
@@ -140,9 +140,9 @@ fn leader_checks_chains_that_lead_to_a_service_through_others() {
     let why = proposed(&mesh, defaults("db", "http")).unwrap_err();
     assert!(why.contains(wrong), "{why}");
     proposed(&mesh, defaults("other", "http")).unwrap();
-    // What old log entries mean stays.
+    // The check at apply time still accepts the change, so old log entries keep their meaning.
     written(&mesh, defaults("db", "http")).unwrap();
-    // Older versions have let chains break.
+    // A chain that an older version allowed to break does not block other changes.
     broken.push(intentions);
     let described =
         json!({"Kind": "service-defaults", "Name": "db", "Protocol": "http", "Meta": {"a": "b"}});
@@ -179,7 +179,7 @@ fn listeners_must_match_the_protocol_of_their_services() {
     );
     written(&[], ingress("http", "*")).unwrap();
     written(&[defaults("web", "http")], ingress("http", "web")).unwrap();
-    // Who writes the gateway means its protocol; who writes a service may leave connections to be passed on.
+    // Writing the gateway requires an exact protocol match. Writing a service may leave it behind a TCP listener.
     assert_eq!(
         refused(&[defaults("web", "http")], ingress("tcp", "web")),
         "service \"web\" has protocol \"http\", which does not match defined listener protocol \"tcp\""

@@ -1,7 +1,7 @@
-//! The syntax of RE2, with which Envoy matches regular expressions. Rust's crates accept another one: they know `a**` and
-//! `a{1001}`, but not `\Q`, `\012` and a literal `{`.
+//! A syntax checker for RE2, Envoy's regular expression engine. Rust's regex crates differ: they accept `a**` and `a{1001}`, but
+//! not `\Q`, `\012` or a literal `{`.
 
-/// Most repetitions. Nested ones multiply.
+/// Maximum repetition count. The counts of nested repetitions multiply.
 const REPETITIONS_MAX: u32 = 1000;
 
 const POSIX_CLASSES: [&str; 14] = [
@@ -11,16 +11,16 @@ const POSIX_CLASSES: [&str; 14] = [
 
 type Parsed<T> = Result<T, &'static str>;
 
-/// What is left of a pattern.
+/// The unparsed remainder of a pattern.
 struct Rest<'a>(&'a str);
 
 /// Checks the syntax of a regular expression.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A description of the syntax error.
 pub fn check_regex(pattern: &str) -> Result<(), &'static str> {
     let mut rest = Rest(pattern);
-    // The most repetitions in each group around this one, in this one, and in what an operator would repeat.
+    // The highest repetition count in each enclosing group, in the current group, and in the operand of the next operator.
     let mut outer = Vec::new();
     let mut most = 1;
     let mut operand = None::<u32>;
@@ -81,7 +81,7 @@ impl<'a> Rest<'a> {
         Ok(before)
     }
 
-    /// Takes a repetition operator, and returns its greatest count.
+    /// Consumes a repetition operator, and returns its maximum count.
     fn repetition(&mut self) -> Parsed<Option<u32>> {
         let count = match self.counts() {
             Some((min, max, _)) if max < min => return Err("a repetition has its counts reversed"),
@@ -96,7 +96,7 @@ impl<'a> Rest<'a> {
         Ok(Some(count))
     }
 
-    /// The counts of `{N}`, `{N,}` or `{N,M}`, and what follows. Any other `{` is a literal.
+    /// The counts of `{N}`, `{N,}` or `{N,M}`, and the remaining text. Any other `{` is a literal.
     fn counts(&self) -> Option<(u32, u32, &'a str)> {
         let inside = self.0.strip_prefix('{')?;
         let length = inside.find(|c: char| !c.is_ascii_digit() && c != ',')?;
@@ -110,7 +110,7 @@ impl<'a> Rest<'a> {
         Some((number(min)?, number(max)?, after.strip_prefix('}')?))
     }
 
-    /// Takes the name or the flags after a `(`. Flags alone, as in `(?i)`, open no group.
+    /// Consumes the name or the flags after a `(`. Flags alone, as in `(?i)`, open no group.
     fn opens_group(&mut self) -> Parsed<bool> {
         const UNKNOWN: &str = "RE2 has no lookaround, and only the flags i, m, s and U";
         if self.take_any(&["?P<", "?<"]) {
@@ -154,7 +154,7 @@ impl<'a> Rest<'a> {
         Ok(true)
     }
 
-    /// Takes what follows a `[`. A `]` at the start is a literal.
+    /// Consumes a character class after its `[`. A `]` at the start is a literal.
     fn class(&mut self) -> Parsed<()> {
         self.take("^");
         loop {
@@ -177,7 +177,7 @@ impl<'a> Rest<'a> {
         }
     }
 
-    /// Takes a character, which may be escaped, and returns its code.
+    /// Consumes a character, which may be escaped, and returns its code.
     fn character(&mut self) -> Parsed<u32> {
         const UNKNOWN: &str = "it has an escape that RE2 does not know";
         if !self.take(r"\") {

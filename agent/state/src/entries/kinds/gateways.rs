@@ -1,4 +1,4 @@
-//! Gateways, what they route, and their certificates.
+//! The schemas of gateways, routes and certificates.
 
 use super::super::shape::Shape::{
     self, Any, Bool, Int, List, Nanos, Object, Optional, Signed, Text, TextMap, Time,

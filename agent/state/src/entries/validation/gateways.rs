@@ -24,6 +24,7 @@ pub(super) fn ingress_gateway(fields: &Value) -> Checked {
                 "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
             ));
         }
+
         let services = list(listener, "Services");
         if services.is_empty() {
             return Err(format!("No service declared for listener with port {at}"));
@@ -87,6 +88,7 @@ pub(super) fn api_gateway(fields: &Value) -> Checked {
         }
     }
     upstream_limits("Defaults", fields.get("Defaults"))?;
+
     let mut names = BTreeSet::new();
     for listener in list(fields, "Listeners") {
         let name = text(listener, "Name");
@@ -112,7 +114,7 @@ pub(super) fn api_gateway(fields: &Value) -> Checked {
     Ok(())
 }
 
-/// SDS cluster and certificate of TLS settings. A block without both is the same as none.
+/// The SDS cluster and certificate of TLS settings. A block with neither counts as unset.
 fn sds(tls: &Value) -> Option<(&str, &str)> {
     let sds = tls.get("SDS")?;
     let names = (text(sds, "ClusterName"), text(sds, "CertResource"));

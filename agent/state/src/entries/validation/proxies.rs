@@ -57,7 +57,7 @@ pub(super) fn upstream_limits(what: &str, limits: Option<&Value>) -> Checked {
     passive_health_check(limits.and_then(|limits| limits.get("PassiveHealthCheck")))
 }
 
-/// Envoy refuses a listener with another value.
+/// Checks the range of `MaxRequestHeadersKB`. Envoy rejects a listener with a value outside it.
 pub(super) fn max_request_headers(what: &str, fields: &Value) -> Checked {
     let size = fields.get("MaxRequestHeadersKB").and_then(Value::as_i64);
     match size {
@@ -68,7 +68,7 @@ pub(super) fn max_request_headers(what: &str, fields: &Value) -> Checked {
     }
 }
 
-/// The values are those of Envoy.
+/// Validates the request normalization options of the `mesh` entry against Envoy's values.
 pub(super) fn mesh(fields: &Value) -> Checked {
     let Some(options) = fields.pointer("/HTTP/Incoming/RequestNormalization") else {
         return Ok(());

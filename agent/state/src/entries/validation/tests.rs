@@ -8,7 +8,7 @@ fn stored(raw: Value) -> Value {
     entries::body(&entries::read(raw).unwrap())
 }
 
-/// Why each entry is refused.
+/// Asserts that each entry is refused with an error that contains the given text.
 fn assert_refused(cases: impl IntoIterator<Item = (Value, &'static str)>) {
     for (raw, wanted) in cases {
         match entries::read(raw.clone()) {
@@ -115,7 +115,7 @@ fn api_gateways_have_defaults_and_certificates_from_sds() {
         (&listener["TLS"]["SDS"], &listener["MaxRequestHeadersKB"]),
         (&sds["SDS"], &json!(96))
     );
-    // What a client sends that has the field, but whose user did not set it.
+    // An API client sends this when its user has not set the field.
     let unset = json!({"Enabled": false, "SDS": null, "CipherSuites": null});
     assert_eq!(stored(api_gateway(&unset, &json!({}))).get("TLS"), None);
 

@@ -52,8 +52,8 @@ pub struct AclGrants {
 /// A token.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclToken {
-    /// Name for users; empty for none. Release 0.1.0 has no names, so it is encoded apart from the row:
-    /// in [`AclCommand::SetNamedToken`], among the names of an [`AclAnswer`], and in a section of snapshots.
+    /// Name for users; empty for none. Release 0.1.0 has no token names, so the name is encoded separately from the row: in
+    /// [`AclCommand::SetNamedToken`], among the names of an [`AclAnswer`], and in a section of snapshots.
     ///
     /// [`AclCommand::SetNamedToken`]: super::AclCommand::SetNamedToken
     /// [`AclAnswer`]: super::AclAnswer
@@ -94,18 +94,18 @@ impl AclToken {
         }
     }
 
-    /// The key of the token's name among the names of an answer. Policies and roles, whose names are there by their ids,
-    /// have no such id.
+    /// The key of the token's name in an answer's name map: the inverted accessor ID, which does not collide with the IDs of
+    /// policies and roles.
     fn name_key(&self) -> Uuid {
         Uuid::from_u128(!self.accessor.as_u128())
     }
 
-    /// The token's name as an entry of the names of an answer, if it has one.
+    /// The entry for the token's name in an answer's name map, if the token has a name.
     pub(super) fn name_entry(&self) -> Option<(Uuid, String)> {
         (!self.name.is_empty()).then(|| (self.name_key(), self.name.clone()))
     }
 
-    /// Takes the token's name from the names of an answer, because the encoded row lacks it.
+    /// Sets the token's name from an answer's name map, because the encoded row lacks it.
     pub fn restore_name(&mut self, names: &BTreeMap<Uuid, String>) {
         if let Some(name) = names.get(&self.name_key()) {
             self.name.clone_from(name);
@@ -238,7 +238,7 @@ pub struct AclRole {
     pub name: String,
     /// Description for users.
     pub description: String,
-    /// Its policies and identities.
+    /// The role's policies and identities.
     pub grants: AclGrants,
     /// Log index that created it. Set by the state.
     pub create_index: u64,
@@ -253,7 +253,7 @@ pub struct AclMethod {
     pub name: String,
     /// `kubernetes`, `jwt` or `oidc`.
     pub kind: String,
-    /// Description for users.
+    /// Display name for users.
     pub display_name: String,
     /// Description for users.
     pub description: String,
@@ -261,7 +261,7 @@ pub struct AclMethod {
     pub max_ttl_ms: u64,
     /// `local` or `global`.
     pub token_locality: String,
-    /// Its configuration: Consul's JSON object.
+    /// The method's configuration, as Consul's JSON object.
     pub config: String,
     /// Log index that created it. Set by the state.
     pub create_index: u64,
@@ -270,12 +270,12 @@ pub struct AclMethod {
 }
 
 impl AclMethod {
-    /// Key in `config` for the format of its tokens' names. The API has it beside the configuration, but rows have the form of
-    /// release 0.1.0, which does not know the setting.
+    /// The key in `config` for the format of token names. In the API this setting is outside the configuration, but rows keep the
+    /// layout of release 0.1.0, which lacks it.
     pub const TOKEN_NAME_FORMAT: &str = "TokenNameFormat";
 }
 
-/// A binding rule: what tokens created by an auth method may do.
+/// A binding rule, which grants permissions to the tokens that an auth method creates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclBindingRule {
     /// Random id, set by the proposer.

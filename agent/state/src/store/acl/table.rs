@@ -46,7 +46,7 @@ row!(AclBindingRule, Uuid, id);
 #[derive(Clone, PartialEq)]
 struct Table<R: Row> {
     rows: OrdMap<R::Key, Arc<R>>,
-    /// The last index that changed anything here.
+    /// The last index that changed this table.
     index: u64,
 }
 
@@ -108,7 +108,7 @@ impl<R: Row> Table<R> {
         rows.cloned().collect()
     }
 
-    /// The same rows, all written at one index.
+    /// A copy in which every row was last modified at `index`.
     fn moved_to(&self, index: u64) -> Self {
         let rows = self.rows.values().map(|row| {
             let mut row = R::clone(row);
@@ -196,7 +196,7 @@ impl Acl {
         }
     }
 
-    /// The tables of another system, all written at one index.
+    /// Builds the tables from imported rows, with all table indexes set to `index`.
     pub(in crate::store) fn import(parts: Parts, index: u64) -> Self {
         let state = AclState {
             tokens: index,
@@ -204,8 +204,8 @@ impl Acl {
             roles: index,
             methods: index,
             rules: index,
-            // A restore lowers it to its own index. A leader of release 0.3.0 looks for the configured management
-            // token only when this value changes.
+            // A restore lowers this value to its own index. A leader of release 0.3.0 looks for the configured management token
+            // only when the value changes.
             bootstrapped: u64::MAX,
         };
         Self::restore(Parts { state, ..parts })
@@ -236,7 +236,7 @@ impl Acl {
         }
     }
 
-    /// The same rows, all written at one index. The bootstrap index is kept.
+    /// A copy in which every row was last modified at `index`. The bootstrap index is kept.
     pub(in crate::store) fn moved_to(&self, index: u64) -> Self {
         Self {
             tokens: self.tokens.moved_to(index),
@@ -260,7 +260,7 @@ impl Acl {
         self.bootstrapped() != 0 || tokens.any(|row| row.accessor != ANONYMOUS_ACCESSOR)
     }
 
-    /// Whether a token has a name.
+    /// Whether any token has a name.
     pub fn has_token_names(&self) -> bool {
         self.tokens.rows.values().any(|row| !row.name.is_empty())
     }
@@ -270,8 +270,8 @@ impl Acl {
         self.bootstrapped
     }
 
-    /// The index that an administrator must name to allow a bootstrap; 0 if anybody may bootstrap. A former secondary
-    /// datacenter was never bootstrapped, and has the index of its oldest row.
+    /// The index that an administrator must supply to allow a bootstrap; 0 if a bootstrap is allowed without one. A former
+    /// secondary datacenter was never bootstrapped, and uses the index of its oldest row.
     pub fn reset_index(&self) -> u64 {
         if self.bootstrapped != 0 {
             return self.bootstrapped;
@@ -282,7 +282,7 @@ impl Acl {
         tokens.chain(policies).chain(roles).min().unwrap_or(0)
     }
 
-    /// The outcome of a bootstrap without the [`Self::reset_index`].
+    /// The refusal of a bootstrap that does not supply the [`Self::reset_index`].
     pub fn bootstrap_refusal(&self) -> Outcome {
         let text = format!(
             "Permission denied: ACL bootstrap no longer allowed (reset index: {})",
@@ -347,12 +347,12 @@ impl Acl {
             .or_else(|| self.methods().find(|row| is_same(&row.name, name)))
     }
 
-    /// The spelling in which binding rules and tokens have the name of an auth method.
+    /// The stored spelling of an auth method's name, which binding rules and tokens use.
     fn method_spelling<'a>(&'a self, name: &'a str) -> &'a str {
         self.method_named(name).map_or(name, |row| &row.name)
     }
 
-    /// One auth method by the exact name that commands have.
+    /// Finds an auth method by its exact, case-sensitive name, as commands do.
     pub fn method(&self, name: &str) -> Option<&Arc<AclMethod>> {
         self.methods.rows.get(name)
     }
@@ -367,14 +367,14 @@ impl Acl {
         self.rules.filter(|rule| rule.auth_method == method)
     }
 
-    /// Accessors of tokens whose time is over, at most so many.
+    /// The accessor IDs of up to `limit` expired tokens.
     pub fn expired(&self, unix_ms: u64, limit: usize) -> Vec<Uuid> {
         let rows = self.tokens.rows.values();
         let expired = rows.filter(|row| row.is_expired(unix_ms));
         expired.map(|row| row.accessor).take(limit).collect()
     }
 
-    /// When the next token's time is over.
+    /// The earliest expiration time of any token.
     pub fn next_end(&self) -> Option<u64> {
         let rows = self.tokens.rows.values();
         rows.filter_map(|row| row.expires_ms).min()
@@ -456,6 +456,7 @@ impl Acl {
                 _ => "Changing a token's SecretID is not permitted",
             }));
         }
+
         self.check_policies(&token.grants.policies)?;
         if let Some(id) = token.roles.iter().find(|id| self.role(id).is_none()) {
             return Err(invalid(format!("No such ACL role with ID \"{id}\"")));
@@ -464,6 +465,7 @@ impl Acl {
             let method = &token.auth_method;
             return Err(invalid(format!("No such ACL auth method {method:?}")));
         }
+
         let token = AclToken {
             name: name.to_owned(),
             ..token.clone()
@@ -631,7 +633,7 @@ impl Acl {
         AclAnswer::Tokens(rows, names)
     }
 
-    /// Names of the policies and roles that a token names, and its own. See [`AclToken::restore_name`].
+    /// The names of a token's policies and roles, and of the token itself. See [`AclToken::restore_name`].
     pub fn names_of(&self, token: &AclToken) -> BTreeMap<Uuid, String> {
         let mut names: BTreeMap<_, _> = token.name_entry().into_iter().collect();
         self.name_policies(&token.grants.policies, &mut names);

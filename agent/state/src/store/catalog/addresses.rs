@@ -1,4 +1,4 @@
-//! The addresses that stand for services, in the rows of those at which connections through the mesh end.
+//! Maintains the virtual IP in the tagged addresses of a service's mesh endpoints.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -38,7 +38,7 @@ impl Checks {
 
     /// Checks that decide an instance's health: the node's, then its own.
     pub(in crate::store) fn concerning(&self, service: &str) -> Vec<Arc<Check>> {
-        // No search: the empty id is the first, and `memcmp` can be very slow for the dangling pointer of an empty string.
+        // Avoid a lookup: the empty ID sorts first, and `memcmp` can be very slow for the dangling pointer of an empty string.
         let first = self.of.get_min().filter(|(id, _)| id.is_empty());
         let node = first.map_or(&[][..], |(_, checks)| checks);
         let own = self.of(service);
@@ -50,7 +50,7 @@ impl Checks {
         checks
     }
 
-    /// Adds a check, or replaces the one with the same id. `service` is its service id, as other tables have it already.
+    /// Adds a check, or replaces the one with the same ID. `service` is the check's service ID, shared with other tables.
     pub(super) fn insert(&mut self, check: Arc<Check>, service: Option<Arc<str>>) {
         let old = self
             .all

@@ -1,4 +1,4 @@
-//! Numbers of services and nodes by health. The cost follows the number of names and of failing checks, not of instances.
+//! Counts services and nodes by health. The cost is proportional to the number of names and failing checks, not of instances.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ impl Store {
         let catalog = &self.tables.catalog;
         let mut services = BTreeMap::new();
         let mut nodes = BTreeMap::new();
-        // The worse status comes last, and replaces the other.
+        // Process the worse status last, so that it overwrites the other.
         for status in [CheckStatus::Warning, CheckStatus::Critical] {
             for check in catalog.lookups.failing(status) {
                 let row = catalog.node_row(&check.node);
@@ -38,6 +38,7 @@ impl Store {
                 }
             }
         }
+
         let counted = catalog.services.iter().filter(|(_, row)| {
             let first = catalog.first_instance(row, sees_node);
             first.is_some_and(|one| one.kind != CONNECT_PROXY && sees_service(&one.service))
@@ -54,7 +55,7 @@ impl Store {
 }
 
 impl Catalog {
-    /// The first instance on a node that counts.
+    /// The first instance on a node that `sees_node` accepts.
     fn first_instance(
         &self,
         row: &ServiceRow,
@@ -70,7 +71,7 @@ impl Catalog {
     }
 }
 
-/// The name of the service for whose health an instance counts.
+/// The name of the service whose health an instance contributes to. For a sidecar, that is its destination.
 fn owner(service: &Service) -> &str {
     match &service.mesh {
         Some(mesh) if service.kind == CONNECT_PROXY => &mesh.destination,

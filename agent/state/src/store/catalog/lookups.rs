@@ -23,8 +23,8 @@ pub(in crate::store) struct Lookups {
     changed: Changed,
 }
 
-/// Log indexes of the last changes. A snapshot does not have them, so a restored table has later ones, which cost a
-/// blocking query at most one early return.
+/// Log indexes of the last changes. Snapshots do not store them, so a restored table uses later indexes. That costs a blocking
+/// query at most one early return.
 #[derive(Clone, Default)]
 struct Changed {
     names: u64,
@@ -32,7 +32,7 @@ struct Changed {
 }
 
 impl PartialEq for Changed {
-    /// They are not part of the replicated state.
+    /// Always equal, because these indexes are not part of the replicated state.
     fn eq(&self, _: &Self) -> bool {
         true
     }
@@ -50,7 +50,7 @@ impl Lookups {
             return;
         }
         self.instances = self.instances + usize::from(new.is_some()) - usize::from(old.is_some());
-        // Additions first, so that what both have is never absent.
+        // Add before removing, so that a key shared by the old and new instance never drops to zero.
         for key in new.into_iter().flat_map(name_keys) {
             let count = self.names.entry(key).or_default();
             *count += 1;

@@ -1,28 +1,28 @@
 //! Loads rows into the processor's cache before they are used.
 //!
-//! The texts of a row are allocations of their own, and a scan of a large catalog waits for memory at each. A short loop
-//! that only reads them lets the processor wait for many at once.
+//! Each string of a row is a separate allocation, so a scan of a large catalog has a cache miss at each. A short loop that only
+//! reads them lets the processor overlap many misses.
 
 use std::hint::black_box;
 use std::sync::Arc;
 
 use super::{Check, Node, NodeInfo, Service, ServiceHealth, ServiceNode, SmallMap};
 
-/// Rows to load at once: their texts fit into the first-level cache.
+/// Number of rows to prefetch at once. Their strings fit into the L1 cache.
 pub const PREFETCH_ROWS: usize = 32;
 
 /// A row or a part of one.
 pub trait Prefetch {
-    /// Reads a byte of each allocation. The result only keeps the compiler from removing that.
+    /// Reads a byte of each allocation. The result only keeps the compiler from optimizing the reads away.
     fn touch(&self) -> u8;
 }
 
-/// Loads these rows.
+/// Loads these rows into the processor's cache.
 pub fn prefetch<T: Prefetch>(rows: &[T]) {
     black_box(rows.touch());
 }
 
-/// Appends counted references to these rows. Each count would otherwise wait for memory by itself, because it is atomic.
+/// Appends `Arc` clones of these rows, prefetching in batches. Otherwise each atomic increment would stall on its own cache miss.
 pub(super) fn extend<'a, T: 'a>(all: &mut Vec<Arc<T>>, mut rows: impl Iterator<Item = &'a Arc<T>>) {
     let mut batch = Vec::with_capacity(PREFETCH_ROWS);
     loop {

@@ -6,23 +6,23 @@ use crate::store::Store;
 
 /// A proxy or gateway in the catalog.
 pub struct RegisteredProxy<'a> {
-    /// The name of its node.
+    /// The name of the proxy's node.
     pub node: &'a str,
     /// Whether that node runs an agent.
     pub has_agent: bool,
-    /// Its registration.
+    /// The proxy's registration.
     pub service: &'a Service,
-    /// Whether it has checks of its own, and none is critical.
+    /// Whether the proxy has its own checks, and none is critical.
     pub is_running: bool,
 }
 
 impl Store {
-    /// All proxies and gateways. The cost follows the number of all instances.
+    /// All proxies and gateways. The cost is proportional to the total number of instances.
     pub fn proxies(&self) -> impl Iterator<Item = RegisteredProxy<'_>> {
         self.tables.catalog.nodes.values().flat_map(proxies_of)
     }
 
-    /// The same of the nodes that run no agent.
+    /// The proxies and gateways on nodes that run no agent.
     pub fn agentless_proxies(&self) -> impl Iterator<Item = RegisteredProxy<'_>> {
         let nodes = self.tables.catalog.nodes.values();
         nodes.filter(|row| !has_agent(row)).flat_map(proxies_of)

@@ -28,7 +28,7 @@ impl Store {
         (nodes.range((after, std::ops::Bound::Unbounded))).map(|name| &**name)
     }
 
-    /// Number of these nodes.
+    /// Number of nodes that have a [`SERF_HEALTH`](super::SERF_HEALTH) check.
     pub fn gossip_node_count(&self) -> usize {
         self.tables.catalog.lookups.gossip_nodes.len()
     }
@@ -118,13 +118,13 @@ impl Catalog {
             .collect()
     }
 
-    /// The same without their nodes.
+    /// Every instance of every service, without its node.
     pub(in crate::store) fn every_service(&self) -> impl Iterator<Item = &Service> {
         let rows = self.nodes.values();
         rows.flat_map(|row| row.services.values().map(|service| &**service))
     }
 
-    /// Checks on nodes with these meta data, of a service itself or of all, in a state.
+    /// The checks in `state` on nodes with this metadata. With `service`, only that service's own checks.
     pub(in crate::store) fn checks_with(
         &self,
         service: Option<&str>,
@@ -153,7 +153,7 @@ impl Catalog {
             .collect()
     }
 
-    /// The same with their checks, on demand only those whose checks all pass.
+    /// Instances of a service that carry all these tags, with their checks. With `passing`, only those whose checks all pass.
     pub(in crate::store) fn health(
         &self,
         service: &str,
@@ -305,7 +305,7 @@ impl Catalog {
         }
     }
 
-    /// Why a session cannot depend on this check, if so.
+    /// Returns a refusal if a session cannot depend on this check, because it is missing or critical.
     pub(in crate::store) fn refuse_session(&self, node: &str, check: &str) -> Option<Outcome> {
         let found = self.node_row(node).and_then(|row| row.checks.get(check));
         match found.map(|check| check.status) {

@@ -1,4 +1,4 @@
-//! The rows of a node as its agent sees them, if its token may remove them but not read them.
+//! Redacted rows of a node, for an agent whose token may deregister them but not read them.
 
 use super::{Check, Service};
 use crate::store::virtual_ips::CONSUL_VIRTUAL;
@@ -7,14 +7,14 @@ use crate::store::virtual_ips::CONSUL_VIRTUAL;
 pub const SERVERS_SERVICE: &str = "consul";
 
 impl Service {
-    /// Whether the leader has registered it for a server. A client may have a service of its own with the same ID.
+    /// Whether the leader registered this instance for a server. A client may have its own service with the same ID.
     pub fn is_of_server(&self) -> bool {
         self.id == SERVERS_SERVICE
             && self.service == SERVERS_SERVICE
             && self.meta.contains_key("raft_version")
     }
 
-    /// Only what identifies the instance, tags that others may set, and a checksum of the rest in place of `create_index`.
+    /// A copy with only the identifying fields and overridable tags. `create_index` holds a checksum of the whole registration.
     #[must_use]
     pub fn redacted(&self) -> Self {
         let mut registered = Self {
@@ -41,14 +41,14 @@ impl Service {
         }
     }
 
-    /// Whether a row that was read is [`Service::redacted`]. Every stored row has an index.
+    /// Whether this row came from [`Service::redacted`]. A stored row always has a modify index.
     pub fn is_redacted(&self) -> bool {
         self.modify_index == 0
     }
 }
 
 impl Check {
-    /// Only its ID, service and status, and a checksum of the rest in place of `create_index`.
+    /// A copy with only the ID, service and status. `create_index` holds a checksum of the whole check.
     #[must_use]
     pub fn redacted(&self) -> Self {
         Self {
@@ -66,7 +66,7 @@ impl Check {
         }
     }
 
-    /// Whether a row that was read is [`Check::redacted`]. Every stored row has an index.
+    /// Whether this row came from [`Check::redacted`]. A stored row always has a modify index.
     pub fn is_redacted(&self) -> bool {
         self.modify_index == 0
     }

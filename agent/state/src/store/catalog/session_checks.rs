@@ -13,13 +13,13 @@ use super::table::{Catalog, lower};
 use super::{Check, CheckStatus};
 use crate::store::{Change, Session};
 
-/// The type of these checks.
+/// The check type.
 const SESSION: &str = "session";
 
 /// Node in lower case, name of the session, id of the check.
 type Key = (Arc<str>, Arc<str>, Arc<str>);
 
-/// All of these checks that name a session.
+/// An index of all `session` checks that name a session.
 #[derive(Clone, Default, PartialEq)]
 pub(in crate::store) struct SessionChecks(OrdSet<Key>);
 
@@ -62,7 +62,7 @@ fn key(node: &Arc<str>, check: &Check) -> Option<Key> {
 }
 
 impl Catalog {
-    /// Whether a new session may depend on this check while it is critical: the session's start is what makes it pass.
+    /// Whether a new session may depend on this check although it is critical, because creating the session makes it pass.
     pub(in crate::store) fn awaits_session(&self, session: &Session, check: &str) -> bool {
         let waiting = self.session_checks.of(&lower(&session.node), &session.name);
         waiting.iter().any(|id| **id == *check)
@@ -96,7 +96,7 @@ impl Catalog {
                 output: format!("Session '{}' {state}", session.id),
                 ..Check::clone(&check)
             };
-            // It is refused only without its service, with which it would have been removed.
+            // `put_check` fails only if the check's service is missing, but the check would have been removed with its service.
             if self.put_check(change, &node, &fresh).is_ok() && !exists {
                 critical.push((node.clone(), id));
             }

@@ -55,7 +55,7 @@ impl<V> Default for SmallMap<V> {
 }
 
 impl<V> FromIterator<(String, V)> for SmallMap<V> {
-    /// Of several values of a key, the last counts.
+    /// If a key occurs several times, the last value wins.
     fn from_iter<I: IntoIterator<Item = (String, V)>>(entries: I) -> Self {
         let mut entries: Vec<_> = entries.into_iter().collect();
         if !entries.is_sorted_by(|(one, _), (other, _)| one < other) {
@@ -107,8 +107,8 @@ impl<V: fmt::Debug> fmt::Debug for SmallMap<V> {
 }
 
 impl SmallMap {
-    /// A map for [`Self::serialize_or_null`] that tells `{}` from `null`. The layout of stored rows is fixed, so `{}` is
-    /// stored as one entry with an empty key and value.
+    /// Builds a map for [`Self::serialize_or_null`] that distinguishes `{}` from `null`. The layout of stored rows is fixed, so
+    /// `{}` is stored as one entry with an empty key and value.
     pub fn from_nullable(map: Option<BTreeMap<String, String>>) -> Self {
         match map {
             Some(map) if map.is_empty() => [Default::default()].into(),
@@ -116,7 +116,7 @@ impl SmallMap {
         }
     }
 
-    /// Whether it stands for `{}` or `null`.
+    /// Whether the map represents `{}` or `null`.
     pub fn is_blank(&self) -> bool {
         self.iter()
             .all(|(key, value)| key.is_empty() && value.is_empty())
@@ -125,7 +125,7 @@ impl SmallMap {
     /// Serializes an empty map as `null` in JSON, for objects in which typed clients require certain keys.
     ///
     /// # Errors
-    /// Those of the serializer.
+    /// If the serializer fails.
     pub fn serialize_or_null<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if !serializer.is_human_readable() || !self.is_blank() {
             self.serialize(serializer)

@@ -15,8 +15,8 @@ use crate::store::command::{Deregister, Outcome, Refusal, Register};
 
 /// The catalog tables: nodes with their services and checks.
 ///
-/// Rows are keyed by node name in lower case. The index of a node or service is the last one that changed any query about
-/// it.
+/// Rows are keyed by node name in lower case. The index of a node or service is the last index that changed the result of any
+/// query about it.
 #[derive(Clone, Default, PartialEq)]
 pub(in crate::store) struct Catalog {
     pub(in crate::store) nodes: OrdMap<Arc<str>, NodeRow>,
@@ -138,6 +138,7 @@ impl Catalog {
             }
             catalog.nodes.insert(name, row);
         }
+
         catalog.lookups.restored(index.services, index.checks);
         for (rows, indexes) in [(&mut catalog.services, services), (&mut catalog.mesh, mesh)] {
             for (name, index) in indexes {
@@ -155,7 +156,7 @@ impl Catalog {
         Some(&row.node)
     }
 
-    /// The same rows, all written at one index.
+    /// A copy in which every row was last modified at `index`.
     pub(in crate::store) fn moved_to(&self, index: u64) -> Self {
         let nodes = self.dump().map(|dump| NodeDump {
             node: Arc::new(Node {
@@ -264,6 +265,7 @@ impl Catalog {
                 .map_or(create_index, |row| row.node.create_index);
             self.drop_node(change, &old, unhealthy);
         }
+
         let existing = self.nodes.get(name);
         if let Some(row) = existing {
             create_index = row.node.create_index;
@@ -276,6 +278,7 @@ impl Catalog {
         if existing.is_some_and(|row| *row.node == fresh) {
             return Ok(());
         }
+
         let former_id = existing.and_then(|row| row.node.id);
         let fresh = Arc::new(Node {
             modify_index: change.index,
@@ -299,6 +302,7 @@ impl Catalog {
                 self.nodes.insert(name.clone(), row);
             }
         }
+
         self.index.nodes = change.index;
         change.changed_topics.nodes();
         self.touch_node(change, name);
@@ -334,7 +338,7 @@ impl Catalog {
     }
 
     fn put_service(&mut self, change: &mut Change<'_>, name: &Arc<str>, service: &Service) {
-        // The table's own key, so that the instances of a node share it.
+        // Use the table's own key, so that all instances of a node share one allocation.
         let Some((name, row)) = self.nodes.get_key_value(name) else {
             return;
         };
@@ -350,6 +354,7 @@ impl Catalog {
         if existing.as_deref() == Some(&fresh) {
             return;
         }
+
         self.lookups
             .replace_service(change.index, existing.as_deref(), Some(&fresh));
         let id: Arc<str> = fresh.id.as_str().into();
@@ -389,6 +394,7 @@ impl Catalog {
                 "Missing service registration",
             ));
         }
+
         let existing = row.checks.get(check.check_id.as_str());
         let fresh = Check {
             node: row.node.node.clone(),
@@ -401,6 +407,7 @@ impl Catalog {
         if existing.is_some_and(|existing| **existing == fresh) {
             return Ok(());
         }
+
         let services: BTreeSet<String> = existing
             .map(|c| c.service_id.clone())
             .into_iter()
@@ -442,6 +449,7 @@ impl Catalog {
             self.lookups
                 .replace_check(change.index, name, Some(check), None);
         }
+
         if !row.services.is_empty() {
             self.services_changed(change);
         }
@@ -498,7 +506,7 @@ impl Catalog {
             .replace_check(change.index, name, Some(&check), None);
         unhealthy.checks.push((name.clone(), id));
         if !check.service_id.is_empty() {
-            // Its service may be gone already.
+            // The check's service may already be gone, so use the name stored in the check.
             self.touch_service(change, &lower(&check.service_name));
         }
         self.check_changed(change, name, &BTreeSet::from([check.service_id.clone()]));

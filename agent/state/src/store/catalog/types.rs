@@ -42,7 +42,7 @@ pub struct Node {
 pub struct Service {
     /// Kind of proxy or gateway; empty for a plain service.
     pub kind: String,
-    /// Unique on its node.
+    /// The instance ID, unique on its node.
     #[serde(rename = "ID")]
     pub id: String,
     /// Service name; case does not matter.
@@ -132,14 +132,14 @@ impl Default for Weights {
 pub struct Check {
     /// Node name.
     pub node: String,
-    /// Unique on its node.
+    /// The check ID, unique on its node.
     #[serde(rename = "CheckID")]
     pub check_id: String,
-    /// Text for users.
+    /// The check's name, for users.
     pub name: String,
     /// Status.
     pub status: CheckStatus,
-    /// Text for users.
+    /// Free-form notes for users.
     pub notes: String,
     /// Output of the last run.
     pub output: String,
@@ -153,9 +153,9 @@ pub struct Check {
     /// Type of check: http, tcp, ttl and so on.
     #[serde(rename = "Type")]
     pub kind: String,
-    /// Go duration.
+    /// The check interval, as a Go duration.
     pub interval: String,
-    /// Go duration.
+    /// The check timeout, as a Go duration.
     pub timeout: String,
     /// Proxy port that exposes the check; 0 for none.
     pub exposed_port: u16,
@@ -230,7 +230,7 @@ pub struct ServiceHealth {
 pub struct ServicesOfNode {
     /// The node.
     pub node: Arc<Node>,
-    /// By service id.
+    /// The node's services, ordered by ID.
     pub services: Vec<Arc<Service>>,
 }
 
@@ -239,7 +239,7 @@ pub struct ServicesOfNode {
 pub struct NodeInfo {
     /// The node.
     pub node: Arc<Node>,
-    /// By service id.
+    /// The node's services, ordered by ID.
     pub services: Vec<Arc<Service>>,
     /// Node and service checks, by check id.
     pub checks: Vec<Arc<Check>>,

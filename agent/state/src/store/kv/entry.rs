@@ -12,8 +12,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use triomphe::ThinArc;
 use uuid::Uuid;
 
-/// Length in bytes up to which a value is part of the entry's row. A longer one keeps its own allocation: it need not be
-/// copied, and is freed when it is replaced. A row may stay longer, see [`OrderedEntries`](super::ordered::OrderedEntries).
+/// Maximum length in bytes of a value that is stored inline in the entry's row. A longer value keeps its own allocation, so it is
+/// not copied and is freed when it is replaced. A replaced row may stay in memory, see
+/// [`OrderedEntries`](super::ordered::OrderedEntries).
 const SHORT_VALUE_MAX: usize = 1024;
 
 /// An entry of the KV store, as `/v1/kv` shows it. Clones share its memory.
@@ -26,12 +27,12 @@ pub struct KvEntry {
     pub(super) extra: Option<Arc<Extra>>,
 }
 
-/// What an entry has beside its key and its value.
+/// The metadata of an entry: everything except its key and value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct KvMeta {
     /// Number of times the lock was acquired.
     pub lock_index: u64,
-    /// Opaque number of the client.
+    /// Opaque flags that the client sets.
     pub flags: u64,
     /// The session that holds the lock.
     pub session: Option<Uuid>,
@@ -41,7 +42,7 @@ pub struct KvMeta {
     pub modify_index: u64,
 }
 
-/// What every entry has, in one allocation: indexes, key and a short value.
+/// The fields that every entry has, in one allocation: indexes, key and a short value.
 #[derive(Clone, PartialEq, Eq)]
 pub(in crate::store) struct Row(ThinArc<Head, u8>);
 
@@ -53,7 +54,7 @@ struct Head {
     key_len: usize,
 }
 
-/// What most entries lack.
+/// The fields that most entries do not need.
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Extra {
     lock_index: u64,
@@ -85,7 +86,7 @@ impl KvEntry {
         }
     }
 
-    /// The same key and value with other metadata.
+    /// Returns a copy with different metadata.
     #[must_use]
     pub fn with_meta(&self, meta: KvMeta) -> Self {
         Self::new(self.key(), &self.value_bytes(), meta)
@@ -104,7 +105,7 @@ impl KvEntry {
         }
     }
 
-    /// The value for somebody who keeps it. Only a short one is copied.
+    /// The value as owned bytes. Only a short value is copied.
     pub fn value_bytes(&self) -> Bytes {
         match self.long_value() {
             Some(value) => value.clone(),
@@ -146,7 +147,7 @@ impl Row {
             modify_index: meta.modify_index,
             key_len: key.len(),
         };
-        // A row can be made from one slice only. Joining key and value before would take another allocation.
+        // A row can only be built from one slice. Concatenating key and value first would need another allocation.
         let zeros = std::iter::repeat_n(0_u8, key.len() + short_value.len());
         let mut row = ThinArc::from_header_and_iter(head, zeros);
         row.with_arc_mut(|shared| {
@@ -166,7 +167,7 @@ impl Row {
         std::str::from_utf8(self.key_bytes()).expect("it was made of a str")
     }
 
-    /// The key, for comparisons: bytes have the order of the text.
+    /// The key as bytes, for comparisons. Bytes sort in the same order as the string.
     pub(super) fn key_bytes(&self) -> &[u8] {
         &self.0.slice[..self.head().key_len]
     }
@@ -251,7 +252,7 @@ struct Fields<'a> {
 
 fn read_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'de, [u8]>, D::Error> {
     use base64::Engine as _;
-    /// Bytes of the input itself, not a copy.
+    /// Borrows the bytes from the input instead of copying them.
     #[derive(Deserialize)]
     struct Borrowed<'a>(#[serde(borrow)] Cow<'a, [u8]>);
     if !deserializer.is_human_readable() {

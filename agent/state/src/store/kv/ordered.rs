@@ -11,9 +11,9 @@ use super::entry::{Extra, KvEntry, Row};
 
 /// The entries, ordered by key.
 ///
-/// A row contains its key, so that it is the key of the map, too. Inner nodes of the map have copies of some keys (at most
-/// one for each leaf), and keep them when the entry is replaced or deleted. So a replaced row may stay in memory. Rows are
-/// small for this reason: a long value is a value of the map, which only leaves have.
+/// A row contains its key, so the row itself is the map's key. Inner nodes of the map hold copies of some keys (at most one for
+/// each leaf), and keep them when the entry is replaced or deleted, so a replaced row may stay in memory. Rows are therefore kept
+/// small: a long value is stored in the map's value, which only leaves hold.
 #[derive(Clone, Default)]
 pub(in crate::store) struct OrderedEntries {
     map: OrdMap<ByKey, Option<Arc<Extra>>>,
@@ -86,13 +86,13 @@ fn entry((key, extra): (&ByKey, &Option<Arc<Extra>>)) -> KvEntry {
 }
 
 impl PartialEq for OrderedEntries {
-    /// Compares whole entries. The map would compare their keys alone.
+    /// Compares whole entries. Comparing the maps would compare only the key of each row.
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-/// A row that is equal to every other one with its key.
+/// A row that is compared by its key only.
 #[derive(Clone)]
 struct ByKey(Row);
 

@@ -18,20 +18,20 @@ const PAGE_BYTES_MAX: usize = 16 << 20;
 pub struct KvPageQuery {
     /// The prefix; empty for all.
     pub prefix: String,
-    /// Whether it asks for entries or names.
+    /// Whether to return entries or key names.
     pub form: KvForm,
-    /// Which part it asks for.
+    /// Where the read begins.
     pub start: KvStart,
     /// Maximum number of keys in a page.
     pub page_size: usize,
 }
 
-/// What is listed of each key.
+/// The form in which keys are listed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KvForm {
-    /// Its entry.
+    /// Whole entries.
     Entries,
-    /// Its name, as in [`Query::KvKeys`].
+    /// Key names only, as in [`Query::KvKeys`].
     Keys {
         /// Empty for whole keys.
         separator: String,
@@ -41,9 +41,9 @@ pub enum KvForm {
 /// Where a read begins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KvStart {
-    /// With the page after this name; empty for the first page.
+    /// Returns the page after this name; empty for the first page.
     After(String),
-    /// With the changes since an earlier read. If those are unknown or too many, with the first page.
+    /// Returns the changes since an earlier read, or the first page if the changes are unknown or too many.
     Since(KvCursor),
 }
 
@@ -59,22 +59,22 @@ pub struct KvCursor {
 /// The answer to a [`KvPageQuery`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KvPage {
-    /// Whether this is the first page of the whole result, which replaces all that the reader has.
+    /// Whether this is the first page of a full listing, which replaces the reader's copy.
     pub is_whole: bool,
-    /// For [`KvForm::Entries`].
+    /// The entries, for [`KvForm::Entries`].
     pub entries: Vec<KvEntry>,
-    /// For [`KvForm::Keys`]. A folder counts as changed only when it is new.
+    /// The key names, for [`KvForm::Keys`]. A folder counts as changed only when it is new.
     pub keys: Vec<Arc<str>>,
-    /// The names that are gone. Some of them may have been created after the earlier read.
+    /// The deleted names. Some of them may have been created after the earlier read.
     pub deleted: Vec<Arc<str>>,
     /// The last name of this page, if there is another page.
     pub next: Option<Arc<str>>,
-    /// For a later [`KvStart::Since`].
+    /// The cursor to pass in a later [`KvStart::Since`].
     pub cursor: KvCursor,
 }
 
 impl KvPageQuery {
-    /// The query for the whole result, which all releases know.
+    /// The equivalent query without pagination, which all releases support.
     pub fn of_all_keys(&self) -> Query {
         let prefix = self.prefix.clone();
         match &self.form {
@@ -86,7 +86,7 @@ impl KvPageQuery {
         }
     }
 
-    /// The page that this query asks for, from the answer to [`Self::of_all_keys`]. Its cursor is never known.
+    /// Extracts the requested page from the answer to [`Self::of_all_keys`]. The page has no valid cursor.
     pub fn page_of(&self, all: Answer) -> KvPage {
         let mut page = KvPage {
             is_whole: !matches!(&self.start, KvStart::After(name) if !name.is_empty()),
@@ -157,7 +157,7 @@ impl crate::store::Tables {
         let page = match &query.start {
             KvStart::After(name) => reader.whole(name),
             KvStart::Since(since) => {
-                // Deletions up to `reaped` have no tombstone any more. A restore counts as one.
+                // Deletions up to `reaped` have no tombstone any more. A restore counts as such a deletion.
                 let has_tombstones = (self.kv.reaped.max(1)..=cursor.index).contains(&since.index);
                 let is_known = since.view == cursor.view && has_tombstones;
                 let changes = is_known.then(|| reader.changes(since.index));
@@ -168,7 +168,8 @@ impl crate::store::Tables {
     }
 }
 
-/// FNV-1a, which all releases and machines compute alike. A caller who forges a cursor only gets fewer of its own keys.
+/// FNV-1a, which is stable across releases and machines. A caller that forges a cursor only gets fewer of the keys that it may
+/// read.
 fn hash(bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
@@ -188,7 +189,7 @@ impl Reader<'_> {
         }
     }
 
-    /// None if they do not fit into a page of the largest size.
+    /// The changes after the index `since`, or `None` if they do not fit into a page of the maximum size.
     fn changes(&self, since: u64) -> Option<KvPage> {
         let mut page = self.list("", since, KV_PAGE_KEYS_MAX);
         if page.next.is_some() {
@@ -280,7 +281,8 @@ impl Reader<'_> {
     }
 }
 
-/// The smallest byte string above all that begin with `folder`. UTF-8 has no byte 0xff, so the last byte can be raised.
+/// The smallest byte string that is greater than every string with the prefix `folder`. UTF-8 has no byte 0xff, so the last byte
+/// can be incremented.
 fn successor(folder: &str) -> Vec<u8> {
     let mut bytes = folder.as_bytes().to_vec();
     if let Some(last) = bytes.last_mut() {

@@ -8,14 +8,14 @@ use uuid::Uuid;
 use super::{RevisedTable, RowVersion, Scope, UndoPlan, UndoTarget};
 use crate::store::Tables;
 
-/// Most edits in an answer, and most differences of each.
+/// Maximum number of edits in an answer, and of differences in each edit.
 const EDITS_MAX: usize = 100;
 const DIFFERENCES_PER_EDIT_MAX: usize = 10;
 
-/// Size of the values after which an answer lists no more.
+/// Total size of values, in bytes, at which an answer is truncated.
 pub(super) const ANSWER_BYTES_MAX: usize = 8 << 20;
 
-/// Most names of deleted keys in an answer.
+/// Maximum number of deleted key names in an answer.
 const DELETED_MAX: usize = 1000;
 
 /// A read of the history. Append only.
@@ -23,7 +23,7 @@ const DELETED_MAX: usize = 1000;
 pub enum RevisionQuery {
     /// The latest changes.
     Edits(Scope),
-    /// Deleted keys in a folder. Folders that have no keys any more stand for theirs.
+    /// Deleted keys in a folder. A subfolder that has no keys left is listed instead of its keys.
     Deleted(Scope),
     /// What an undo would change.
     Undo(Scope, UndoTarget),
@@ -34,15 +34,15 @@ pub enum RevisionQuery {
 pub enum RevisionAnswer {
     /// The history is off.
     Off,
-    /// The newest first.
+    /// Answers [`RevisionQuery::Edits`], newest first.
     Edits(Vec<Edit>),
-    /// Ascending.
+    /// Answers [`RevisionQuery::Deleted`], in ascending order.
     Deleted(Vec<String>),
-    /// To [`RevisionQuery::Undo`].
+    /// Answers [`RevisionQuery::Undo`].
     Undo(UndoPlan),
 }
 
-/// What one command has changed in a scope.
+/// The changes that one command made in a scope.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit {
     /// Its index.
@@ -53,23 +53,23 @@ pub struct Edit {
     pub writer: Option<Uuid>,
     /// Number of changes.
     pub count: usize,
-    /// Some of them.
+    /// The changes, up to a fixed maximum number.
     pub differences: Vec<Difference>,
 }
 
-/// Two versions of a row. `None` stands for its absence.
+/// Two versions of a row. `None` means that the row does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
     /// The key, or `KIND/NAME`.
     pub name: String,
     /// The version that is replaced.
     pub before: Option<RowVersion>,
-    /// The one that replaces it.
+    /// The version that replaces `before`.
     pub after: Option<RowVersion>,
 }
 
 impl RevisionQuery {
-    /// The rows that it is about.
+    /// The rows that the query covers.
     pub fn scope(&self) -> &Scope {
         let (Self::Edits(scope) | Self::Deleted(scope) | Self::Undo(scope, _)) = self;
         scope

@@ -1,4 +1,4 @@
-//! Takes rows back to an index. A row changes only if the history proves what it was.
+//! Reverts rows to their state at an earlier index. A row is reverted only if the history proves its earlier version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,23 +9,23 @@ use super::{Difference, RevisedTable, Revision, RowVersion, Scope};
 use crate::store::command::{KvCommand, KvOp, KvWrite, Outcome};
 use crate::store::{Change, Store, Tables, TxnOp};
 
-/// Most keys in each list of a preview. Config entries are all listed, because clients write them back themselves.
+/// Maximum number of keys in each list of a preview. Config entries are all listed, because clients write them back themselves.
 const LISTED_MAX: usize = 1000;
 
-/// Largest transaction that stands for an undo, in bytes: the maximum of `txn_max_req_len`.
+/// Maximum size in bytes of a transaction that replaces an undo command. Equal to the maximum of `txn_max_req_len`.
 const TXN_BYTES_MAX: usize = 16 << 20;
 
-/// Longest pause between deletes that count as one change, in milliseconds.
+/// Maximum pause in milliseconds between deletes that count as one change.
 const DELETES_PAUSE_MS_MAX: u64 = 5 * 60 * 1000;
 
 /// The state to go back to. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UndoTarget {
-    /// That before the last change in the scope. Deletes of single keys that have emptied a prefix count as one change.
+    /// The state before the last change in the scope. Single-key deletes that together emptied a prefix count as one change.
     Previous,
-    /// That after this index.
+    /// The state after this index.
     Index(u64),
-    /// That at this time, in milliseconds since the Unix epoch.
+    /// The state at this time, in milliseconds since the Unix epoch.
     Time(u64),
 }
 
@@ -34,21 +34,21 @@ pub enum UndoTarget {
 pub struct UndoPlan {
     /// The index to go back to.
     pub index: u64,
-    /// The index of the state from which this was read.
+    /// The index of the state from which the plan was computed.
     pub read_at: u64,
     /// The history lacks changes up to this index.
     pub complete_since: u64,
     /// Number of rows that change.
     pub count: usize,
-    /// The first of them, from the current version to the earlier one.
+    /// The first rows that change, each with its current and its earlier version.
     pub differences: Vec<Difference>,
-    /// Rows that stay, because their earlier version is not in the history.
+    /// Rows that are not reverted, because their earlier version is not in the history.
     pub unknown: Vec<String>,
-    /// Keys that stay, because a session holds them, or their earlier version [is ephemeral](Store::is_ephemeral).
+    /// Keys that are not reverted, because a session holds them or their earlier version [is ephemeral](Store::is_ephemeral).
     pub locked: Vec<String>,
 }
 
-/// Carries out an [`UndoPlan`] for keys. Its outcome is false if the plan is another one by now.
+/// Carries out an [`UndoPlan`] for keys. Its outcome is false if the plan has changed in the meantime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
     /// The keys.
@@ -61,18 +61,18 @@ pub struct Undo {
     pub count: usize,
 }
 
-/// What the leader proposes for an [`Undo`].
+/// The command that the leader proposes for an [`Undo`].
 ///
-/// That command also writes ephemeral keys back, and must go on doing so: servers of 0.4.0 apply it, too.
+/// The undo command also restores ephemeral keys. That cannot be changed, because servers of release 0.4.0 apply the command too.
 #[derive(Debug, PartialEq, Eq)]
 pub enum UndoProposal {
-    /// The command itself: no key is ephemeral.
+    /// Propose the undo command itself, because no key is ephemeral.
     Command,
-    /// A transaction with the other keys.
+    /// Propose a transaction that reverts only the keys that are not ephemeral.
     Txn(Vec<TxnOp>),
-    /// Nothing, because the plan is another one by now.
+    /// Propose nothing, because the plan has changed in the meantime.
     Outdated,
-    /// Nothing, because the transaction would be too large. With an ephemeral key.
+    /// Propose nothing, because the transaction would be too large. Holds the name of an ephemeral key.
     TooLarge(String),
 }
 
@@ -135,7 +135,7 @@ impl Tables {
         Outcome::Bool(true)
     }
 
-    /// Whether a plan is still the one that the sender of an undo has seen.
+    /// Whether the plan still matches the one that the client saw before it sent the undo.
     fn is_current(&self, undo: &Undo, plan: &UndoPlan) -> bool {
         let is_written_since = |revision: &Revision| {
             let by_name = |one: &Difference| one.name.as_str().cmp(revision.name().1);
@@ -154,8 +154,8 @@ impl Tables {
         names
     }
 
-    /// Adds the deleted rows that are excluded from the history, or were purged. Tombstones name them. Without those, the
-    /// plan can only say where rows may be missing.
+    /// Adds the deleted rows that were excluded from the history or purged to the plan's unknown rows. Their names come from
+    /// tombstones. Without tombstones, the plan can only report where rows may be missing.
     fn add_unrecorded_deletes(&self, scope: &Scope, plan: &mut UndoPlan) {
         let state = &self.revisions.state;
         let index = plan.index;
@@ -166,6 +166,7 @@ impl Tables {
         if scope.table != RevisedTable::Keys {
             return;
         }
+
         let newer = self.revisions.within(scope).filter(|one| one.index > index);
         let recorded: BTreeSet<&str> = newer.map(|one| one.name().1).collect();
         let deleted = self.kv.deleted_after(&scope.name, index);
@@ -191,13 +192,13 @@ impl Tables {
         if !is_emptied || earlier.peek().is_some_and(|one| one.index == last.index) {
             return Some(last);
         }
-        // No key is left, so the last revision of each is its delete.
+        // No key is left, so the last revision of each key is its deletion.
         let mut deleted = BTreeSet::from([last.name().1]);
         let mut deletes = vec![last];
         for one in earlier {
             let pause_ms = deletes.last()?.unix_ms.saturating_sub(one.unix_ms);
             if pause_ms > DELETES_PAUSE_MS_MAX || !deleted.insert(one.name().1) {
-                // A transaction that has also written a key is another change.
+                // A transaction that also wrote a key counts as a separate change.
                 deletes.retain(|delete| delete.index > one.index);
                 break;
             }
@@ -227,12 +228,14 @@ impl Tables {
             complete_since: state.floor.0,
             ..UndoPlan::default()
         };
+
         let mut firsts = BTreeMap::new();
         for revision in self.revisions.within(scope).filter(|one| one.index > index) {
             firsts.entry(revision.name().1).or_insert(revision);
         }
         plan.unknown = self.written_after(scope, index);
         plan.unknown.retain(|name| !firsts.contains_key(&**name));
+
         for (name, first) in firsts {
             let before = self.current(first.name());
             let after = first.before();
@@ -254,6 +257,7 @@ impl Tables {
                 }),
             }
         }
+
         plan.unknown.sort_unstable();
         plan.count = plan.differences.len();
         plan

@@ -119,7 +119,7 @@ fn built_in_rows_exist_and_cannot_be_deleted() {
     let step = AclCommand::DeleteTokens(vec![id(9), ANONYMOUS_ACCESSOR]);
     let outcome = f.apply(Command::Acl(step));
     is_refused(&outcome, Refusal::InvalidAcl, "the anonymous token");
-    // What it allows can be changed, what it is cannot.
+    // The anonymous token's grants can be changed, but its identity cannot.
     let mut anonymous = AclToken::anonymous();
     anonymous.grants.policies = vec![GLOBAL_READ_ONLY];
     assert_eq!(set_token(&mut f, &anonymous, 0), Outcome::Done);
@@ -167,7 +167,7 @@ fn names_and_secrets_are_unique() {
         panic!();
     };
     assert_eq!(found[0].id, id(11));
-    // A secret of a token that is gone is free again.
+    // The secret of a deleted token can be reused.
     f.apply(Command::Acl(AclCommand::DeleteTokens(vec![id(31)])));
     assert_eq!(f.store.acl().token_of("s"), None);
     assert_eq!(set_token(&mut f, &token(32, "s"), 0), Outcome::Done);
@@ -414,7 +414,7 @@ fn names_of_tokens_are_answered_and_kept_apart_from_the_rows() {
     };
     let index = set(&mut f, "Ann", 0);
     assert!(f.store.acl().has_token_names());
-    // Every token with the same name: by the server that answers, and after the answer was sent.
+    // The token has its name both in the server's own answer and after the answer was serialised.
     let answer = ask(&f, AclQuery::SecretToken("a".into()));
     let sent = postcard::from_bytes(&postcard::to_stdvec(&answer).unwrap()).unwrap();
     for answer in [answer, sent] {

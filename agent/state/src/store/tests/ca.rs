@@ -34,7 +34,7 @@ fn unchanged_roots_keep_their_index() {
     assert_eq!(set(&mut f, "{}", vec![root("a")], 0), Outcome::Bool(true));
     let first = f.store.ca_index();
     assert_eq!(first, f.store.last_index());
-    // A second beginning, and a change of what is not there any more.
+    // A second initialisation fails the check-and-set, because its index is outdated.
     assert_eq!(set(&mut f, "{}", vec![root("b")], 0), Outcome::Bool(false));
     assert_eq!(shown(&f.store).active().unwrap().id, "a");
     // Another configuration with the same roots.
@@ -86,7 +86,7 @@ fn certificate_authority_survives_snapshot_and_restore() {
     assert_eq!(super::restore::restore(&mut f, 1, &bytes), Outcome::Done);
     assert_eq!(shown(&f.store).active().unwrap().id, "a");
     assert_eq!(f.changed(&Query::CaRoots), f.store.last_index());
-    // A state from before there was an authority takes none away.
+    // Restoring a snapshot from before the CA was initialised keeps the current CA.
     let empty = Fixture::new().store.encode();
     assert_eq!(super::restore::restore(&mut f, 2, &empty), Outcome::Done);
     assert_eq!(shown(&f.store).active().unwrap().id, "a");

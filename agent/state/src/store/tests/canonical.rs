@@ -1,4 +1,4 @@
-//! The canonical form depends on the commands alone, and shows every difference.
+//! Tests that the canonical form depends only on the applied commands, and reflects every difference in the state.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -17,7 +17,7 @@ type Step = (u8, usize, usize);
 
 const KINDS: u8 = 30;
 
-/// The commands of a step, for every table. Few names, so that they meet; some differ in case only.
+/// The commands of a step, covering every table. There are few names, so that commands collide; some names differ only in case.
 fn commands((kind, a, b): Step, store: &Store, saved: &[u8]) -> Vec<Command> {
     let name = |n: usize| ["a", "A", "b", "a/c"][n % 4].to_owned();
     let id = |n: usize| Uuid::from_u128(10 + n as u128 % 3);
@@ -201,7 +201,7 @@ proptest! {
     fn snapshots_at_any_moment_do_not_change_the_canonical_form(
         steps in prop::collection::vec(((0..KINDS, 0..24_usize, 0..24_usize), any::<bool>()), 1..80),
     ) {
-        // One server only applies the log, one restarts from its own snapshot, and one gets that of the first.
+        // One server only applies the log, one restarts from its own snapshot, and one installs the first server's snapshot.
         let mut servers: [Store; 3] = Default::default();
         let mut saved = Store::default().encode();
         for (step, takes_snapshot) in steps {

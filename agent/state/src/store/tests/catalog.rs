@@ -118,13 +118,13 @@ fn only_indexes_of_changed_rows_increase() {
     );
     assert_eq!((f.shown(&node("a")), f.shown(&node("b"))), (1, 2));
 
-    // A node-level check concerns every service on the node.
+    // A node-level check affects every service on the node.
     f.register("a", vec![], vec![serf(CheckStatus::Critical)]);
     assert_eq!((f.shown(&health("web")), f.shown(&health("db"))), (3, 2));
     assert_eq!((f.shown(&node("a")), f.shown(&node("b"))), (3, 2));
     assert_eq!((f.shown(&nodes()), f.shown(&services())), (2, 2));
 
-    // A service-level check concerns that service only.
+    // A service-level check affects only its service.
     f.register("b", vec![service("w", "web", &[])], vec![]);
     f.register("b", vec![], vec![check("c", "d", CheckStatus::Passing)]);
     assert_eq!((f.shown(&health("web")), f.shown(&health("db"))), (4, 5));
@@ -151,10 +151,10 @@ fn index_does_not_decrease_after_deregistration() {
     deregister(&mut f, gone);
     assert_eq!((f.shown(&health("web")), f.changed(&health("web"))), (3, 3));
     assert_eq!(f.store.query(&health("web")), Answer::ServiceHealth(vec![]));
-    // Its checks went with it.
+    // The service's checks were deleted with it.
     let checks = Query::NodeChecks { node: "a".into() };
     assert_eq!(f.store.query(&checks), Answer::Checks(vec![]));
-    // Others do not change what the absent one last did.
+    // Changes to other services do not advance the changed index of the deleted service.
     f.register("b", vec![service("d", "db", &["x"])], vec![]);
     assert_eq!((f.shown(&health("web")), f.changed(&health("web"))), (4, 3));
 
@@ -162,7 +162,7 @@ fn index_does_not_decrease_after_deregistration() {
     assert_eq!((f.shown(&node("a")), f.changed(&node("a"))), (5, 5));
     assert_eq!(f.store.query(&node("a")), Answer::NodeServices(None));
     assert_eq!(f.shown(&nodes()), 5);
-    // Again, and things that never were.
+    // Deregistering a row again, or one that never existed, changes nothing.
     deregister(&mut f, Deregister::Node { node: "a".into() });
     let never = Deregister::Check {
         node: "b".into(),
@@ -234,7 +234,7 @@ fn passing_excludes_instances_with_other_checks() {
     };
     assert_eq!(passing.len(), 1);
     assert_eq!(passing[0].node.node, "good");
-    // The node's own check and the instance's, not the other service's.
+    // The result has the node's check and the instance's check, but not the check of the other service.
     assert_eq!(passing[0].checks.len(), 2);
     let states = |state: &str| match f.store.query(&Query::StateChecks {
         state: state.into(),
@@ -336,7 +336,7 @@ fn node_name_cannot_be_taken_while_its_owner_is_alive() {
     dead.checks = vec![serf(CheckStatus::Critical)];
     f.apply(Command::Register(dead));
     assert_eq!(f.apply(with_id("n", 2, "10.0.0.2")), Outcome::Done);
-    // The first id is free again, for another name.
+    // The first id can be reused for another name.
     assert_eq!(f.apply(with_id("m", 1, "10.0.0.1")), Outcome::Done);
     assert_eq!(f.store.counts().nodes, 2);
 }

@@ -82,7 +82,7 @@ fn delete_tree_deletes_only_the_prefix() {
 #[test]
 fn keys_are_cut_behind_the_separator_once_each() {
     let mut f = Fixture::new();
-    // More keys in one folder than a listing walks before it seeks, and keys that sort behind the seek.
+    // Write more keys in one folder than a listing iterates before it seeks, and keys that sort after the seek target.
     for i in 0..40 {
         f.set(&format!("a/x/{i:02}"), "");
         f.set(&format!("a/x/\u{10ffff}{i:02}"), "");
@@ -146,7 +146,7 @@ fn a_deletion_raises_the_prefix_and_reaping_does_not_lower_it() {
     f.apply(Command::ReapTombstones { up_to });
     assert_eq!(f.store.expired_tombstones(u64::MAX), None);
     assert_eq!(f.shown(&list("p/")), deleted);
-    // Somebody who was away for the whole life of the tombstone still hears of the deletion.
+    // A client that was disconnected for the tombstone's whole lifetime still sees the deletion.
     assert!(f.changed(&key("p/b")) >= deleted);
 }
 
@@ -176,7 +176,7 @@ fn a_tombstone_ends_when_the_key_is_back() {
     assert_eq!(f.get("a").unwrap().meta().create_index, back);
     f.kv("a", KvOp::Delete);
     let deleted = f.store.last_index();
-    // The first tombstone's reaping leaves the second one alone.
+    // Reaping the first tombstone does not affect the second one.
     f.apply(Command::ReapTombstones { up_to: back });
     assert_eq!(f.changed(&key("a")), deleted);
 }

@@ -1,4 +1,4 @@
-//! The derived indexes of the catalog, and the estimates of work.
+//! Tests of the catalog's derived indexes and of the cost estimates.
 
 use std::collections::BTreeSet;
 

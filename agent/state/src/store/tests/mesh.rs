@@ -1,4 +1,4 @@
-//! Addresses that stand for services, and entries that must fit, through any sequence of changes.
+//! Tests of virtual IPs and of config entry consistency, across sequences of changes.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,7 @@ impl Fixture {
         }
     }
 
-    /// What the row of a sidecar shows.
+    /// The virtual IPs in the tagged addresses of a service's sidecars.
     fn rows_show(&self, service: &str) -> Vec<String> {
         let query = Query::MeshHealth {
             service: service.to_owned(),
@@ -87,7 +87,7 @@ impl Fixture {
     }
 }
 
-/// A stricter rule for commands would give old log entries another meaning.
+/// Only the leader may be stricter: a stricter state machine would change the outcome of old log entries.
 #[test]
 fn leader_refuses_what_the_state_machine_accepts() {
     let mut f = Fixture::new();
@@ -126,14 +126,14 @@ fn leader_refuses_what_the_state_machine_accepts() {
 fn old_log_without_virtual_ips_replays_unchanged() {
     let mut f = Fixture::new();
     f.register("n", vec![sidecar("web")], vec![]);
-    // Entries of before need not fit.
+    // Config entries from old logs need not be consistent.
     let splitter = json!({"Kind": "service-splitter", "Name": "db", "Splits": [{"Weight": 100}]});
     let entry = Box::new(crate::entries::read(splitter.clone()).unwrap());
     let outcome = f.apply(Command::Entry(ConfigEntryCommand::Set { entry, cas: None }));
     assert_eq!(outcome, Outcome::Bool(true));
     assert_eq!((f.address("web"), f.rows_show("web")), (None, Vec::new()));
     f.apply(begin());
-    // By name, so that every server gives the same.
+    // Addresses are assigned in name order, so that every server assigns the same ones.
     assert_eq!(f.address("db").as_deref(), Some("240.0.0.1"));
     assert_eq!(f.address("WEB").as_deref(), Some("240.0.0.2"));
     assert_eq!(f.rows_show("web"), ["240.0.0.2"]);
@@ -165,7 +165,7 @@ fn registrations_cannot_set_a_virtual_ip() {
         passing: false,
     };
     assert_eq!(f.store.changed_index(&query), index);
-    // A proxy of another service has that one's.
+    // A proxy that is registered again for another service gets that service's virtual IP.
     let other = Service {
         id: "web-proxy".into(),
         ..sidecar("api")
@@ -235,7 +235,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// Who needs an address has one of its own, shown where it must be; nobody else has any.
+    /// Every service in the mesh has a unique virtual IP, which its sidecars show. Other services have none.
     #[test]
     fn virtual_ips_follow_mesh_membership(steps in steps()) {
         let mut f = Fixture::new();

@@ -1,4 +1,4 @@
-//! Random commands against a model that is too simple to be wrong.
+//! Applies random commands to the store and to a simple reference model, and compares the results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// What the model knows of a key.
+/// A key's entry in the model.
 #[derive(Debug, Clone, PartialEq)]
 struct ModelEntry {
     value: u8,
@@ -31,7 +31,7 @@ enum Step {
     EndDelays(Vec<String>),
 }
 
-/// Few names, so that they meet.
+/// A key from a small set, so that commands often hit the same key.
 fn name() -> impl Strategy<Value = String> {
     prop::sample::select(vec!["a", "a/b", "a/b/c", "a/c", "ab", "b", "b/a", "ä/ö"])
         .prop_map(str::to_owned)
@@ -261,7 +261,7 @@ proptest! {
         other.node("n");
         for (at, step) in steps.iter().enumerate() {
             let index = f.store.last_index() + 1;
-            // A reaper never reaps the future.
+            // Reap only indexes that have already been applied, as the leader does.
             let step = match step {
                 Step::Reap(up_to) => Step::Reap(*up_to % index),
                 step => step.clone(),

@@ -50,14 +50,14 @@ fn restored_rows_have_the_index_of_the_commit() {
     assert!(f.get("locked").unwrap().meta().session.is_some());
     assert_eq!(f.store.counts(), saved.store.counts());
     assert_eq!(f.store.cluster_id(), Some(Uuid::from_u128(8)));
-    // Whoever waits for anything of before sees a change.
+    // Every blocking query from before the restore sees a change.
     let nodes = Query::Nodes {
         meta: BTreeMap::new(),
     };
     for query in [key("a"), key("later"), list("x"), nodes, Query::Sessions] {
         assert_eq!(f.changed(&query), index, "{query:?}");
     }
-    // Locks work on.
+    // Restored locks still work.
     let session = *f.store.tables.sessions.rows.keys().next().unwrap();
     f.apply(Command::SessionDestroy { id: session });
     assert_eq!(f.get("locked").unwrap().meta().session, None);
@@ -89,7 +89,7 @@ fn incomplete_restore_changes_nothing() {
     let cut = &saved[..saved.len() - 1];
     f.apply(part(0, cut));
     refused(&f.apply(commit(1, crc32c::crc32c(cut))), "cannot be read");
-    // A second one takes the place of the first.
+    // A second restore replaces the first.
     f.apply(part(0, &saved));
     assert_eq!(restore(&mut f, 2, &full().store.encode()), Outcome::Done);
     refused(&f.apply(commit(1, crc32c)), "another restore");

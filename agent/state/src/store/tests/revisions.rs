@@ -274,7 +274,8 @@ fn a_delete_of_100000_keys_is_undone_within_the_default_size() {
 proptest::proptest! {
     #![proptest_config(proptest::test_runner::Config::with_cases(48))]
 
-    /// Whatever was dropped or purged, a key gets its value of that index or stays. With a whole history, all get it.
+    /// Even if revisions were dropped or purged, each key is either reverted to its value at the target index or left unchanged.
+    /// With a complete history, all keys are reverted.
     #[test]
     fn an_undo_writes_only_what_was_there(
         steps in proptest::collection::vec((0..12_u8, 0..4_u8), 1..120),

@@ -50,7 +50,7 @@ fn a_check_passes_while_its_session_exists() {
     assert!(f.store.needs_session_checks());
     f.apply(Command::BeginSessionChecks);
     assert!(f.store.has_session_checks() && !f.store.needs_session_checks());
-    // Its own check is critical before it starts, and does not keep it from starting.
+    // The session's own check is critical before the session is created, but does not prevent its creation.
     let first = Uuid::from_u128(1);
     let second = Uuid::from_u128(2);
     let started = start(&mut f, 1, "monitor", &["own"]);
@@ -59,10 +59,10 @@ fn a_check_passes_while_its_session_exists() {
     assert_eq!(status, CheckStatus::Passing);
     assert_eq!(output, format!("Session '{first}' in force"));
     assert_eq!(found(&f, "other").0, critical);
-    // The check of another session protects no lock before that one has started.
+    // A session cannot depend on the check of another session that does not exist yet.
     let refused = start(&mut f, 3, "dependent", &["other"]);
     assert_eq!(refusal(&refused).0, Refusal::CriticalCheck);
-    // The second one depends on the check, and so on the first one.
+    // The second session depends on the check, and therefore on the first session.
     let started = start(&mut f, 2, "dependent", &["own"]);
     assert_eq!(started, Outcome::SessionId(second));
     end(&mut f, 1);
@@ -86,7 +86,7 @@ fn a_check_becomes_critical_however_its_session_ends() {
     assert_eq!(found(&f, "own").0, CheckStatus::Passing);
     f.register("n", vec![], vec![serf(CheckStatus::Critical)]);
     assert_eq!(found(&f, "own").0, CheckStatus::Critical);
-    // It no longer names the session after it was registered otherwise.
+    // After the check is registered with another session name, it no longer follows the old name.
     f.register(
         "n",
         vec![],
@@ -114,7 +114,7 @@ fn nothing_changes_before_the_leader_has_begun() {
     );
     let outcome = start(&mut f, 2, "m", &["own"]);
     assert_eq!(refusal(&outcome).0, Refusal::CriticalCheck);
-    // A session that exists then counts.
+    // A session that already exists when the feature is enabled makes its check pass.
     start(&mut f, 3, "m", &[]);
     assert_eq!(found(&f, "own").0, CheckStatus::Critical);
     f.apply(Command::BeginSessionChecks);
@@ -133,7 +133,7 @@ fn a_saved_state_can_be_restored_by_0_1_0() {
     f.apply(Command::BeginSessionChecks);
     assert!(f.store.encode().len() > before.len());
     assert_eq!(f.store.without_history().encode().len(), before.len());
-    // A restore does not end the feature.
+    // A restore does not disable the feature.
     let file = f.store.without_history().encode();
     assert_eq!(super::restore::restore(&mut f, 1, &file), Outcome::Done);
     assert!(f.store.has_session_checks());

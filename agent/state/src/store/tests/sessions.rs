@@ -24,7 +24,7 @@ fn a_lock_is_held_by_one_session_and_counts_fresh_acquisitions() {
     assert_eq!(f.kv("k", lock(b, "2")), Outcome::Bool(false));
     let meta = f.get("k").unwrap().meta();
     assert_eq!((meta.session, meta.lock_index), (Some(a), 1));
-    // Again by the holder: the value changes, the count does not.
+    // When the holder locks again, the value changes but the lock index does not.
     assert_eq!(f.kv("k", lock(a, "3")), Outcome::Bool(true));
     assert_eq!(f.get("k").unwrap().meta().lock_index, 1);
     // A plain write keeps the lock.
@@ -79,7 +79,7 @@ fn the_end_of_a_session_releases_or_deletes_its_keys() {
     assert!(f.get("d").is_none() && f.get("d2").is_none());
     assert_eq!(f.shown(&list("d")), f.store.last_index());
     assert_eq!(f.store.query(&Query::Sessions), Answer::Sessions(vec![]));
-    // Unknown ones count as destroyed.
+    // Destroying an unknown session succeeds.
     assert_eq!(
         f.apply(Command::SessionDestroy { id: release }),
         Outcome::Done
@@ -123,7 +123,7 @@ fn a_session_needs_its_node_and_healthy_checks() {
         )
     );
     match f.store.query(&Query::NodeSessions { node: "N".into() }) {
-        // Shown with the node's own spelling.
+        // The session has the node name as it is spelled in the catalog.
         Answer::Sessions(sessions) => assert_eq!(sessions[0].node, "n"),
         other => panic!("{other:?}"),
     }
@@ -218,7 +218,7 @@ fn a_key_whose_session_was_ended_refuses_locks_until_its_delay_is_over() {
         assert_eq!(f.kv("k", lock(next, "2")), Outcome::Bool(false));
         // Only locks are refused.
         f.set("k", "3");
-        // The end of another delay of that key is not this one's.
+        // Ending an earlier delay of the same key does not end this delay.
         let earlier = DelayedKey {
             index: delayed.index - 1,
             ..delayed.clone()

@@ -148,7 +148,7 @@ fn changes_of_health_are_recognized_beside_an_unchanged_service() {
     };
     let mut f = Fixture::new();
     f.register("n", vec![web(1)], vec![check("a", Warning)]);
-    // Bad news, a recovery, a redundant check.
+    // The expected results are those of `worsens_health`, `is_recovery` and `adds_redundant_check`.
     for (port, checks, wanted) in [
         (1, vec![check("a", Critical)], [true, false, false]),
         (2, vec![check("a", Critical)], [false, true, false]),

@@ -46,7 +46,7 @@ impl Fixture {
         self.apply(Command::Txn(ops))
     }
 
-    /// What the operations of a transaction that fails say, after a look at everything it must have left alone.
+    /// Runs a transaction that must fail, asserts that it changed nothing, and returns the errors of its operations.
     #[track_caller]
     fn fails(&mut self, ops: Vec<TxnOp>) -> Vec<(usize, String)> {
         let before = self.store.clone();
@@ -286,7 +286,7 @@ fn results_have_a_size_limit() {
         failed[0].what,
         "the results of the transaction are larger than 33554432 bytes"
     );
-    // Checks return no value, which counts all the same: servers of 0.1.0 refuse this transaction.
+    // Checks return no value, but the value still counts towards the limit, because servers of 0.1.0 refuse this transaction.
     let check = || read("big", KvRead::CheckSession(String::new()));
     assert_eq!(f.fails(vec![check(), check()]).len(), 1);
 }
@@ -304,6 +304,6 @@ fn the_deletes_of_one_command_extend_one_tombstone_in_place() {
     f.apply(Command::Txn(ops.into()));
     let keys = &f.store.tables.kv.tombstones[&f.store.last_index()].keys;
     assert_eq!(keys.concat(), "abc");
-    // A list that is rebuilt for each key has no spare room.
+    // Spare capacity shows that the list was extended in place, not rebuilt for each key.
     assert!(keys.capacity() > keys.len());
 }

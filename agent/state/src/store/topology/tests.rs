@@ -9,7 +9,7 @@ use crate::entries::chain::tests::Written;
 use crate::entries::read;
 use crate::store::Mesh;
 
-/// A catalog and entries, as somebody wrote them.
+/// A test catalog with config entries.
 #[derive(Default)]
 struct Bench {
     services: Vec<Service>,
@@ -18,7 +18,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Services with a sidecar each, of which this is `Proxy`.
+    /// Adds services, each with a sidecar whose `Proxy` object is `proxy`.
     fn sidecars(mut self, of: &str, proxy: Value) -> Self {
         for service in of.split(' ') {
             let mesh = Mesh {
@@ -69,7 +69,7 @@ impl Bench {
         )
     }
 
-    /// An intention as SOURCE ACTION.
+    /// Adds an intention with one source and an action.
     fn intention(self, to: &str, from: &str, action: &str) -> Self {
         let sources = json!([{"Name": from, "Action": action}]);
         self.entry(json!({"Kind": "service-intentions", "Name": to, "Sources": sources}))
@@ -216,7 +216,7 @@ fn transparent_proxies_have_the_upstreams_that_intentions_allow() {
             ("db", "specific-intention", true)
         ]
     );
-    // Others have to be told.
+    // A proxy that is not transparent has only its explicit upstreams.
     assert!(bench.of("db").upstreams.is_empty());
     assert_eq!(
         drawn(&bench.of("db").downstreams),
@@ -226,7 +226,7 @@ fn transparent_proxies_have_the_upstreams_that_intentions_allow() {
         drawn(&bench.of("cache").downstreams),
         [("web", "wildcard-intention", true)]
     );
-    // With a default of allow it is what is not denied, and a wildcard says nothing new.
+    // With a default of allow, every service that is not denied is an upstream, and a wildcard intention counts as the default.
     let web = bench.allowing("web");
     assert_eq!(
         drawn(&web.upstreams),
@@ -264,7 +264,7 @@ fn service_is_transparent_only_if_all_its_proxies_are() {
         .sidecars("db cache", json!({}));
     let web = bench.allowing("web");
     assert!(!web.transparent);
-    // The other one still takes all, and what is named counts as named.
+    // The transparent proxy still reaches all services, and an explicit upstream is reported as a registration.
     assert_eq!(
         drawn(&web.upstreams),
         [
@@ -300,12 +300,12 @@ fn downstreams_are_found_through_a_router() {
     let web = bench.of("web");
     assert_eq!(web.protocol, "http");
     assert_eq!(drawn(&web.upstreams), [("front", "routing-config", false)]);
-    // Those behind it see through it.
+    // A service behind the router lists the router's downstreams as its own.
     assert_eq!(
         drawn(&bench.of("admin").downstreams),
         [("web", "proxy-registration", false)]
     );
-    // With an instance it is a service like others.
+    // Once the routed name has an instance, it is reported as an ordinary service.
     let bench = bench.services("", "front");
     assert_eq!(
         drawn(&bench.of("web").upstreams),

@@ -8,7 +8,7 @@ use crate::{Command, KvCommand, KvOp, KvWrite, Stamped};
 
 const PREFIX: &str = "a/";
 
-/// What a reader has: each name, with its entry if it asks for entries.
+/// A reader's copy of the keys: each name, with its entry if the reader asks for entries.
 type Copy = BTreeMap<String, Option<KvEntry>>;
 
 fn may_read(key: &str) -> bool {
@@ -57,7 +57,7 @@ fn query(form: &KvForm, start: KvStart) -> KvPageQuery {
     }
 }
 
-/// Brings a copy up to date, as a program would. Returns the next cursor.
+/// Brings a copy up to date, as a client would. Returns the next cursor.
 fn update(store: &Store, form: &KvForm, since: KvCursor, copy: &mut Copy) -> KvCursor {
     let read = |start| store.kv_page(&query(form, start), b"", &may_read).0;
     let mut page = read(KvStart::Since(since));
