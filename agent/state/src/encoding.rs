@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_what_postcard_writes() {
+    fn append_matches_postcard_to_extend() {
         let value = ("text", 300_u64, Some([1_u8, 2]));
         let wanted = postcard::to_extend(&value, vec![9]).unwrap();
         let mut bytes = vec![9];

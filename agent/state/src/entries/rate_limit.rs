@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_shown_as_the_client_of_consul_expects_it() {
+    fn entry_is_shown_as_consuls_client_expects_it() {
         let whole = json!({"ReadRate": 100.0, "WriteRate": null, "priority": true, "excludeEndpoints": ["KVS.Get"]});
         for config in [
             json!({"ReadRate": 100.0, "Priority": true, "ExcludeEndpoints": ["KVS.Get"]}),
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_entry_with_priority_limits_and_a_missing_rate_is_not_0() {
+    fn limits_need_priority_and_a_missing_rate_is_unlimited() {
         let limit = |config: Value| RateLimit::with_priority(&entry(&config).unwrap());
         assert_eq!(limit(json!({"ReadRate": 0})), None);
         assert_eq!(limit(json!({"ReadRate": 0, "Priority": false})), None);

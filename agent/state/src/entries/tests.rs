@@ -62,7 +62,7 @@ fn hcl_blocks_become_objects_or_lists() {
 }
 
 #[test]
-fn zero_durations_are_left_out_and_texts_that_look_like_them_are_not() {
+fn zero_durations_are_omitted_but_strings_like_0s_are_kept() {
     let entry = shown(
         json!({"Kind": "service-resolver", "Name": "web", "DefaultSubset": "0s", "Subsets": {"0s": {}},
                "ConnectTimeout": "0s", "RequestTimeout": 0}),
@@ -455,7 +455,7 @@ fn trees() -> impl Strategy<Value = Value> {
 }
 
 #[test]
-fn entry_can_be_cut_to_some_of_its_sources() {
+fn with_sources_keeps_only_the_selected_sources() {
     let sources = json!([{"Name": "web", "Action": "allow"}, {"Name": "api", "Action": "deny"}]);
     let entry = read(json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}));
     let entry = ConfigEntry {

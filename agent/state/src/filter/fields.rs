@@ -323,7 +323,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_selected_parts_decide_as_the_whole_value_does(
+        fn selected_fields_give_the_same_result_as_the_whole_value(
             terms in prop::collection::vec((r#"[ab](\["[ab01]"\]){0,6}"#, 0..5_usize), 1..4),
             row in Just(json!("x")).prop_recursive(7, 40, 3, |inner| prop_oneof![
                 prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),

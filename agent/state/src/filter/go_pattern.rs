@@ -61,7 +61,7 @@ mod tests {
     use crate::filter::pattern;
 
     #[test]
-    fn patterns_of_go_mean_the_same() {
+    fn go_patterns_match_as_in_go() {
         for (text, matching, other) in [
             (r"^[\w-.]+$", "a-b.c", "a/b"),
             (r"^\Qa.b[\E+$", "a.b[[", "axb["),

@@ -92,7 +92,7 @@ fn selector_through_a_list_matches_any_element() {
 }
 
 #[test]
-fn collections_look_at_each_element() {
+fn any_and_all_evaluate_each_element() {
     for (text, wanted) in [
         ("any Checks as c { c.Status == warning }", true),
         ("all Checks as c { c.Status == warning }", false),
@@ -118,7 +118,7 @@ fn collections_look_at_each_element() {
 }
 
 #[test]
-fn not_binds_before_and_before_or() {
+fn precedence_is_not_then_and_then_or() {
     let yes = "Service.Service == web";
     let no = "Service.Service == db";
     for (text, wanted) in [
@@ -135,7 +135,7 @@ fn not_binds_before_and_before_or() {
 }
 
 #[test]
-fn errors_say_what_and_where() {
+fn errors_have_a_message_and_a_position() {
     for (text, wanted) in [
         (
             "",
@@ -264,7 +264,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_answered_without_a_panic(text in "([A-Za-z]{1,4}|[ .()\\[\\]{}\"`=!,0-9-]|and |or |not |in |is |empty |Node|Meta|matches ){0,30}") {
+    fn arbitrary_text_never_panics(text in "([A-Za-z]{1,4}|[ .()\\[\\]{}\"`=!,0-9-]|and |or |not |in |is |empty |Node|Meta|matches ){0,30}") {
         if let Ok(filter) = Filter::new(&text, &NODE) {
             filter.keeps(&json!({"Node": "a", "Meta": {"b": "c"}}));
         }

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn without_acls_and_authority_the_tables_are_empty() {
+    fn tables_are_empty_without_acls_and_ca() {
         let store = Store::import(ImportedRows::default());
         assert!(store.acl().is_empty());
         assert!(store.ca_config().is_none());

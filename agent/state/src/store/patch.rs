@@ -242,7 +242,7 @@ mod tests {
         }
 
         #[test]
-        fn a_patch_is_right_in_any_order_of_rows(
+        fn a_patch_is_correct_for_any_row_order(
             old in vec((0..9_u8, 0..2_u8), 0..20),
             new in vec((0..9_u8, 0..2_u8), 0..20),
         ) {

@@ -153,7 +153,7 @@ fn refusal(outcome: &Outcome) -> (Refusal, &str) {
 }
 
 #[test]
-fn an_empty_store_shows_index_1_everywhere() {
+fn an_empty_store_reports_index_1_for_every_query() {
     let store = Store::default();
     let none = BTreeMap::new;
     for query in [
@@ -210,7 +210,7 @@ fn a_noop_and_a_blank_entry_only_advance_the_index() {
 }
 
 #[test]
-fn commands_of_another_version_or_cut_or_padded_are_refused() {
+fn truncated_padded_and_newer_commands_are_refused() {
     let stamped = Stamped {
         unix_ms: 1,
         command: Command::Kv(KvCommand {

@@ -103,7 +103,7 @@ fn keys_of_config_match_in_any_case() {
 }
 
 #[test]
-fn empty_blocks_and_overrides_for_peers_hide_no_central_setting() {
+fn empty_blocks_and_peer_overrides_do_not_mask_central_settings() {
     let entries = Written::new(&[
         json!({"Kind": "proxy-defaults", "Name": "global", "AccessLogs": {"Enabled": true}}),
         json!({"Kind": "service-defaults", "Name": "web", "UpstreamConfig": {"Overrides": [

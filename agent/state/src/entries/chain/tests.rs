@@ -266,7 +266,7 @@ fn request_can_override_settings() {
 }
 
 #[test]
-fn the_hash_of_overrides_is_consuls() {
+fn customization_hash_matches_consul() {
     let resolver = json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": "33s"});
     let asked = ChainRequest {
         datacenter: "dc2".into(),
@@ -281,7 +281,7 @@ fn the_hash_of_overrides_is_consuls() {
 }
 
 #[test]
-fn inconsistent_entries_have_errors_of_consul() {
+fn inconsistent_entries_fail_with_consuls_messages() {
     let splits = splitter("web", json!([{"Weight": 100}]));
     assert_eq!(
         refused("web", std::slice::from_ref(&splits)),

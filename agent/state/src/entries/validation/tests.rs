@@ -26,7 +26,7 @@ fn upstream_defaults(fields: &Value) -> Value {
 
 /// 0 disables ejection, while a missing value stands for Envoy's default.
 #[test]
-fn zero_is_not_the_same_as_missing_where_consul_tells_them_apart() {
+fn zero_differs_from_missing_where_consul_distinguishes_them() {
     let snake = json!({"passive_health_check": {"enforcing_consecutive_5xx": 0,
         "enforcing_consecutive_gateway_failure": 100, "consecutive_5xx": 7,
         "consecutive_gateway_failure": 0, "max_ejection_percent": null}, "limits": {"max_connections": 0}});
@@ -176,7 +176,7 @@ fn routes_can_limit_their_services_and_choose_certificates() {
 }
 
 #[test]
-fn a_service_of_a_route_takes_part_unless_its_weight_is_0_among_others() {
+fn route_weights_default_to_one_and_zero_is_kept_among_other_weights() {
     let services = json!([{"Name": "a"}, {"Name": "b", "Weight": 0}, {"Name": "c", "Weight": -1}, {"Name": "d", "Weight": 9}]);
     let found = stored(http_route(&Value::Null, &services));
     let services = found["Rules"][0]["Services"].as_array().unwrap();
@@ -192,7 +192,7 @@ fn a_service_of_a_route_takes_part_unless_its_weight_is_0_among_others() {
 }
 
 #[test]
-fn conditions_of_routes_are_completed() {
+fn route_matches_get_defaults() {
     let found = stored(json!({"Kind": "http-route", "Name": "r",
         "Rules": [{"Matches": [{"Method": "get"}, {"Path": {"Match": "exact", "Value": "/a"}}], "Services": [{"Name": "web"}]}]}));
     let conditions = &found["Rules"][0]["Matches"];
@@ -204,7 +204,7 @@ fn conditions_of_routes_are_completed() {
 }
 
 #[test]
-fn the_case_of_headers_can_only_be_ignored_where_a_text_is_compared() {
+fn ignore_case_requires_a_string_comparison() {
     let entry = |header: Value| {
         json!({"Kind": "service-intentions", "Name": "web", "Sources": [
             {"Name": "api", "Permissions": [{"Action": "allow", "HTTP": {"Header": [header]}}]}]})

@@ -130,7 +130,7 @@ mod tests {
                 for check in checks.values() {
                     again.insert(check.clone(), None);
                 }
-                prop_assert!(again == checks, "the history of a table does not show in it");
+                prop_assert!(again == checks, "the table must not depend on the order of operations");
             }
         }
     }

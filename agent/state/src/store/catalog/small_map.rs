@@ -166,7 +166,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_has_the_entries_and_the_stored_form_of_a_btree_map(
+        fn entries_and_encoding_match_a_btree_map(
             first in prop::collection::vec(("[a-d]", any::<u8>()), 0..6),
             more in prop::collection::vec(("[a-d]", any::<u8>()), 0..6),
         ) {

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn short_and_long_values_read_alike() {
+    fn short_and_long_values_round_trip() {
         for len in [0, 1, SHORT_VALUE_MAX, SHORT_VALUE_MAX + 1] {
             let value = Bytes::from(vec![b'x'; len]);
             let entry = KvEntry::new("key", &value, KvMeta::default());

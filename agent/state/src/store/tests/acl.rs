@@ -401,7 +401,7 @@ fn restoring_a_snapshot_with_tokens_replaces_acls() {
 }
 
 #[test]
-fn names_of_tokens_are_answered_and_kept_apart_from_the_rows() {
+fn token_names_are_returned_and_stored_separately_from_the_rows() {
     let mut f = Fixture::new();
     let named = |name: &str| AclToken {
         name: name.into(),

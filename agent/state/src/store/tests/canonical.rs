@@ -241,7 +241,7 @@ proptest! {
 }
 
 #[test]
-fn the_primary_and_retained_virtual_ips_are_not_called_indexes() {
+fn the_primary_and_retained_virtual_ips_have_their_own_table_names() {
     let mut store = Store::default();
     let before = canonical(&store);
     let primary = crate::PrimaryLineage {

@@ -42,7 +42,7 @@ fn entries_are_kept_in_order_with_their_log_index() {
 }
 
 #[test]
-fn changes_of_leadership_do_not_push_out_the_rest() {
+fn leader_changes_do_not_evict_other_entries() {
     let mut f = Fixture::new();
     f.happened(HistoryEvent::FormedAlone, 1);
     f.happened(HistoryEvent::Joined, 2);
@@ -56,7 +56,7 @@ fn changes_of_leadership_do_not_push_out_the_rest() {
 }
 
 #[test]
-fn the_formation_and_the_present_servers_stay_however_many_come_and_go() {
+fn formation_and_current_servers_are_kept_despite_server_churn() {
     let mut f = Fixture::new();
     f.happened(HistoryEvent::FormedAlone, 1);
     f.happened(HistoryEvent::Joined, 2);
@@ -82,7 +82,7 @@ fn the_formation_and_the_present_servers_stay_however_many_come_and_go() {
 }
 
 #[test]
-fn long_texts_are_cut() {
+fn long_texts_are_truncated() {
     let mut f = Fixture::new();
     let long = HistoryEntry {
         evidence: "ä".repeat(1000),
@@ -93,7 +93,7 @@ fn long_texts_are_cut() {
 }
 
 #[test]
-fn a_saved_state_has_no_history_and_a_restore_keeps_the_own_one() {
+fn a_saved_state_has_no_history_and_a_restore_keeps_the_local_history() {
     let mut saved = Fixture::new();
     saved.set("k", "saved");
     let before = saved.store.encode();

@@ -80,7 +80,7 @@ fn delete_tree_deletes_only_the_prefix() {
 }
 
 #[test]
-fn keys_are_cut_behind_the_separator_once_each() {
+fn keys_are_truncated_after_the_separator_and_deduplicated() {
     let mut f = Fixture::new();
     // Write more keys in one folder than a listing iterates before it seeks, and keys that sort after the seek target.
     for i in 0..40 {
@@ -106,7 +106,7 @@ fn keys_are_cut_behind_the_separator_once_each() {
 }
 
 #[test]
-fn absent_key_shows_the_table_index_but_is_woken_only_by_itself() {
+fn absent_key_reports_the_table_index_but_wakes_only_on_its_own_changes() {
     let mut f = Fixture::new();
     f.set("other", "1");
     assert_eq!((f.shown(&key("a")), f.changed(&key("a"))), (1, 0));
@@ -129,7 +129,7 @@ fn absent_key_shows_the_table_index_but_is_woken_only_by_itself() {
 }
 
 #[test]
-fn a_deletion_raises_the_prefix_and_reaping_does_not_lower_it() {
+fn a_deletion_raises_the_prefix_index_and_reaping_does_not_lower_it() {
     let mut f = Fixture::new();
     f.set("p/a", "1");
     let b = f.set("p/b", "1");
@@ -168,7 +168,7 @@ fn a_tombstone_of_a_server_whose_clock_was_ahead_is_reaped_with_the_next_one() {
 }
 
 #[test]
-fn a_tombstone_ends_when_the_key_is_back() {
+fn recreating_a_key_supersedes_its_tombstone() {
     let mut f = Fixture::new();
     f.set("a", "1");
     f.kv("a", KvOp::Delete);
@@ -182,7 +182,7 @@ fn a_tombstone_ends_when_the_key_is_back() {
 }
 
 #[test]
-fn deleting_what_is_absent_changes_nothing() {
+fn deleting_an_absent_key_changes_nothing() {
     let mut f = Fixture::new();
     let set = f.set("a", "1");
     assert_eq!(f.kv("b", KvOp::Delete), Outcome::Bool(true));

@@ -101,7 +101,7 @@ proptest! {
 }
 
 #[test]
-fn a_query_is_large_by_its_own_rows_not_by_those_of_the_catalog() {
+fn query_cost_depends_on_the_matching_rows_not_on_the_catalog_size() {
     let mut f = Fixture::new();
     let many = (0..=SMALL_ROWS_MAX).map(|id| Service {
         id: id.to_string(),
@@ -122,7 +122,7 @@ fn a_query_is_large_by_its_own_rows_not_by_those_of_the_catalog() {
 }
 
 #[test]
-fn lists_and_deletions_of_keys_are_large_by_their_prefix() {
+fn cost_of_key_lists_and_deletes_depends_on_the_prefix() {
     let mut store = Store::default();
     let command = |key: &str, op| {
         Command::Kv(KvCommand {
@@ -148,7 +148,7 @@ fn lists_and_deletions_of_keys_are_large_by_their_prefix() {
 }
 
 #[test]
-fn writing_a_config_entry_is_slow_among_many_because_their_chains_are_compiled() {
+fn writing_a_config_entry_is_slow_when_many_entries_exist() {
     let mut store = Store::default();
     let write = |name: u64| {
         let entry = serde_json::json!({"Kind": "service-resolver", "Name": name.to_string()});

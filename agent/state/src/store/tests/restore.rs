@@ -156,7 +156,7 @@ fn a_saved_state_has_its_highest_index_and_no_offset() {
 }
 
 #[test]
-fn a_write_from_an_agent_with_a_wrong_clock_ends_no_restore() {
+fn a_write_from_an_agent_with_a_wrong_clock_does_not_abort_a_restore() {
     let mut f = Fixture::new();
     f.apply(Command::Restore(RestoreCommand::Part {
         id: Uuid::nil(),

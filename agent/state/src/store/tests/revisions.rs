@@ -103,7 +103,7 @@ fn a_delete_keeps_nothing_unless_the_history_is_on() {
 }
 
 #[test]
-fn edits_show_values_and_writer_and_no_failed_transaction() {
+fn edits_show_values_and_writer_and_omit_failed_transactions() {
     let mut f = with_history(1 << 20);
     let created = f.set("a", "1");
     let set = |value| KvCommand {
@@ -139,7 +139,7 @@ fn edits_show_values_and_writer_and_no_failed_transaction() {
 }
 
 #[test]
-fn an_attribution_of_an_attribution_does_not_decode() {
+fn nested_attributed_commands_do_not_decode() {
     let once = |command| Command::Attributed {
         writer: None,
         command: Box::new(command),
@@ -207,7 +207,7 @@ fn deletes_of_single_keys_are_one_change_once_they_have_emptied_the_prefix() {
 }
 
 #[test]
-fn a_plan_tells_of_excluded_and_purged_keys_also_without_their_tombstones() {
+fn a_plan_reports_excluded_and_purged_keys_even_without_tombstones() {
     let mut f = with_history(1 << 20);
     for key in ["kept", "purged", "secret/a"] {
         f.set(key, "x");
@@ -227,7 +227,7 @@ fn a_plan_tells_of_excluded_and_purged_keys_also_without_their_tombstones() {
 }
 
 #[test]
-fn a_busy_key_does_not_push_out_a_deleted_folder() {
+fn a_frequently_written_key_does_not_evict_the_history_of_a_deleted_folder() {
     let mut f = with_history(10_000);
     f.set("app/db/a", "1");
     f.kv("app/", KvOp::DeleteTree);
@@ -277,7 +277,7 @@ proptest::proptest! {
     /// Even if revisions were dropped or purged, each key is either reverted to its value at the target index or left unchanged.
     /// With a complete history, all keys are reverted.
     #[test]
-    fn an_undo_writes_only_what_was_there(
+    fn an_undo_writes_only_values_that_existed_at_the_target_index(
         steps in proptest::collection::vec((0..12_u8, 0..4_u8), 1..120),
         max_bytes in proptest::sample::select(vec![2000, 12_000, 1 << 20]),
         back_to in 0..120_usize,

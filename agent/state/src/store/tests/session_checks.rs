@@ -100,7 +100,7 @@ fn a_check_becomes_critical_however_its_session_ends() {
 
 /// Servers of 0.1.0 apply the same commands, and must get the same state.
 #[test]
-fn nothing_changes_before_the_leader_has_begun() {
+fn checks_do_not_follow_sessions_before_the_leader_enables_the_feature() {
     let mut f = Fixture::new();
     let passing = CheckStatus::Passing;
     f.register("n", vec![], vec![check_of("own", "m", passing)]);

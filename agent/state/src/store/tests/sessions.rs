@@ -157,7 +157,7 @@ fn a_session_ends_when_its_node_or_a_check_is_lost() {
 }
 
 #[test]
-fn a_warning_or_a_foreign_check_does_not_end_a_session() {
+fn a_warning_or_an_unrelated_check_does_not_end_a_session() {
     let mut f = Fixture::new();
     f.node("n");
     let id = f.session("n", Behavior::Release);
@@ -232,7 +232,7 @@ fn a_key_whose_session_was_ended_refuses_locks_until_its_delay_is_over() {
 }
 
 #[test]
-fn a_release_begins_no_delay_and_neither_does_a_session_without_one() {
+fn no_lock_delay_after_a_release_or_for_a_session_with_zero_delay() {
     let mut f = Fixture::new();
     f.node("n");
     let a = f.session("n", Behavior::Release);

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_folder_that_has_grown_is_named_and_its_delete_makes_room() {
+fn the_grown_folder_is_reported_and_deleting_it_reduces_the_size() {
     let mut f = Fixture::new();
     let total = |f: &Fixture| -> u64 { f.store.counted_bytes().iter().map(|one| one.1).sum() };
     let since = f.set("app/config", "1");
@@ -62,7 +62,7 @@ fn only_new_or_larger_data_is_growth() {
 }
 
 #[test]
-fn a_named_prefix_has_exactly_the_keys_that_it_counts() {
+fn a_reported_prefix_matches_exactly_the_keys_that_it_counts() {
     for (stem, wanted) in [
         ("job-", "job-"),
         ("job", "job1"),
@@ -88,7 +88,7 @@ fn a_named_prefix_has_exactly_the_keys_that_it_counts() {
 }
 
 #[test]
-fn bad_news_changes_the_catalog_and_only_for_the_worse() {
+fn a_registration_is_bad_news_only_if_it_strictly_worsens_health() {
     use CheckStatus::{Critical, Passing, Warning};
     let check = |id: &str, status| Check {
         check_id: id.into(),
@@ -132,7 +132,7 @@ fn bad_news_changes_the_catalog_and_only_for_the_worse() {
 }
 
 #[test]
-fn changes_of_health_are_recognized_beside_an_unchanged_service() {
+fn health_changes_are_recognized_alongside_an_unchanged_service() {
     use CheckStatus::{Critical, Passing, Warning};
     let web = |port| Service {
         id: "web".into(),

@@ -137,7 +137,7 @@ fn one_failed_operation_undoes_all_of_them() {
 }
 
 #[test]
-fn a_transaction_that_is_only_tried_changes_nothing() {
+fn a_transaction_run_as_a_query_changes_nothing() {
     let mut f = Fixture::new();
     f.set("a", "1");
     let before = f.store.clone();

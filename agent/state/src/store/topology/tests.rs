@@ -130,7 +130,7 @@ fn drawn(links: &[Link]) -> Vec<(&str, &str, bool)> {
 }
 
 #[test]
-fn a_sidecar_that_names_an_upstream_is_its_downstream() {
+fn a_service_is_a_downstream_of_the_upstreams_in_its_sidecar() {
     let bench = Bench::default()
         .sidecars("web", to(&["db", "Cache", "absent"]))
         .sidecars("db cache other", json!({}));
