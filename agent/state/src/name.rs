@@ -15,6 +15,6 @@ pub fn fold(name: &str) -> Cow<'_, str> {
 }
 
 /// Whether two names differ at most in case.
-pub fn is_same_name(one: &str, other: &str) -> bool {
-    fold(one) == fold(other)
+pub fn is_same_name(name: &str, other: &str) -> bool {
+    fold(name) == fold(other)
 }

@@ -86,12 +86,14 @@ pub fn bind<'a>(
 ) -> Binding<'a> {
     let all = list(gateway, "Listeners");
     let listeners = all.iter().enumerate().map(|(at, settings)| {
-        let owner = all[..at].iter().find(|one| one["Port"] == settings["Port"]);
+        let owner = all[..at]
+            .iter()
+            .find(|earlier| earlier["Port"] == settings["Port"]);
         Listener {
             settings,
             certificates: certificates(settings, references),
             routes: Vec::new(),
-            port_owner: owner.map(|one| text(one, "Name")),
+            port_owner: owner.map(|owner| text(owner, "Name")),
             has_route_conflict: false,
         }
     });
@@ -103,7 +105,7 @@ pub fn bind<'a>(
     let name = text(gateway, "Name").to_lowercase();
     let is_here = |parent: &&Value| gateway_of(parent).as_ref() == Some(&name);
     let mut routes: Vec<&Value> = routes.into_iter().collect();
-    routes.retain(|route| list(route, "Parents").iter().any(|one| is_here(&one)));
+    routes.retain(|route| list(route, "Parents").iter().any(|parent| is_here(&parent)));
     routes.sort_by_key(|route| (route["CreateIndex"].as_u64(), text(route, "Name")));
 
     for route in routes {

@@ -47,23 +47,23 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
 
     settings(&mut merged, &global, &own);
     for name in ["Mode", "MutualTLSMode"] {
-        let said = [text(&own, name), text(&global, name)];
-        leave(
+        let modes = [text(&own, name), text(&global, name)];
+        set_if_empty(
             &mut merged,
             name,
-            said.into_iter().find(|text| !text.is_empty()),
+            modes.into_iter().find(|text| !text.is_empty()),
         );
     }
 
-    inside(&mut merged, "MeshGateway", &["Mode"], [&own, &global]);
+    fill_nested(&mut merged, "MeshGateway", &["Mode"], [&own, &global]);
     let transparent = ["OutboundListenerPort", "DialedDirectly"];
-    inside(
+    fill_nested(
         &mut merged,
         "TransparentProxy",
         &transparent,
         [&own, &global],
     );
-    inside(&mut merged, "Expose", &["Checks", "Paths"], [&own, &global]);
+    fill_nested(&mut merged, "Expose", &["Checks", "Paths"], [&own, &global]);
 
     let extensions = [&global, &own]
         .map(|entry| list(entry, "EnvoyExtensions"))
@@ -151,17 +151,17 @@ fn protocol_in_other_case(config: &Fields) -> Option<&Value> {
 }
 
 /// Whether two keys of a `Config` are different spellings of the same key.
-fn is_respelt(one: &str, other: &str) -> bool {
-    one != other && normalize_key(one) == normalize_key(other)
+fn is_other_spelling(key: &str, other: &str) -> bool {
+    key != other && normalize_key(key) == normalize_key(other)
 }
 
 /// Sets a string field that is missing or empty.
-fn leave(fields: &mut Fields, name: &str, said: Option<&str>) {
-    let is_open = fields.get(name).is_none_or(|old| old.as_str() == Some(""));
-    if let Some(said) = said
-        && is_open
+fn set_if_empty(fields: &mut Fields, name: &str, default: Option<&str>) {
+    let is_unset = fields.get(name).is_none_or(|old| old.as_str() == Some(""));
+    if let Some(default) = default
+        && is_unset
     {
-        fields.insert(name.to_owned(), said.into());
+        fields.insert(name.to_owned(), default.into());
     }
 }
 
@@ -179,18 +179,18 @@ pub fn is_empty(value: &Value) -> bool {
 }
 
 /// Sets missing fields of a nested object from the first entry that has them.
-fn inside(fields: &mut Fields, object: &str, names: &[&str], said: [&Value; 2]) {
+fn fill_nested(fields: &mut Fields, object: &str, names: &[&str], entries: [&Value; 2]) {
     for name in names {
-        let is_open = fields
+        let is_unset = fields
             .get(object)
             .and_then(|own| own.get(name))
             .is_none_or(is_empty);
-        let found = said.iter().find_map(|entry| {
+        let found = entries.iter().find_map(|entry| {
             let value = entry.get(object)?.get(name)?;
             (!is_empty(value)).then_some(value)
         });
         if let Some(value) = found
-            && is_open
+            && is_unset
         {
             let own = fields.entry(object.to_owned()).or_insert_with(|| json!({}));
             if let Value::Object(own) = own {
@@ -202,14 +202,14 @@ fn inside(fields: &mut Fields, object: &str, names: &[&str], said: [&Value; 2]) 
 
 fn settings(merged: &mut Fields, global: &Value, own: &Value) {
     let config = global.get("Config").and_then(Value::as_object);
-    let mut said = config.cloned().unwrap_or_default();
+    let mut defaults = config.cloned().unwrap_or_default();
     for (name, key) in SETTINGS {
         if let Some(value) = own.get(name).filter(|value| !is_empty(value)) {
-            said.retain(|other, _| !is_respelt(other, key));
-            said.insert(key.to_owned(), value.clone());
+            defaults.retain(|other, _| !is_other_spelling(other, key));
+            defaults.insert(key.to_owned(), value.clone());
         }
     }
-    if said.is_empty() {
+    if defaults.is_empty() {
         return;
     }
     let config = merged
@@ -224,19 +224,19 @@ fn settings(merged: &mut Fields, global: &Value, own: &Value) {
         .flatten()
         .filter(|(_, value)| !is_empty(value))
     {
-        said.retain(|other, _| !is_respelt(other, key));
+        defaults.retain(|other, _| !is_other_spelling(other, key));
     }
-    beneath(config, &Value::Object(said));
+    add_missing(config, &Value::Object(defaults));
 }
 
 /// Adds missing fields recursively.
-fn beneath(own: &mut Value, said: &Value) {
-    let (Value::Object(own), Value::Object(said)) = (own, said) else {
+fn add_missing(own: &mut Value, defaults: &Value) {
+    let (Value::Object(own), Value::Object(defaults)) = (own, defaults) else {
         return;
     };
-    for (key, value) in said {
+    for (key, value) in defaults {
         match own.get_mut(key) {
-            Some(old) if old.is_object() => beneath(old, value),
+            Some(old) if old.is_object() => add_missing(old, value),
             Some(old) if !is_empty(old) => {}
             _ => drop(own.insert(key.clone(), value.clone())),
         }
@@ -244,9 +244,9 @@ fn beneath(own: &mut Value, said: &Value) {
 }
 
 /// Copies upstream settings of an entry into `fields`.
-fn say(fields: &mut Fields, said: &Value) {
+fn copy_upstream_settings(fields: &mut Fields, settings: &Value) {
     for (name, key) in UPSTREAM {
-        if let Some(value) = said.get(name).filter(|value| !is_empty(value)) {
+        if let Some(value) = settings.get(name).filter(|value| !is_empty(value)) {
             fields.insert(key.to_owned(), value.clone());
         }
     }
@@ -292,8 +292,8 @@ impl UpstreamDefaults<'_> {
             "" => self.protocol,
             own => own,
         });
-        if let Some(one) = self.of_one.get(name) {
-            say(&mut fields, one);
+        if let Some(overrides) = self.of_one.get(name) {
+            copy_upstream_settings(&mut fields, overrides);
         }
         fields
     }
@@ -306,7 +306,7 @@ impl UpstreamDefaults<'_> {
         if !is_empty(&self.gateway) {
             fields.insert("mesh_gateway".to_owned(), self.gateway.clone());
         }
-        say(&mut fields, self.of_all);
+        copy_upstream_settings(&mut fields, self.of_all);
         fields
     }
 }
@@ -318,28 +318,31 @@ fn upstreams(merged: &mut Fields, global: &Value, own: &Value, found: &dyn Entry
     let pointer = |entry, path| Value::pointer(entry, path).unwrap_or(&Value::Null);
     let overrides = pointer(own, "/UpstreamConfig/Overrides").as_array();
     let overrides = overrides.into_iter().flatten();
-    let overrides = overrides.filter(|one| text(one, "Peer").is_empty());
-    let said = UpstreamDefaults {
+    let overrides = overrides.filter(|upstream| text(upstream, "Peer").is_empty());
+    let defaults = UpstreamDefaults {
         found,
         protocol: pointer(global, "/Config/protocol")
             .as_str()
             .unwrap_or_default(),
         gateway: merged.get("MeshGateway").cloned().unwrap_or_default(),
         of_all: pointer(own, "/UpstreamConfig/Defaults"),
-        of_one: overrides.map(|one| (text(one, "Name"), one)).collect(),
+        of_one: overrides
+            .map(|upstream| (text(upstream, "Name"), upstream))
+            .collect(),
     };
 
     let named: Vec<String> = all
         .iter()
-        .map(|one| text(one, "DestinationName").to_owned())
+        .map(|upstream| text(upstream, "DestinationName").to_owned())
         .collect();
-    all.iter_mut().for_each(|one| fill(one, &said));
+    all.iter_mut()
+        .for_each(|upstream| fill(upstream, &defaults));
     if transparent {
         // A transparent proxy also connects to services that are not listed as upstreams.
-        let others = said.of_one.keys().copied();
-        let others = others.filter(|name| !named.iter().any(|one| one == name));
-        all.extend(others.map(|name| synthetic(name, said.of(name))));
-        let any = said.of_any();
+        let others = defaults.of_one.keys().copied();
+        let others = others.filter(|name| !named.iter().any(|listed| listed == name));
+        all.extend(others.map(|name| synthetic(name, defaults.of(name))));
+        let any = defaults.of_any();
         if !any.is_empty() {
             all.push(synthetic(ANY, any));
         }
@@ -350,20 +353,20 @@ fn upstreams(merged: &mut Fields, global: &Value, own: &Value, found: &dyn Entry
 }
 
 /// Adds the defaults to a registered upstream.
-fn fill(upstream: &mut Value, said: &UpstreamDefaults<'_>) {
-    let mut said = match text(upstream, "DestinationType") {
-        "" | "service" => said.of(text(upstream, "DestinationName")),
-        _ => said.of_query(),
+fn fill(upstream: &mut Value, defaults: &UpstreamDefaults<'_>) {
+    let mut defaults = match text(upstream, "DestinationType") {
+        "" | "service" => defaults.of(text(upstream, "DestinationName")),
+        _ => defaults.of_query(),
     };
     let has_mode = !text(&upstream["MeshGateway"], "Mode").is_empty();
-    let mode = said.shift_remove("mesh_gateway");
+    let mode = defaults.shift_remove("mesh_gateway");
     let Value::Object(fields) = upstream else {
         return;
     };
-    if let Some(mode) = mode.filter(|_| !has_mode) {
+    if !has_mode && let Some(mode) = mode {
         fields.insert("MeshGateway".to_owned(), mode);
     }
-    if said.is_empty() {
+    if defaults.is_empty() {
         return;
     }
     let config = fields
@@ -372,18 +375,18 @@ fn fill(upstream: &mut Value, said: &UpstreamDefaults<'_>) {
     if config.is_null() {
         *config = json!({});
     }
-    beneath(config, &Value::Object(said));
+    add_missing(config, &Value::Object(defaults));
 }
 
 /// An upstream that exists only in the config entries.
-fn synthetic(name: &str, said: Fields) -> Value {
-    let gateway = said
+fn synthetic(name: &str, defaults: Fields) -> Value {
+    let gateway = defaults
         .get("mesh_gateway")
         .cloned()
         .unwrap_or_else(|| json!({}));
     json!({
         "DestinationName": name,
-        "Config": said,
+        "Config": defaults,
         "MeshGateway": gateway,
         "CentrallyConfigured": true,
     })

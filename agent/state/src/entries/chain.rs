@@ -260,9 +260,9 @@ impl Compiler<'_> {
         let protocol = match self.defaults(service) {
             Some(defaults) => text(defaults, "Protocol").to_lowercase(),
             None => {
-                let said = self.global.pointer("/Config/protocol");
-                let said = said.and_then(Value::as_str).unwrap_or_default();
-                said.to_lowercase()
+                let global = self.global.pointer("/Config/protocol");
+                let global = global.and_then(Value::as_str).unwrap_or_default();
+                global.to_lowercase()
             }
         };
         let protocol = or(&protocol, TCP);
@@ -337,12 +337,10 @@ impl Compiler<'_> {
     }
 
     fn target_to(&mut self, mut to: TargetRef) -> String {
-        match to.peer.is_empty() {
-            true if to.datacenter.is_empty() => {
-                self.request.datacenter.clone_into(&mut to.datacenter)
-            }
-            true => {}
-            false => to.datacenter.clear(),
+        if !to.peer.is_empty() {
+            to.datacenter.clear();
+        } else if to.datacenter.is_empty() {
+            self.request.datacenter.clone_into(&mut to.datacenter);
         }
         let id = to.id();
         let trust_domain = self.trust_domain;

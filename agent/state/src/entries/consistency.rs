@@ -45,8 +45,12 @@ pub fn check(change: ProposedChange<'_>, found: &dyn EntryLookup) -> Checked {
     } = change;
     match (kind, new) {
         ("proxy-defaults" | "service-defaults", Some(new)) => permissive(old, new, found)?,
-        ("ingress-gateway", Some(_)) => clash(kind, name, "terminating-gateway", found)?,
-        ("terminating-gateway", Some(_)) => clash(kind, name, "ingress-gateway", found)?,
+        ("ingress-gateway", Some(_)) => {
+            check_name_conflict(kind, name, "terminating-gateway", found)?
+        }
+        ("terminating-gateway", Some(_)) => {
+            check_name_conflict(kind, name, "ingress-gateway", found)?
+        }
         ("service-intentions", Some(new)) => providers(new, found)?,
         ("exported-services", Some(new)) => {
             return exported(new, found)
@@ -84,7 +88,7 @@ pub fn check_proposal(
     for entry in entries {
         let chain = AffectedEntries {
             chains: BTreeSet::from([text(&entry, "Name").to_owned()]),
-            intentions: Some(entry).filter(looks_at_requests).into_iter().collect(),
+            intentions: Some(entry).filter(has_l7_permissions).into_iter().collect(),
             ..AffectedEntries::default()
         };
         // A chain that an older version allowed to break must not block changes of other services.
@@ -169,7 +173,7 @@ fn affected(change: ProposedChange<'_>, found: &dyn EntryLookup) -> AffectedEntr
     }
 
     // Only L7 intentions depend on the protocol.
-    affected.intentions.retain(looks_at_requests);
+    affected.intentions.retain(has_l7_permissions);
     for gateway in &affected.ingress {
         let services = services_of(gateway).map(|service| text(service, "Name"));
         let services = services.filter(|name| *name != ANY).map(str::to_owned);
@@ -290,12 +294,12 @@ pub(super) fn destinations<'a>(kind: &str, entry: &'a Value) -> Vec<&'a Value> {
     }
 }
 
-fn looks_at_requests(entry: &Value) -> bool {
+fn has_l7_permissions(entry: &Value) -> bool {
     let permits = |source: &Value| !list(source, "Permissions").is_empty();
     text(entry, "Name") != ANY && list(entry, "Sources").iter().any(permits)
 }
 
-fn clash(kind: &str, name: &str, other: &str, found: &dyn EntryLookup) -> Checked {
+fn check_name_conflict(kind: &str, name: &str, other: &str, found: &dyn EntryLookup) -> Checked {
     match found.find(other, name) {
         None => Ok(()),
         Some(_) => Err(format!(
@@ -306,8 +310,8 @@ fn clash(kind: &str, name: &str, other: &str, found: &dyn EntryLookup) -> Checke
 
 /// Enabling permissive mTLS requires `AllowEnablingPermissiveMutualTLS` in the `mesh` entry.
 fn permissive(old: Option<&Value>, new: &Value, found: &dyn EntryLookup) -> Checked {
-    let is_so = |entry: &Value| text(entry, "MutualTLSMode") == "permissive";
-    if !is_so(new) || old.is_some_and(is_so) {
+    let is_permissive = |entry: &Value| text(entry, "MutualTLSMode") == "permissive";
+    if !is_permissive(new) || old.is_some_and(is_permissive) {
         return Ok(());
     }
     let mesh = found.find("mesh", "mesh").unwrap_or_default();

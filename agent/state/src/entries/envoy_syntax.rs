@@ -62,8 +62,8 @@ pub fn variables(format: &str) -> Option<Vec<&str>> {
 /// The text after the optional `:LENGTH` and the `%` that end a variable.
 fn after_end(text: &str) -> Option<&str> {
     let length = text.strip_prefix(':');
-    let rest = length.map_or(text, |one| {
-        one.trim_start_matches(|c: char| c.is_ascii_digit())
+    let rest = length.map_or(text, |digits| {
+        digits.trim_start_matches(|c: char| c.is_ascii_digit())
     });
     rest.strip_prefix('%')
 }

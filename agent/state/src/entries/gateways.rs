@@ -85,12 +85,14 @@ pub fn services_of(
         .map(|known| (known.name.to_lowercase(), known))
         .collect();
     for row in &mut rows {
-        row.service_kind = match services.contains_key(&row.service.to_lowercase()) {
-            true => "service",
-            false if is_destination(&row.service, found) => "destination",
-            false => "",
-        }
-        .to_owned();
+        let service_kind = if services.contains_key(&row.service.to_lowercase()) {
+            "service"
+        } else if is_destination(&row.service, found) {
+            "destination"
+        } else {
+            ""
+        };
+        service_kind.clone_into(&mut row.service_kind);
     }
     rows.sort_by(|a, b| (&a.service, a.port).cmp(&(&b.service, b.port)));
     rows
@@ -105,7 +107,7 @@ pub fn gateways_for(
 ) -> Vec<String> {
     let entries = found.of_kind(kind);
     let known: Vec<RegisteredService> = known.into_iter().cloned().collect();
-    let stands = |entry: &&Value| {
+    let exposes = |entry: &&Value| {
         let mut rows = Vec::new();
         match kind {
             INGRESS => ingress(entry, found, &known, &mut rows),
@@ -113,8 +115,10 @@ pub fn gateways_for(
         }
         rows.iter().any(|row| is_same_name(&row.service, service))
     };
-    let stand = entries.iter().filter(stands);
-    stand.map(|entry| text(entry, "Name").to_owned()).collect()
+    let gateways = entries.iter().filter(exposes);
+    gateways
+        .map(|entry| text(entry, "Name").to_owned())
+        .collect()
 }
 
 /// Services that a terminating gateway lists, without the wildcard.
@@ -164,40 +168,40 @@ fn ingress(
     let mut wild = Vec::new();
     for listener in list(entry, "Listeners") {
         for service in list(listener, "Services") {
-            let one = GatewayService {
+            let exposed = GatewayService {
                 port: port(listener),
                 protocol: text(listener, "Protocol").to_owned(),
                 hosts: texts(service, "Hosts"),
                 ..row(INGRESS, entry, text(service, "Name"))
             };
-            match one.service.as_str() {
-                ANY => wild.push(one),
-                _ => rows.push(one),
+            match exposed.service.as_str() {
+                ANY => wildcards.push(exposed),
+                _ => rows.push(exposed),
             }
         }
     }
 
-    for one in wild {
+    for exposed in wildcards {
         let named = |known: &RegisteredService| {
             let same = |row: &GatewayService| {
-                row.port == one.port && is_same_name(&row.service, &known.name)
+                row.port == exposed.port && is_same_name(&row.service, &known.name)
             };
             rows[before..].iter().any(same)
         };
-        let meant = known
+        let matching = known
             .iter()
             .filter(|known| known.in_mesh && known.name != SERVERS);
-        let meant = meant.filter(|known| !named(known));
+        let matching = matching.filter(|known| !named(known));
         // A wildcard listener exposes the services with its protocol.
-        let meant: Vec<_> = meant
-            .filter(|known| protocol(&known.name, found).as_deref() == Some(&one.protocol))
+        let matching: Vec<_> = matching
+            .filter(|known| protocol(&known.name, found).as_deref() == Some(&exposed.protocol))
             .map(|known| GatewayService {
                 service: known.name.clone(),
                 from_wildcard: true,
-                ..one.clone()
+                ..exposed.clone()
             })
             .collect();
-        rows.extend(meant);
+        rows.extend(matching);
     }
 }
 
@@ -230,43 +234,43 @@ fn terminating(
     rows: &mut Vec<GatewayService>,
 ) {
     let before = rows.len();
-    let mut wild = None;
+    let mut wildcard = None;
     for service in list(entry, "Services") {
-        let said = |name: &str| text(service, name).to_owned();
-        let one = GatewayService {
-            ca_file: said("CAFile"),
-            cert_file: said("CertFile"),
-            key_file: said("KeyFile"),
-            sni: said("SNI"),
+        let field = |name: &str| text(service, name).to_owned();
+        let exposed = GatewayService {
+            ca_file: field("CAFile"),
+            cert_file: field("CertFile"),
+            key_file: field("KeyFile"),
+            sni: field("SNI"),
             ..row(TERMINATING, entry, text(service, "Name"))
         };
-        match one.service.as_str() {
-            ANY => wild = Some(one),
-            _ => rows.push(one),
+        match exposed.service.as_str() {
+            ANY => wildcard = Some(exposed),
+            _ => rows.push(exposed),
         }
     }
 
-    let Some(one) = wild else { return };
+    let Some(exposed) = wildcard else { return };
     let outside = known
         .iter()
         .filter(|known| known.outside && known.name != SERVERS);
-    let mut meant: Vec<String> = outside.map(|known| known.name.clone()).collect();
+    let mut matching: Vec<String> = outside.map(|known| known.name.clone()).collect();
     let defaults = found.of_kind("service-defaults");
     let destinations = defaults
         .iter()
         .filter(|entry| entry.get("Destination").is_some());
-    meant.extend(destinations.map(|entry| text(entry, "Name").to_owned()));
-    meant.sort();
-    meant.dedup_by(|a, b| is_same_name(a, b));
-    meant.retain(|name| {
+    matching.extend(destinations.map(|entry| text(entry, "Name").to_owned()));
+    matching.sort();
+    matching.dedup_by(|a, b| is_same_name(a, b));
+    matching.retain(|name| {
         !rows[before..]
             .iter()
             .any(|row| is_same_name(&row.service, name))
     });
-    rows.extend(meant.into_iter().map(|service| GatewayService {
+    rows.extend(matching.into_iter().map(|service| GatewayService {
         service,
         from_wildcard: true,
-        ..one.clone()
+        ..exposed.clone()
     }));
 }
 

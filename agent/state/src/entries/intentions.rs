@@ -98,8 +98,8 @@ impl Intention {
 
     /// The tool that manages the intention; empty if unknown.
     pub fn external_source(&self) -> &str {
-        let said = self.meta.as_ref().map(|meta| text(meta, EXTERNAL_SOURCE));
-        said.unwrap_or_default()
+        let source = self.meta.as_ref().map(|meta| text(meta, EXTERNAL_SOURCE));
+        source.unwrap_or_default()
     }
 
     /// Whether the intention applies to connections from this local service.
@@ -213,10 +213,10 @@ pub fn all(entries: &[Arc<ConfigEntry>]) -> Vec<Intention> {
         }
     }
     found.sort_by(|a, b| {
-        let order = |one: &Intention| {
-            let source = one.source.clone();
-            let destination = one.destination.clone();
-            (-one.precedence(), destination, source)
+        let order = |intention: &Intention| {
+            let source = intention.source.clone();
+            let destination = intention.destination.clone();
+            (-intention.precedence(), destination, source)
         };
         order(a).cmp(&order(b))
     });
@@ -251,12 +251,16 @@ pub(crate) fn with_sources(
 
 /// Intentions with this source, by descending precedence.
 pub fn of_source<'a>(all: &'a [Intention], name: &str) -> Vec<&'a Intention> {
-    all.iter().filter(|one| one.is_from(name)).collect()
+    all.iter()
+        .filter(|intention| intention.is_from(name))
+        .collect()
 }
 
 /// Intentions with this destination, by descending precedence.
 pub fn of_destination<'a>(all: &'a [Intention], name: &str) -> Vec<&'a Intention> {
-    all.iter().filter(|one| one.is_to(name)).collect()
+    all.iter()
+        .filter(|intention| intention.is_to(name))
+        .collect()
 }
 
 /// The intention with the highest precedence for a connection.
@@ -266,7 +270,7 @@ pub fn deciding<'a>(
     destination: &str,
 ) -> Option<&'a Intention> {
     all.iter()
-        .find(|one| one.is_to(destination) && one.is_from(source))
+        .find(|intention| intention.is_to(destination) && intention.is_from(source))
 }
 
 /// The decision of the destination's and the wildcard's entries on a connection; `None` if the default policy decides.

@@ -60,7 +60,9 @@ pub enum LimitedClient {
 pub fn client_rates(entry: &ConfigEntry) -> BTreeMap<LimitedClient, f64> {
     let body = body(entry);
     let clients = list(&body["config"], "Clients").iter();
-    clients.filter_map(|one| client_rate(one).ok()).collect()
+    clients
+        .filter_map(|client| client_rate(client).ok())
+        .collect()
 }
 
 fn client_rate(client: &Value) -> Result<(LimitedClient, f64), &'static str> {

@@ -138,7 +138,7 @@ impl Shape {
         // An HCL block is parsed as a list with one element.
         let value = match (self, value) {
             (Shape::List(_) | Shape::Any, value) => value,
-            (_, Value::Array(mut one)) if one.len() == 1 => one.remove(0),
+            (_, Value::Array(mut items)) if items.len() == 1 => items.remove(0),
             (Shape::Map(_), value) => merge_blocks(value),
             (_, value) => value,
         };
@@ -195,9 +195,9 @@ impl Shape {
                 items.collect::<Result<Vec<_>, _>>().map(Value::Array)
             }
             // A single element without a list, as in HCL.
-            (Shape::List(of), one @ (Value::Object(_) | Value::String(_))) => of
-                .read(one, path, unknown)
-                .map(|one| Value::Array(vec![one])),
+            (Shape::List(of), item @ (Value::Object(_) | Value::String(_))) => of
+                .read(item, path, unknown)
+                .map(|item| Value::Array(vec![item])),
             (Shape::List(_), _) => wrong("a list"),
             (Shape::Map(of), Value::Object(fields)) => {
                 let fields = fields.into_iter().map(|(key, value)| {
@@ -265,12 +265,12 @@ fn object(
 ) -> Result<Map<String, Value>, String> {
     let mut read = Map::new();
     for field in known {
-        let is_it = |key: &&String| {
+        let is_field = |key: &&String| {
             let key = normalize_key(key);
             key == normalize_key(field.name)
                 || (!field.alias.is_empty() && key == normalize_key(field.alias))
         };
-        let key = fields.keys().find(is_it).cloned();
+        let key = fields.keys().find(is_field).cloned();
         let given = match key {
             Some(key) => fields.shift_remove(&key).unwrap_or(Value::Null),
             None => Value::Null,

@@ -237,10 +237,12 @@ fn wanted(source: &str, destination: &str, action: &str) -> IntentionRequest {
 
 fn entries(all: &[IntentionRequest]) -> Vec<Arc<ConfigEntry>> {
     let mut found: Vec<Arc<ConfigEntry>> = Vec::new();
-    for one in all {
-        let old = found.iter().position(|entry| entry.name == one.destination);
+    for request in all {
+        let old = found
+            .iter()
+            .position(|entry| entry.name == request.destination);
         let entry = old.map(|at| found.remove(at));
-        found.push(Arc::new(put(entry.as_deref(), one).unwrap()));
+        found.push(Arc::new(put(entry.as_deref(), request).unwrap()));
     }
     found
 }
@@ -260,7 +262,10 @@ fn most_specific_intention_decides() {
         wanted("web", "db", "allow"),
     ]);
     let found = all(&found);
-    let ranks: Vec<_> = found.iter().map(|one| one.precedence()).collect();
+    let ranks: Vec<_> = found
+        .iter()
+        .map(|intention| intention.precedence())
+        .collect();
     assert_eq!(ranks, [9, 8, 6, 5]);
     let allowed = |source, destination| allows(&found, source, destination, true);
     assert!(allowed("web", "db") && allowed("web", "cache"));
@@ -382,16 +387,17 @@ proptest! {
         let mut raw = samples();
         let count = raw.len();
         for (which, at, other) in changes {
-            let mut one = raw[which % count].clone();
-            with_other_part(&mut one, at as usize, other);
-            raw.push(one);
+            let mut entry = raw[which % count].clone();
+            with_other_part(&mut entry, at as usize, other);
+            raw.push(entry);
         }
         raw.retain(|raw| read(raw.clone()).is_ok());
         let found = Written::new(&raw);
         for raw in &raw {
             let entry = read(raw.clone()).unwrap();
             let new = super::body(&entry);
-            let (kind, name) = (entry.kind.as_str(), entry.name.as_str());
+            let kind = entry.kind.as_str();
+            let name = entry.name.as_str();
             for new in [Some(&new), None] {
                 let proposed = ProposedChange { kind, name, old: None, new };
                 let first = consistency::check(proposed, &found);
@@ -465,7 +471,10 @@ fn with_sources_keeps_only_the_selected_sources() {
     let of_web = with_sources(&entry, |name| name == "web").unwrap();
     assert_eq!(of_web.modify_index, 7);
     let found = all(&[Arc::new(of_web)]);
-    let sources: Vec<_> = found.iter().map(|one| one.source.as_str()).collect();
+    let sources: Vec<_> = found
+        .iter()
+        .map(|intention| intention.source.as_str())
+        .collect();
     assert_eq!(sources, ["web"]);
     assert_eq!(with_sources(&entry, |name| name == "db"), None);
 }
@@ -499,7 +508,7 @@ fn an_intention_that_needs_a_jwt_denies() {
     ] {
         let decision = intentions::decide(&entries, "web", "api");
         assert_eq!(
-            decision.map(|one| one.allowed),
+            decision.map(|decision| decision.allowed),
             Some(allowed),
             "{entries:?}"
         );

@@ -41,7 +41,7 @@ fn collection(found: Collection, bound: &mut Bound, schema: &Schema) -> Result<C
         Schema::Map(inner) => {
             if key.is_none() {
                 // For a map, a single variable binds the key.
-                (key, element) = (element, None);
+                key = element.take();
             }
             (Schema::Text, *inner)
         }

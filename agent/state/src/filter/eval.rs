@@ -38,7 +38,9 @@ fn start<'a, 'b>(
 fn descend_part(part: &Part<'_>, path: &[String], found: &Match) -> bool {
     match part {
         Part::Whole(value) => descend(value, path, found),
-        Part::List(list) => list.iter().any(|one| descend_part(one, path, found)),
+        Part::List(list) => list
+            .iter()
+            .any(|element| descend_part(element, path, found)),
         Part::Fields(_) => match part.follow(path) {
             Some((field, rest)) => descend_part(field, rest, found),
             None => absent(found.operator),
@@ -127,7 +129,7 @@ fn contains(value: &Value, text: &str) -> bool {
 
 fn collection<'a>(found: &'a Collection, row: &Part<'a>, bound: &mut Bound<'a>) -> bool {
     let (start, path) = start(&found.selector, row, bound);
-    let Some(collection) = lead_part(start, path) else {
+    let Some(collection) = part_at(start, path) else {
         // For an empty collection, `all` is true and `any` is false.
         return found.all;
     };
@@ -160,28 +162,28 @@ fn collection<'a>(found: &'a Collection, row: &Part<'a>, bound: &mut Bound<'a>) 
 }
 
 /// The value at a path. Values below a list are concatenated.
-fn lead(value: &Value, path: &[String]) -> Option<Value> {
+fn value_at(value: &Value, path: &[String]) -> Option<Value> {
     let Some((name, rest)) = path.split_first() else {
         return Some(value.clone());
     };
     match value {
-        Value::Object(fields) => lead(fields.get(name)?, rest),
+        Value::Object(fields) => value_at(fields.get(name)?, rest),
         Value::Array(list) => match name.parse::<usize>() {
-            Ok(place) => lead(list.get(place)?, rest),
-            Err(_) => Some(join(list.iter().map(|element| lead(element, path)))),
+            Ok(place) => value_at(list.get(place)?, rest),
+            Err(_) => Some(join(list.iter().map(|element| value_at(element, path)))),
         },
         _ => None,
     }
 }
 
 /// As [`value_at`], for selected fields.
-fn lead_part(part: &Part<'_>, path: &[String]) -> Option<Value> {
+fn part_at(part: &Part<'_>, path: &[String]) -> Option<Value> {
     match part {
-        Part::Whole(value) => lead(value, path),
-        Part::List(list) => Some(join(list.iter().map(|one| lead_part(one, path)))),
+        Part::Whole(value) => value_at(value, path),
+        Part::List(list) => Some(join(list.iter().map(|element| part_at(element, path)))),
         Part::Fields(_) => part
             .follow(path)
-            .and_then(|(field, rest)| lead_part(field, rest)),
+            .and_then(|(field, rest)| part_at(field, rest)),
     }
 }
 
@@ -190,7 +192,7 @@ fn join(values: impl Iterator<Item = Option<Value>>) -> Value {
     for value in values.flatten() {
         match value {
             Value::Array(more) => joined.extend(more),
-            one => joined.push(one),
+            element => joined.push(element),
         }
     }
     Value::Array(joined)

@@ -6,7 +6,7 @@ pub(super) fn translate(pattern: &str) -> String {
     let mut rest = pattern;
     let mut in_class = false;
     while let Some(first) = rest.chars().next() {
-        if let Some(quoted) = rest.strip_prefix(r"\Q").filter(|_| !in_class) {
+        if !in_class && let Some(quoted) = rest.strip_prefix(r"\Q") {
             let (literal, after) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
             out.push_str(&regex_lite::escape(literal));
             rest = after;

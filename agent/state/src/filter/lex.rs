@@ -69,7 +69,7 @@ fn token(text: &str, rest: &str, at: usize) -> Result<(Token, usize), Error> {
     let Some(first) = rest.chars().next() else {
         return Ok((Token::End, 0));
     };
-    let one = |token| Ok((token, 1));
+    let single = |token| Ok((token, 1));
     match first {
         '=' if rest.starts_with("==") => Ok((Token::Equal, 2)),
         '!' if rest.starts_with("!=") => Ok((Token::NotEqual, 2)),
@@ -78,14 +78,14 @@ fn token(text: &str, rest: &str, at: usize) -> Result<(Token, usize), Error> {
             at,
             "unexpected character '=': use == to compare",
         )),
-        '.' => one(Token::Dot),
-        ',' => one(Token::Comma),
-        '(' => one(Token::Open),
-        ')' => one(Token::Close),
-        '[' => one(Token::OpenIndex),
-        ']' => one(Token::CloseIndex),
-        '{' => one(Token::OpenBlock),
-        '}' => one(Token::CloseBlock),
+        '.' => single(Token::Dot),
+        ',' => single(Token::Comma),
+        '(' => single(Token::Open),
+        ')' => single(Token::Close),
+        '[' => single(Token::OpenIndex),
+        ']' => single(Token::CloseIndex),
+        '{' => single(Token::OpenBlock),
+        '}' => single(Token::CloseBlock),
         '`' => match rest[1..].find('`') {
             Some(len) => Ok((Token::Text(rest[1..=len].to_owned()), len + 2)),
             None => Err(error(text, at, "this raw string has no closing backtick")),

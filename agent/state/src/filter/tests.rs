@@ -293,14 +293,14 @@ fn fuzzed_expressions_never_panic() {
 
 #[test]
 fn expressions_have_size_limits() {
-    let said = |text: &str| Filter::new(text, &SERVICE_HEALTH).unwrap_err().to_string();
+    let error = |text: &str| Filter::new(text, &SERVICE_HEALTH).unwrap_err().to_string();
     let nested = |depth| format!("{}ServiceX{}", "(".repeat(depth), ")".repeat(depth));
     for depth in [65, 20_000] {
-        let said = said(&nested(depth));
-        assert!(said.contains("nest"), "{said}");
+        let error = error(&nested(depth));
+        assert!(error.contains("nest"), "{error}");
     }
-    let long = said(&format!("Service.Service == \"{}\"", "a".repeat(64 << 10)));
+    let long = error(&format!("Service.Service == \"{}\"", "a".repeat(64 << 10)));
     assert!(long.contains("long"), "{long}");
-    let large = said("Service.Service matches \"((a{99}){99}){9}\"");
+    let large = error("Service.Service matches \"((a{99}){99}){9}\"");
     assert!(large.contains("size limit"), "{large}");
 }

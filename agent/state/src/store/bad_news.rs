@@ -18,7 +18,8 @@ impl Command {
             Self::Deregister(_) => true,
             Self::Register(register) => {
                 let mut statuses = register.checks.iter().map(|check| check.status);
-                register.services.is_empty() && statuses.any(|one| one != CheckStatus::Passing)
+                register.services.is_empty()
+                    && statuses.any(|status| status != CheckStatus::Passing)
             }
             _ => false,
         }

@@ -78,7 +78,8 @@ impl Stamped {
         let Some((sent_ms, kind, rest)) = split_head(&bytes) else {
             return bytes;
         };
-        let writer = writer.filter(|_| matches!(kind, Kv | Txn | CheckedEntry | Revisions));
+        let is_recorded = matches!(kind, Kv | Txn | CheckedEntry | Revisions);
+        let writer = if is_recorded { writer } else { None };
         if writer.is_none() && sent_ms.abs_diff(unix_ms) <= CLOCK_SKEW_MS_MAX {
             return bytes;
         }

@@ -227,9 +227,10 @@ impl Answer {
             Answer::Graph(GraphAnswer::Topology(found)) => {
                 found.upstreams.instances.len() + found.downstreams.instances.len()
             }
-            Answer::Graph(GraphAnswer::Gateway(behind)) => {
-                behind.iter().map(|one| 1 + one.instances.len()).sum()
-            }
+            Answer::Graph(GraphAnswer::Gateway(behind)) => behind
+                .iter()
+                .map(|service| 1 + service.instances.len())
+                .sum(),
             _ => 1,
         }
     }

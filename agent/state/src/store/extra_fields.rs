@@ -171,8 +171,11 @@ mod tests {
             mesh,
             [0_u8; 2],
         );
-        let bytes = postcard::to_stdvec(&web).expect("it has a binary form");
-        assert_eq!(bytes, postcard::to_stdvec(&layout).expect("so has this"));
+        let bytes = postcard::to_stdvec(&web).expect("the service serialises");
+        assert_eq!(
+            bytes,
+            postcard::to_stdvec(&layout).expect("the layout serialises")
+        );
         let again: Service = postcard::from_bytes(&bytes).expect("the same type");
         assert_eq!(again, web);
     }

@@ -71,9 +71,13 @@ impl Store {
                 let node = &register.node.node;
                 let services = &register.services;
                 let mut rows = vec![self.node_growth(&register.node)];
-                rows.extend(services.iter().map(|one| self.instance_growth(node, one)));
+                rows.extend(
+                    services
+                        .iter()
+                        .map(|service| self.instance_growth(node, service)),
+                );
                 let checks = register.checks.iter();
-                rows.extend(checks.map(|one| self.check_growth(node, one)));
+                rows.extend(checks.map(|check| self.check_growth(node, check)));
                 rows
             }
             Command::SessionCreate(session) => {

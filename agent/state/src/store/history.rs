@@ -188,8 +188,8 @@ fn is_needed(entries: &[Arc<HistoryEntry>], at: usize) -> bool {
     let is_latest_state = || {
         let mut states = later
             .iter()
-            .filter(|one| one.event.belongs_after().is_some());
-        states.all(|one| one.raft_id != entry.raft_id)
+            .filter(|newer| newer.event.belongs_after().is_some());
+        states.all(|newer| newer.raft_id != entry.raft_id)
     };
     match entry.event {
         HistoryEvent::FormedAlone | HistoryEvent::FormedTogether | HistoryEvent::BootstrapEnded => {
@@ -200,7 +200,9 @@ fn is_needed(entries: &[Arc<HistoryEntry>], at: usize) -> bool {
         HistoryEvent::Left | HistoryEvent::Removed => {
             entry.raft_id == entries[0].raft_id && is_latest_state()
         }
-        HistoryEvent::Leader => later.iter().all(|one| one.event != HistoryEvent::Leader),
+        HistoryEvent::Leader => later
+            .iter()
+            .all(|newer| newer.event != HistoryEvent::Leader),
     }
 }
 

@@ -107,7 +107,7 @@ impl Tables {
             let view = View::of(&self.entries);
             let rows = terminating
                 .iter()
-                .flat_map(|one| gateways::services_of(&one.name, &view, &known));
+                .flat_map(|gateway| gateways::services_of(&gateway.name, &view, &known));
             let rows = rows.filter(|row| row.kind == TERMINATING);
             names.extend(rows.map(|row| (row.service.to_lowercase(), row.service)));
         }

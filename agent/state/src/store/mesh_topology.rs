@@ -150,12 +150,12 @@ impl Tables {
             let own = self.catalog.health(&link.name, &[], false);
             let mesh = self.catalog.mesh_health(&link.name, &[], false);
             let sidecars = mesh.into_iter();
-            let sidecars = sidecars.filter(|one| one.service.kind == CONNECT_PROXY);
-            for mut one in own.into_iter().chain(sidecars) {
+            let sidecars = sidecars.filter(|instance| instance.service.kind == CONNECT_PROXY);
+            for mut instance in own.into_iter().chain(sidecars) {
                 // A proxy may also be listed as a service itself.
-                if taken.insert((one.node.node.clone(), one.service.id.clone())) {
-                    self.merge(&mut one.service);
-                    instances.push(one);
+                if taken.insert((instance.node.node.clone(), instance.service.id.clone())) {
+                    self.merge(&mut instance.service);
+                    instances.push(instance);
                 }
             }
         }
@@ -196,7 +196,7 @@ impl Tables {
     }
 
     fn matching_intentions(&self, end: End, services: &[String]) -> Vec<Arc<ConfigEntry>> {
-        let is_wanted = |name: &str| name == ANY || services.iter().any(|one| one == name);
+        let is_wanted = |name: &str| name == ANY || services.iter().any(|service| service == name);
         match end {
             End::Destination => {
                 let names = services.iter().map(|name| name.to_lowercase());

@@ -97,10 +97,9 @@ impl Store {
     /// tombstones anyway, and would refuse a huge one.
     pub fn reap_if_tombstone_is_large(&mut self) -> bool {
         let kv = &mut self.tables.kv;
-        let is_large = kv
-            .tombstones
-            .values()
-            .any(|one| one.keys.iter().map(|key| key.len()).sum::<usize>() > RESTORE_PART_BYTES);
+        let is_large = kv.tombstones.values().any(|tombstone| {
+            tombstone.keys.iter().map(|key| key.len()).sum::<usize>() > RESTORE_PART_BYTES
+        });
         if is_large {
             kv.reap(u64::MAX);
         }

@@ -205,8 +205,8 @@ impl Store {
     /// The index for [`RevisionCommand::Expire`], if revisions are older than this time.
     pub fn expired_revisions(&self, before_unix_ms: u64) -> Option<u64> {
         let list = &self.tables.revisions.list;
-        let young = list.binary_search_by(|one| {
-            if one.unix_ms < before_unix_ms {
+        let young = list.binary_search_by(|revision| {
+            if revision.unix_ms < before_unix_ms {
                 std::cmp::Ordering::Less
             } else {
                 std::cmp::Ordering::Greater
@@ -226,13 +226,13 @@ impl Tables {
                 while revisions
                     .list
                     .front()
-                    .is_some_and(|one| one.index <= *up_to)
+                    .is_some_and(|revision| revision.index <= *up_to)
                 {
                     revisions.drop_oldest();
                 }
             }
             RevisionCommand::Purge(scope) => {
-                revisions.purge(change, |one| scope.contains(one.name()));
+                revisions.purge(change, |revision| scope.contains(revision.name()));
             }
             RevisionCommand::Undo(undo) => return self.undo(change, undo),
         }
@@ -261,7 +261,7 @@ impl Revisions {
     /// Number of revisions that the next write may have to scan.
     pub(super) fn rows_of_next_write(&self) -> usize {
         let settings = self.state.settings.as_ref();
-        let is_full = settings.is_some_and(|one| self.bytes + (64 << 10) > one.max_bytes);
+        let is_full = settings.is_some_and(|settings| self.bytes + (64 << 10) > settings.max_bytes);
         if is_full { self.list.len() } else { 0 }
     }
 
@@ -297,7 +297,7 @@ impl Revisions {
     fn configure(&mut self, change: &Change<'_>, settings: Option<&RevisionSettings>) {
         match (self.state.clone().settings.as_ref(), settings) {
             (Some(old), Some(new)) if old.excluded != new.excluded => {
-                self.purge(change, |one| one.is_excluded(&new.excluded));
+                self.purge(change, |revision| revision.is_excluded(&new.excluded));
             }
             (Some(_), Some(_)) => {}
             _ => self.clear(change),
@@ -307,7 +307,7 @@ impl Revisions {
 
     fn purge(&mut self, change: &Change<'_>, is_purged: impl Fn(&Revision) -> bool) {
         if self.is_on() {
-            let kept = self.list.iter().filter(|one| !is_purged(one));
+            let kept = self.list.iter().filter(|revision| !is_purged(revision));
             self.set_list(kept.cloned().collect());
             Arc::make_mut(&mut self.state).purged = change.index;
         }
@@ -344,13 +344,13 @@ impl Revisions {
     }
 
     fn set_list(&mut self, list: Vec<Arc<Revision>>) {
-        self.bytes = list.iter().map(|one| one.bytes()).sum();
+        self.bytes = list.iter().map(|revision| revision.bytes()).sum();
         self.list = list.into();
     }
 
     /// The revisions in a scope, the oldest first.
     fn within<'a>(&'a self, scope: &Scope) -> impl DoubleEndedIterator<Item = &'a Revision> {
-        let all = self.list.iter().map(|one| &**one);
-        all.filter(move |one| scope.contains(one.name()))
+        let all = self.list.iter().map(|revision| &**revision);
+        all.filter(move |revision| scope.contains(revision.name()))
     }
 }

@@ -74,7 +74,9 @@ impl Store {
                     break;
                 }
                 let inner = self.groups_below(&part.name, since).into_iter().next();
-                match inner.filter(|one| one.name != part.name && one.bytes > part.bytes / 2) {
+                match inner.filter(|subfolder| {
+                    subfolder.name != part.name && subfolder.bytes > part.bytes / 2
+                }) {
                     Some(inner) => *part = inner,
                     None => break,
                 }
@@ -141,7 +143,9 @@ impl Store {
             if count == part.count && !part.name.is_empty() {
                 return Some(part);
             }
-            let (next, largest) = by_next.into_iter().max_by_key(|(_, one)| one.bytes)?;
+            let (next, largest) = by_next
+                .into_iter()
+                .max_by_key(|(_, candidate)| candidate.bytes)?;
             part = largest.named(&format!("{}{next}", part.name));
         }
         None

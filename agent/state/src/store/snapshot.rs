@@ -453,7 +453,8 @@ impl Decoder {
                     understood: u32::from(VERSION),
                 });
             }
-            (self.version, *bytes) = (true, rest);
+            self.version = true;
+            *bytes = rest;
             return Ok(true);
         }
         match self.section {

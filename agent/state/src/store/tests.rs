@@ -46,7 +46,7 @@ impl Fixture {
         let outcome = self.store.apply(index, &stamped);
         assert!(
             Store::decode(&self.store.encode()).unwrap() == self.store,
-            "a snapshot after {stamped:?} is another store"
+            "a snapshot after {stamped:?} decodes to a different store"
         );
         outcome
     }

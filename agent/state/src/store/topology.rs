@@ -119,13 +119,14 @@ impl MeshEndpoint {
             let given = proxy(service);
             let upstreams = list(&given, "Upstreams").iter();
             // The services behind a prepared query are only known when it runs.
-            let named = upstreams.filter(|one| text(one, "DestinationType") != "prepared_query");
+            let named =
+                upstreams.filter(|upstream| text(upstream, "DestinationType") != "prepared_query");
             return Some(Self {
                 service: mesh.destination.clone(),
                 transparent: central_config::is_transparent(&mesh.destination, &given, found),
                 native: mesh.native,
                 upstreams: named
-                    .map(|one| text(one, "DestinationName").to_owned())
+                    .map(|upstream| text(upstream, "DestinationName").to_owned())
                     .filter(|name| !name.is_empty())
                     .collect(),
             });
@@ -287,10 +288,12 @@ fn upstreams(
     found: &dyn EntryLookup,
 ) -> Vec<Link> {
     let service = catalog.written(&request.service);
-    let from = intentions.iter().filter(|one| one.is_from(service));
+    let from = intentions
+        .iter()
+        .filter(|intention| intention.is_from(service));
     let from: Vec<&Intention> = from.collect();
     let decide = |name: &str| {
-        let deciding = from.iter().find(|one| one.is_to(name));
+        let deciding = from.iter().find(|intention| intention.is_to(name));
         decision(deciding.copied(), request.default_allow)
     };
 
@@ -341,14 +344,16 @@ fn downstreams(
     found: &dyn EntryLookup,
 ) -> Vec<Link> {
     let service = catalog.written(&request.service);
-    let to = intentions.iter().filter(|one| one.is_to(service));
+    let to = intentions
+        .iter()
+        .filter(|intention| intention.is_to(service));
     let to: Vec<&Intention> = to.collect();
     let decide = |name: &str| {
-        let deciding = to.iter().find(|one| one.is_from(name));
+        let deciding = to.iter().find(|intention| intention.is_from(name));
         decision(deciding.copied(), request.default_allow)
     };
-    let doors = leading_to(service, found);
-    let leads = |name: &String| doors.contains(&name.to_lowercase());
+    let chain_names = leading_to(service, found);
+    let leads = |name: &String| chain_names.contains(&name.to_lowercase());
 
     let mut connections = Connections::default();
     for end in &catalog.ends {
@@ -362,13 +367,15 @@ fn downstreams(
             connections.add(text(&entry, "Name"), Source::Registration);
         }
     }
-    let takers = catalog
+    let by_intentions = catalog
         .ends
         .iter()
         .filter(|end| end.connects_by_intentions());
-    let takers: BTreeSet<String> = takers.map(|end| end.service.to_lowercase()).collect();
+    let by_intentions: BTreeSet<String> = by_intentions
+        .map(|end| end.service.to_lowercase())
+        .collect();
     for name in catalog.known.iter().map(|known| &known.name) {
-        if takers.contains(&name.to_lowercase()) {
+        if by_intentions.contains(&name.to_lowercase()) {
             connections.by_intention(service, name, &decide(name));
         }
     }
@@ -379,7 +386,7 @@ fn downstreams(
 }
 
 fn decision(deciding: Option<&Intention>, default_allow: bool) -> Decision {
-    let Some(one) = deciding else {
+    let Some(intention) = deciding else {
         return Decision {
             default_allow,
             allowed: default_allow,
@@ -388,10 +395,10 @@ fn decision(deciding: Option<&Intention>, default_allow: bool) -> Decision {
     };
     Decision {
         default_allow,
-        allowed: one.allows(),
-        has_permissions: one.permissions() > 0,
-        external_source: one.external_source().to_owned(),
-        has_exact: one.source != ANY && one.destination != ANY,
+        allowed: intention.allows(),
+        has_permissions: intention.permissions() > 0,
+        external_source: intention.external_source().to_owned(),
+        has_exact: intention.source != ANY && intention.destination != ANY,
     }
 }
 
@@ -399,7 +406,7 @@ fn decision(deciding: Option<&Intention>, default_allow: bool) -> Decision {
 fn leading_to(service: &str, found: &dyn EntryLookup) -> BTreeSet<String> {
     let kinds = CHAIN.iter().map(|kind| (*kind, found.of_kind(kind)));
     let kinds: Vec<(&str, Vec<Value>)> = kinds.collect();
-    let mut doors = BTreeSet::new();
+    let mut names = BTreeSet::new();
     let mut next = vec![service.to_lowercase()];
     // Searches backwards from the service, because few entries refer to it.
     while let Some(name) = next.pop() {
@@ -409,11 +416,11 @@ fn leading_to(service: &str, found: &dyn EntryLookup) -> BTreeSet<String> {
                 .filter(|entry| consistency::leads_to(kind, entry, &name));
             next.extend(linked.map(|entry| text(entry, "Name").to_lowercase()));
         }
-        doors.insert(name);
-        next.retain(|name| !doors.contains(name));
+        names.insert(name);
+        next.retain(|name| !names.contains(name));
     }
 
-    doors.retain(|name| {
+    names.retain(|name| {
         let request = ChainRequest {
             service: name.clone(),
             datacenter: "dc1".to_owned(),
@@ -425,7 +432,7 @@ fn leading_to(service: &str, found: &dyn EntryLookup) -> BTreeSet<String> {
             Err(_) => is_same_name(name, service),
         }
     });
-    doors
+    names
 }
 
 #[cfg(test)]

@@ -299,7 +299,7 @@ impl Tables {
         let mut proxies = self
             .catalog
             .every_service()
-            .filter_map(|one| one.mesh.as_ref());
+            .filter_map(|service| service.mesh.as_ref());
         self.entries.rows.values().any(|row| is_on(&row.json))
             || proxies.any(|mesh| is_on(&mesh.proxy))
     }

@@ -47,12 +47,21 @@ pub(crate) fn add(entries: &mut [Arc<ConfigEntry>], found: &dyn EntryLookup) {
         .collect();
 
     let mut bound: BTreeMap<(&str, &str), Vec<Value>> = BTreeMap::new();
-    for one in bindings.values().flat_map(|binding| &binding.attachments) {
-        let condition = match &one.result {
-            Ok(()) => condition(BOUND, true, "Bound", "successfully bound route", one.parent),
-            Err(why) => condition(BOUND, false, "FailedToBind", why, one.parent),
+    for attachment in bindings.values().flat_map(|binding| &binding.attachments) {
+        let condition = match &attachment.result {
+            Ok(()) => condition(
+                BOUND,
+                true,
+                "Bound",
+                "successfully bound route",
+                attachment.parent,
+            ),
+            Err(why) => condition(BOUND, false, "FailedToBind", why, attachment.parent),
         };
-        let route = (text(one.route, "Kind"), text(one.route, "Name"));
+        let route = (
+            text(attachment.route, "Kind"),
+            text(attachment.route, "Name"),
+        );
         bound.entry(route).or_default().push(condition);
     }
 
@@ -114,7 +123,10 @@ fn accepted(route: &Value, references: &dyn References) -> Value {
 }
 
 fn of_gateway(name: &str, binding: &Binding<'_>) -> Vec<Value> {
-    let is_valid = binding.listeners.iter().all(|one| one.certificates.is_ok());
+    let is_valid = binding
+        .listeners
+        .iter()
+        .all(|listener| listener.certificates.is_ok());
     let (reason, message) = if is_valid {
         (ACCEPTED, "gateway is valid")
     } else {

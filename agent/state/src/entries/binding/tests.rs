@@ -27,12 +27,13 @@ impl Written {
         status::add(&mut entries, self);
         let entry = body(&entries[0]);
         let all = list(&entry["Status"], "Conditions").iter();
-        let lines = all.clone().map(|one| {
-            let [kind, status, reason] = ["Type", "Status", "Reason"].map(|name| text(one, name));
-            let section = text(&one["Resource"], "SectionName");
+        let lines = all.clone().map(|condition| {
+            let [kind, status, reason] =
+                ["Type", "Status", "Reason"].map(|name| text(condition, name));
+            let section = text(&condition["Resource"], "SectionName");
             format!("{kind} {section}: {status} {reason}")
         });
-        let messages = all.map(|one| text(one, "Message"));
+        let messages = all.map(|condition| text(condition, "Message"));
         (lines.collect(), messages.collect())
     }
 }

@@ -94,7 +94,7 @@ impl Compiler<'_> {
             self.customized.connect_timeout = true;
         }
         self.describe(id, to, entry, subset, connect_timeout)?;
-        const SAYS: [&str; 7] = [
+        const SETTINGS: [&str; 7] = [
             "DefaultSubset",
             "Subsets",
             "Redirect",
@@ -104,7 +104,7 @@ impl Compiler<'_> {
             "LoadBalancer",
         ];
         Ok(Box::new(Resolver {
-            is_default: SAYS.iter().all(|name| entry.get(name).is_none()),
+            is_default: SETTINGS.iter().all(|name| entry.get(name).is_none()),
             connect_timeout,
             request_timeout_nanos: signed_nanos(text(entry, "RequestTimeout")),
             target: id.to_owned(),
@@ -125,12 +125,12 @@ impl Compiler<'_> {
         let defaults = self.defaults(&to.service).cloned().unwrap_or_default();
         let sni = text(&defaults, "ExternalSNI").to_owned();
         if !sni.is_empty() {
-            let said = [
+            let forbidden = [
                 ("Redirect", "redirects"),
                 ("Subsets", "subsets"),
                 ("Failover", "failover"),
             ];
-            if let Some((_, what)) = said.iter().find(|(name, _)| entry.get(name).is_some()) {
+            if let Some((_, what)) = forbidden.iter().find(|(name, _)| entry.get(name).is_some()) {
                 return Err(format!(
                     "service {:?} has an external SNI set; cannot define {what} for external services",
                     to.service
@@ -212,8 +212,8 @@ impl Compiler<'_> {
         if targets.is_empty() {
             return Ok(None);
         }
-        let said = |policy: &&Value| !text(policy, "Mode").is_empty();
-        let policy = failover.get("Policy").filter(said);
+        let has_mode = |policy: &&Value| !text(policy, "Mode").is_empty();
+        let policy = failover.get("Policy").filter(has_mode);
         let policy = policy.or_else(|| self.global.get("FailoverPolicy"));
         let policy = policy.cloned();
         Ok(Some(Failover { targets, policy }))

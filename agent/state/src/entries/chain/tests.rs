@@ -374,9 +374,9 @@ fn entries() -> impl Strategy<Value = Vec<Value>> {
         .prop_map(|(service, subset)| json!({"Service": service, "ServiceSubset": subset}));
     let weighted = |to: Vec<Value>| {
         let share = 100.0 / to.len() as f64;
-        let split = |mut one: Value| {
-            one["Weight"] = share.into();
-            one
+        let split = |mut destination: Value| {
+            destination["Weight"] = share.into();
+            destination
         };
         Value::Array(to.into_iter().map(split).collect())
     };
@@ -399,7 +399,7 @@ fn entries() -> impl Strategy<Value = Vec<Value>> {
     let defaults = (name(), prop::sample::select(vec!["", "tcp", "http"])).prop_map(
         |(name, protocol)| json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol}),
     );
-    let one = prop_oneof![
+    let entry = prop_oneof![
         split,
         router,
         redirect,
@@ -407,7 +407,7 @@ fn entries() -> impl Strategy<Value = Vec<Value>> {
         defaults,
         Just(all_http())
     ];
-    prop::collection::vec(one, 0..12)
+    prop::collection::vec(entry, 0..12)
 }
 
 proptest! {

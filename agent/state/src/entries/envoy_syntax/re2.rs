@@ -27,21 +27,24 @@ pub fn check_regex(pattern: &str) -> Result<(), &'static str> {
     let mut follows_operator = false;
     while !rest.0.is_empty() {
         if let Some(count) = rest.repetition()? {
-            let inner = operand.filter(|_| !follows_operator);
+            let inner = if follows_operator { None } else { operand };
             let total = inner
                 .ok_or("a repetition has nothing to repeat")?
                 .saturating_mul(count.max(1));
             if total > REPETITIONS_MAX {
                 return Err("it repeats more than 1000 times");
             }
-            (operand, most, follows_operator) = (Some(total), most.max(total), true);
+            operand = Some(total);
+            most = most.max(total);
+            follows_operator = true;
             continue;
         }
         follows_operator = false;
         if rest.take("(") {
             if rest.opens_group()? {
                 outer.push(most);
-                (most, operand) = (1, None);
+                most = 1;
+                operand = None;
             }
         } else if rest.take(")") {
             operand = Some(most);
@@ -50,7 +53,10 @@ pub fn check_regex(pattern: &str) -> Result<(), &'static str> {
             operand = None;
         } else if rest.take(r"\Q") {
             let (quoted, after) = rest.0.split_once(r"\E").unwrap_or((rest.0, ""));
-            (rest.0, operand) = (after, if quoted.is_empty() { operand } else { Some(1) });
+            rest.0 = after;
+            if !quoted.is_empty() {
+                operand = Some(1);
+            }
         } else {
             rest.atom()?;
             operand = Some(1);
@@ -103,7 +109,7 @@ impl<'a> Rest<'a> {
         let (counts, after) = inside.split_at(length);
         let number = |text: &str| {
             let is_plain = text == "0" || !text.starts_with('0') && text.len() < 10;
-            text.parse().ok().filter(|_| is_plain)
+            if is_plain { text.parse().ok() } else { None }
         };
         let (min, max) = counts.split_once(',').unwrap_or((counts, ""));
         let max = if max.is_empty() { min } else { max };
@@ -159,7 +165,7 @@ impl<'a> Rest<'a> {
         self.take("^");
         loop {
             if let Some((name, after)) =
-                (self.0.strip_prefix("[:")).and_then(|one| one.split_once(":]"))
+                (self.0.strip_prefix("[:")).and_then(|rest| rest.split_once(":]"))
             {
                 if !POSIX_CLASSES.contains(&name.strip_prefix('^').unwrap_or(name)) {
                     return Err("it has an unknown class");
@@ -197,7 +203,11 @@ impl<'a> Rest<'a> {
         } else {
             let letter = self.next()?;
             // The codes of these control characters start at 7.
-            let control = "a.tnvfr".find(letter).filter(|_| letter != '.');
+            let control = if letter == '.' {
+                None
+            } else {
+                "a.tnvfr".find(letter)
+            };
             let is_literal = letter.is_ascii() && !letter.is_ascii_alphanumeric();
             let code = control.map(|at| at as u32 + 7);
             return code.or(is_literal.then_some(letter.into())).ok_or(UNKNOWN);

@@ -180,7 +180,10 @@ fn route_weights_default_to_one_and_zero_is_kept_among_other_weights() {
     let services = json!([{"Name": "a"}, {"Name": "b", "Weight": 0}, {"Name": "c", "Weight": -1}, {"Name": "d", "Weight": 9}]);
     let found = stored(http_route(&Value::Null, &services));
     let services = found["Rules"][0]["Services"].as_array().unwrap();
-    let weights: Vec<_> = services.iter().map(|one| one["Weight"].as_i64()).collect();
+    let weights: Vec<_> = services
+        .iter()
+        .map(|service| service["Weight"].as_i64())
+        .collect();
     assert_eq!(weights, [1, 0, 1, 9].map(Some));
 
     // Older versions stored 0.

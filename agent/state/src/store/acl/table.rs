@@ -82,7 +82,8 @@ impl<R: Row> Table<R> {
         }
         let old = self.rows.get(&key);
         let created = old.map_or(index, |old| *R::clone(old).indexes().0);
-        (*row.indexes().0, *row.indexes().1) = (created, index);
+        *row.indexes().0 = created;
+        *row.indexes().1 = index;
         let row = Arc::new(row);
         self.rows.insert(key, row.clone());
         self.index = index;
@@ -113,7 +114,8 @@ impl<R: Row> Table<R> {
         let rows = self.rows.values().map(|row| {
             let mut row = R::clone(row);
             let (created, modified) = row.indexes();
-            (*created, *modified) = ((*created).min(index), index);
+            *created = (*created).min(index);
+            *modified = index;
             Arc::new(row)
         });
         Self::restore(rows.collect(), index)
@@ -608,7 +610,7 @@ impl Acl {
                 let identities = &row.grants.service_identities;
                 identities
                     .iter()
-                    .any(|one| is_same_name(&one.service_name, name))
+                    .any(|identity| is_same_name(&identity.service_name, name))
             };
             let has_policy = |id| row.grants.policies.contains(id);
             policy.as_ref().is_none_or(has_policy)
@@ -678,8 +680,8 @@ fn is_builtin(id: &Uuid) -> bool {
     AclPolicy::builtin().iter().any(|row| row.id == *id)
 }
 
-fn is_same(one: &str, other: &str) -> bool {
-    one.eq_ignore_ascii_case(other)
+fn is_same(name: &str, other: &str) -> bool {
+    name.eq_ignore_ascii_case(other)
 }
 
 fn invalid(text: impl Into<String>) -> Outcome {

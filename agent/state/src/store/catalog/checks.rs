@@ -73,7 +73,7 @@ impl Checks {
         Some((id, check))
     }
 
-    fn leave(&mut self, check: &Check) {
+    fn remove_from_service_index(&mut self, check: &Check) {
         let others = self.of(&check.service_id).iter();
         let left: Arc<[_]> = others
             .filter(|other| other.check_id != check.check_id)

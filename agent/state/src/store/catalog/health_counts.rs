@@ -41,7 +41,9 @@ impl Store {
 
         let counted = catalog.services.iter().filter(|(_, row)| {
             let first = catalog.first_instance(row, sees_node);
-            first.is_some_and(|one| one.kind != CONNECT_PROXY && sees_service(&one.service))
+            first.is_some_and(|service| {
+                service.kind != CONNECT_PROXY && sees_service(&service.service)
+            })
         });
         let rows = catalog.nodes.values().map(|row| &row.node.node);
         (

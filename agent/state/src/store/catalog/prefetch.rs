@@ -43,7 +43,7 @@ impl Prefetch for String {
 
 impl<T: Prefetch> Prefetch for [T] {
     fn touch(&self) -> u8 {
-        self.iter().fold(0, |all, one| all ^ one.touch())
+        self.iter().fold(0, |all, row| all ^ row.touch())
     }
 }
 

@@ -40,7 +40,10 @@ fn has_agent(row: &NodeRow) -> bool {
 }
 
 fn proxies_of(row: &NodeRow) -> impl Iterator<Item = RegisteredProxy<'_>> {
-    let proxies = row.services.values().filter(|one| !one.kind.is_empty());
+    let proxies = row
+        .services
+        .values()
+        .filter(|service| !service.kind.is_empty());
     proxies.map(move |service| {
         let checks = row.checks.of(&service.id).iter();
         let worst = checks.map(|check| check.status).max();

@@ -45,7 +45,11 @@ impl Store {
         meta: &'a BTreeMap<String, String>,
     ) -> impl Iterator<Item = (&'a Node, &'a Service)> {
         let rows = self.tables.catalog.rows_with(meta);
-        rows.flat_map(|row| row.services.values().map(|one| (&*row.node, &**one)))
+        rows.flat_map(|row| {
+            row.services
+                .values()
+                .map(|service| (&*row.node, &**service))
+        })
     }
 
     /// Every name, in lower case, that has instances or mesh endpoints, with indexes that change whenever
@@ -68,7 +72,7 @@ impl Store {
         let mut found = catalog.health(service, &[], false);
         let name = lower(service);
         let mesh = catalog.mesh_health(service, &[], false);
-        let is_other = |one: &ServiceHealth| lower(&one.service.service) != name;
+        let is_other = |entry: &ServiceHealth| lower(&entry.service.service) != name;
         found.extend(mesh.into_iter().filter(is_other));
         found
     }
@@ -230,10 +234,10 @@ impl Catalog {
         let rows = || self.nodes.values();
         // An IPv6 address has several spellings.
         let ipv6 = address.parse::<std::net::Ipv6Addr>().ok();
-        let is_it = |own: &str| own == address || (ipv6.is_some() && own.parse().ok() == ipv6);
-        let nodes = rows().filter(|row| is_it(&row.node.address));
+        let is_match = |own: &str| own == address || (ipv6.is_some() && own.parse().ok() == ipv6);
+        let nodes = rows().filter(|row| is_match(&row.node.address));
         let services = rows().flat_map(|row| row.services.values());
-        let services = services.filter(|service| is_it(&service.address));
+        let services = services.filter(|service| is_match(&service.address));
         (
             nodes.map(|row| row.node.clone()).collect(),
             services.cloned().collect(),

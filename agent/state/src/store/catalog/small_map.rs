@@ -58,7 +58,7 @@ impl<V> FromIterator<(String, V)> for SmallMap<V> {
     /// If a key occurs several times, the last value wins.
     fn from_iter<I: IntoIterator<Item = (String, V)>>(entries: I) -> Self {
         let mut entries: Vec<_> = entries.into_iter().collect();
-        if !entries.is_sorted_by(|(one, _), (other, _)| one < other) {
+        if !entries.is_sorted_by(|(a, _), (b, _)| a < b) {
             entries = BTreeMap::from_iter(entries).into_iter().collect();
         }
         Self(entries.into())

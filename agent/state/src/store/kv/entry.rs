@@ -151,7 +151,7 @@ impl Row {
         let zeros = std::iter::repeat_n(0_u8, key.len() + short_value.len());
         let mut row = ThinArc::from_header_and_iter(head, zeros);
         row.with_arc_mut(|shared| {
-            let content = triomphe::Arc::get_mut(shared).expect("nobody else has it yet");
+            let content = triomphe::Arc::get_mut(shared).expect("the new row is not shared yet");
             let (key_bytes, value_bytes) = content.slice_mut().split_at_mut(key.len());
             key_bytes.copy_from_slice(key.as_bytes());
             value_bytes.copy_from_slice(short_value);
@@ -164,7 +164,7 @@ impl Row {
     }
 
     pub(in crate::store) fn key(&self) -> &str {
-        std::str::from_utf8(self.key_bytes()).expect("it was made of a str")
+        std::str::from_utf8(self.key_bytes()).expect("the key was copied from a str")
     }
 
     /// The key as bytes, for comparisons. Bytes sort in the same order as the string.

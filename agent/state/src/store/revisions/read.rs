@@ -124,13 +124,13 @@ impl Tables {
                 });
             }
             let next = next_of.insert(revision.name(), revision);
-            let edit = edits.last_mut().expect("one was added");
+            let edit = edits.last_mut().expect("an edit was pushed above");
             edit.count += 1;
             if edit.count <= DIFFERENCES_PER_EDIT_MAX {
                 let difference = Difference {
                     name: revision.name().1.to_owned(),
                     before: revision.before(),
-                    after: next.map_or_else(|| self.current(revision.name()), |one| one.before()),
+                    after: next.map_or_else(|| self.current(revision.name()), |next| next.before()),
                 };
                 bytes += difference.bytes();
                 edit.differences.insert(0, difference);

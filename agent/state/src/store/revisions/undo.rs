@@ -86,13 +86,19 @@ impl Store {
         if !self.tables.is_current(undo, &plan) {
             return UndoProposal::Outdated;
         }
-        let ops = plan.differences.into_iter().map(|one| {
-            let index = one.before.as_ref().map_or(0, RowVersion::modify_index);
-            let op = match earlier_value(one.after) {
+        let ops = plan.differences.into_iter().map(|difference| {
+            let index = difference
+                .before
+                .as_ref()
+                .map_or(0, RowVersion::modify_index);
+            let op = match earlier_value(difference.after) {
                 Some(write) => KvOp::Cas { write, index },
                 None => KvOp::DeleteCas { index },
             };
-            TxnOp::Kv(KvCommand { key: one.name, op })
+            TxnOp::Kv(KvCommand {
+                key: difference.name,
+                op,
+            })
         });
         let ops: Vec<_> = ops.collect();
         if ops.iter().map(TxnOp::payload_len).sum::<usize>() > TXN_BYTES_MAX {
@@ -110,8 +116,8 @@ impl Tables {
             let ephemeral = self.take_ephemeral(&mut plan);
             plan.locked.extend(ephemeral);
             let mut bytes = 0;
-            let fit = plan.differences.iter().take_while(|one| {
-                bytes += one.bytes();
+            let fit = plan.differences.iter().take_while(|difference| {
+                bytes += difference.bytes();
                 bytes <= ANSWER_BYTES_MAX
             });
             let listed = fit.take(LISTED_MAX).count();
@@ -138,7 +144,7 @@ impl Tables {
     /// Whether the plan still matches the one that the client saw before it sent the undo.
     fn is_current(&self, undo: &Undo, plan: &UndoPlan) -> bool {
         let is_written_since = |revision: &Revision| {
-            let by_name = |one: &Difference| one.name.as_str().cmp(revision.name().1);
+            let by_name = |difference: &Difference| difference.name.as_str().cmp(revision.name().1);
             revision.index > undo.read_at && plan.differences.binary_search_by(by_name).is_ok()
         };
         undo.scope.table == RevisedTable::Keys
@@ -148,8 +154,11 @@ impl Tables {
 
     /// Removes the keys whose earlier version is ephemeral from a plan, and returns their names.
     fn take_ephemeral(&self, plan: &mut UndoPlan) -> Vec<String> {
-        let taken = plan.differences.extract_if(.., |one| matches!(&one.after, Some(RowVersion::Key(key)) if self.sessions.is_ephemeral(key)));
-        let names = taken.map(|one| one.name).collect();
+        let is_ephemeral = |version: &Option<RowVersion>| matches!(version, Some(RowVersion::Key(key)) if self.sessions.is_ephemeral(key));
+        let taken = plan
+            .differences
+            .extract_if(.., |difference| is_ephemeral(&difference.after));
+        let names = taken.map(|difference| difference.name).collect();
         plan.count = plan.differences.len();
         names
     }
@@ -167,15 +176,21 @@ impl Tables {
             return;
         }
 
-        let newer = self.revisions.within(scope).filter(|one| one.index > index);
-        let recorded: BTreeSet<&str> = newer.map(|one| one.name().1).collect();
+        let newer = self
+            .revisions
+            .within(scope)
+            .filter(|revision| revision.index > index);
+        let recorded: BTreeSet<&str> = newer.map(|revision| revision.name().1).collect();
         let deleted = self.kv.deleted_after(&scope.name, index);
         let missing =
             deleted.filter(|key| scope.contains((scope.table, key)) && !recorded.contains(key));
         plan.unknown
             .extend(missing.take(LISTED_MAX).map(str::to_owned));
         if !has_tombstones {
-            let excluded = state.settings.iter().flat_map(|one| &one.excluded);
+            let excluded = state
+                .settings
+                .iter()
+                .flat_map(|settings| &settings.excluded);
             let overlaps = |prefix: &&String| {
                 scope.contains((scope.table, prefix)) || scope.name.starts_with(*prefix)
             };
@@ -189,20 +204,24 @@ impl Tables {
         let last = earlier.next()?;
         let is_emptied = scope.table == RevisedTable::Keys
             && self.kv.entries.with_prefix(&scope.name).next().is_none();
-        if !is_emptied || earlier.peek().is_some_and(|one| one.index == last.index) {
+        if !is_emptied
+            || earlier
+                .peek()
+                .is_some_and(|revision| revision.index == last.index)
+        {
             return Some(last);
         }
         // No key is left, so the last revision of each key is its deletion.
         let mut deleted = BTreeSet::from([last.name().1]);
         let mut deletes = vec![last];
-        for one in earlier {
-            let pause_ms = deletes.last()?.unix_ms.saturating_sub(one.unix_ms);
-            if pause_ms > DELETES_PAUSE_MS_MAX || !deleted.insert(one.name().1) {
+        for revision in earlier {
+            let pause_ms = deletes.last()?.unix_ms.saturating_sub(revision.unix_ms);
+            if pause_ms > DELETES_PAUSE_MS_MAX || !deleted.insert(revision.name().1) {
                 // A transaction that also wrote a key counts as a separate change.
-                deletes.retain(|delete| delete.index > one.index);
+                deletes.retain(|delete| delete.index > revision.index);
                 break;
             }
-            deletes.push(one);
+            deletes.push(revision);
         }
         deletes.pop()
     }
@@ -213,10 +232,10 @@ impl Tables {
         let first_undone = match to {
             UndoTarget::Index(index) => return index,
             UndoTarget::Time(unix_ms) if unix_ms < floor_unix_ms => return floor - 1,
-            UndoTarget::Time(unix_ms) => revisions.find(|one| one.unix_ms > unix_ms),
+            UndoTarget::Time(unix_ms) => revisions.find(|revision| revision.unix_ms > unix_ms),
             UndoTarget::Previous => self.last_change(scope),
         };
-        first_undone.map_or(self.state_index(), |one| one.index - 1)
+        first_undone.map_or(self.state_index(), |revision| revision.index - 1)
     }
 
     /// All differences between the current rows and those at an index, by name.
@@ -230,7 +249,11 @@ impl Tables {
         };
 
         let mut firsts = BTreeMap::new();
-        for revision in self.revisions.within(scope).filter(|one| one.index > index) {
+        for revision in self
+            .revisions
+            .within(scope)
+            .filter(|revision| revision.index > index)
+        {
             firsts.entry(revision.name().1).or_insert(revision);
         }
         plan.unknown = self.written_after(scope, index);
@@ -295,13 +318,13 @@ fn earlier_value(version: Option<RowVersion>) -> Option<KvWrite> {
     }
 }
 
-fn has_same_content(one: Option<&RowVersion>, other: Option<&RowVersion>) -> bool {
-    match (one, other) {
+fn has_same_content(left: Option<&RowVersion>, right: Option<&RowVersion>) -> bool {
+    match (left, right) {
         (None, None) => true,
-        (Some(RowVersion::Key(one)), Some(RowVersion::Key(other))) => {
-            one.value() == other.value() && one.meta().flags == other.meta().flags
+        (Some(RowVersion::Key(left)), Some(RowVersion::Key(right))) => {
+            left.value() == right.value() && left.meta().flags == right.meta().flags
         }
-        (Some(RowVersion::Entry(one)), Some(RowVersion::Entry(other))) => one.json == other.json,
+        (Some(RowVersion::Entry(left)), Some(RowVersion::Entry(right))) => left.json == right.json,
         _ => false,
     }
 }

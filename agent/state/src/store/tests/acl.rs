@@ -265,16 +265,16 @@ fn tokens_are_filtered() {
     let mut f = Fixture::new();
     set_policy(&mut f, 11, "p", 0);
     set_role(&mut f, 21, "r", &[11]);
-    let mut one = token(31, "policy");
-    one.grants.policies = vec![id(11)];
-    let mut two = token(32, "role");
-    two.roles = vec![id(21)];
-    let mut three = token(33, "service");
-    three.grants.service_identities = vec![ServiceIdentity {
+    let mut with_policy = token(31, "policy");
+    with_policy.grants.policies = vec![id(11)];
+    let mut with_role = token(32, "role");
+    with_role.roles = vec![id(21)];
+    let mut with_identity = token(33, "service");
+    with_identity.grants.service_identities = vec![ServiceIdentity {
         service_name: "web".into(),
         datacenters: vec![],
     }];
-    for row in [&one, &two, &three] {
+    for row in [&with_policy, &with_role, &with_identity] {
         assert_eq!(set_token(&mut f, row, 0), Outcome::Done);
     }
     let none = TokenFilter::default();

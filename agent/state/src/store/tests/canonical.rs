@@ -227,7 +227,8 @@ proptest! {
     fn a_skipped_command_shows_in_the_canonical_form_if_it_had_an_effect(
         steps in prop::collection::vec((0..KINDS, 0..24_usize, 0..24_usize), 1..60),
     ) {
-        let (mut store, saved) = (Store::default(), Store::default().encode());
+        let mut store = Store::default();
+        let saved = Store::default().encode();
         for step in steps {
             for command in commands(step, &store, &saved) {
                 let mut skipping = store.clone();

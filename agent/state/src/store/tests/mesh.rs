@@ -78,7 +78,7 @@ impl Fixture {
             passing: false,
         };
         let Answer::ServiceHealth(found) = self.store.query(&query) else {
-            panic!("another answer");
+            panic!("unexpected answer type");
         };
         let shown = found
             .iter()
@@ -140,7 +140,7 @@ fn old_log_without_virtual_ips_replays_unchanged() {
     let Outcome::Error { code, .. } = f.apply(set(
         json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 100}]}),
     )) else {
-        panic!("a splitter without a protocol was taken");
+        panic!("a splitter without a protocol was accepted");
     };
     assert_eq!(code, Refusal::InvalidEntry);
 }
@@ -240,7 +240,9 @@ proptest! {
     fn virtual_ips_follow_mesh_membership(steps in steps()) {
         let mut f = Fixture::new();
         let mut begun = false;
-        let (mut instances, mut resolvers, mut gateway) = (BTreeSet::new(), BTreeSet::new(), None);
+        let mut instances = BTreeSet::new();
+        let mut resolvers = BTreeSet::new();
+        let mut gateway = None;
         for step in steps {
             match step {
                 Step::Begin => {

@@ -254,7 +254,8 @@ proptest! {
 
     #[test]
     fn store_matches_the_model_and_indexes_show_every_change(steps in prop::collection::vec(step(), 1..60)) {
-        let (mut f, mut model) = (Fixture::new(), Model::default());
+        let mut f = Fixture::new();
+        let mut model = Model::default();
         // A second server, which is restored from a snapshot half way.
         let mut other = Fixture::new();
         f.node("n");
@@ -286,7 +287,8 @@ proptest! {
             }
             let queries = PREFIXES.iter().map(|p| list(p)).chain(model.keys.keys().map(|k| key(k)));
             for query in queries.chain(["a", "ab", "ä/ö"].map(key)) {
-                let (was, is) = (before.index_of(&query), f.store.index_of(&query));
+                let was = before.index_of(&query);
+                let is = f.store.index_of(&query);
                 prop_assert!(is >= was, "{:?} went back from {} to {}", query, was, is);
                 prop_assert!(f.store.changed_index(&query) <= is);
                 if before.query(&query) != f.store.query(&query) {

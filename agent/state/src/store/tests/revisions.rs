@@ -21,7 +21,7 @@ impl Fixture {
         self.revise(RevisionCommand::Configure(Some(RevisionSettings {
             max_age: Duration::from_secs(60),
             max_bytes,
-            excluded: excluded.iter().map(|one| (*one).to_owned()).collect(),
+            excluded: excluded.iter().map(|prefix| (*prefix).to_owned()).collect(),
         })));
     }
 
@@ -63,7 +63,7 @@ impl Fixture {
     fn values(&self) -> BTreeMap<String, Vec<u8>> {
         let entries = self.store.kv_entries();
         entries
-            .map(|one| (one.key().to_owned(), one.value().to_vec()))
+            .map(|entry| (entry.key().to_owned(), entry.value().to_vec()))
             .collect()
     }
 }
@@ -128,14 +128,14 @@ fn edits_show_values_and_writer_and_omit_failed_transactions() {
         Some(RowVersion::Key(key)) => String::from_utf8(key.value().to_vec()).unwrap(),
         _ => "none".to_owned(),
     };
-    let told = f.edits("").into_iter().map(|edit| {
-        let one = &edit.differences[0];
-        let change = format!("{} {}", value(&one.before), value(&one.after));
+    let reported = f.edits("").into_iter().map(|edit| {
+        let difference = &edit.differences[0];
+        let change = format!("{} {}", value(&difference.before), value(&difference.after));
         (edit.index - created, edit.writer, change)
     });
     let wanted = [(3, None, "2 none"), (1, writer, "1 2"), (0, None, "none 1")];
     let wanted = wanted.map(|(index, writer, change)| (index, writer, change.to_owned()));
-    assert_eq!(told.collect::<Vec<_>>(), wanted);
+    assert_eq!(reported.collect::<Vec<_>>(), wanted);
 }
 
 #[test]
@@ -283,7 +283,8 @@ proptest::proptest! {
         back_to in 0..120_usize,
     ) {
         let mut f = with_history(max_bytes);
-        let (mut states, mut is_whole) = (Vec::new(), max_bytes == 1 << 20);
+        let mut states = Vec::new();
+        let mut is_whole = max_bytes == 1 << 20;
         for (number, (verb, key)) in steps.into_iter().enumerate() {
             states.push((f.store.last_index(), f.values()));
             let key = ["a", "a", "ab", "c"][usize::from(key)];
@@ -297,7 +298,8 @@ proptest::proptest! {
                 _ => f.kv(key, KvOp::Set(write(&number.to_string()))),
             };
         }
-        let ((index, then), now) = (&states[back_to % states.len()], f.values());
+        let (index, then) = &states[back_to % states.len()];
+        let now = f.values();
         assert!(f.undo("a", &f.plan("a", UndoTarget::Index(*index))));
         let after = f.values();
         assert_eq!(after.get("c"), now.get("c"));

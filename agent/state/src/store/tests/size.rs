@@ -5,14 +5,18 @@ use super::*;
 #[test]
 fn the_grown_folder_is_reported_and_deleting_it_reduces_the_size() {
     let mut f = Fixture::new();
-    let total = |f: &Fixture| -> u64 { f.store.counted_bytes().iter().map(|one| one.1).sum() };
+    let total =
+        |f: &Fixture| -> u64 { f.store.counted_bytes().iter().map(|(_, bytes)| bytes).sum() };
     let since = f.set("app/config", "1");
     for number in 0..20 {
         f.set(&format!("app/jobs/{number}/state"), "");
         f.set(&format!("tmp-{number}"), "");
     }
     let largest = f.store.largest_prefixes(since);
-    let names: Vec<_> = largest.iter().map(|one| (&*one.name, one.count)).collect();
+    let names: Vec<_> = largest
+        .iter()
+        .map(|part| (&*part.name, part.count))
+        .collect();
     assert_eq!(names, [("app/jobs/", 20), ("tmp-", 20)]);
     assert_eq!(largest[0].added_bytes, largest[0].bytes);
     let before = total(&f);
@@ -81,7 +85,7 @@ fn a_reported_prefix_matches_exactly_the_keys_that_it_counts() {
         for part in largest {
             let keys = f.store.kv_entries();
             let deleted =
-                keys.filter(|one| one.key().starts_with(part.name.trim_start_matches('/')));
+                keys.filter(|entry| entry.key().starts_with(part.name.trim_start_matches('/')));
             assert_eq!(deleted.count() as u64, part.count, "{part:?}");
         }
     }

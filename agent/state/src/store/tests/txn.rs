@@ -278,7 +278,7 @@ fn results_have_a_size_limit() {
     f.set("big", &"x".repeat(TXN_RESULT_BYTES_MAX / 2));
     let twice = vec![read("", KvRead::GetTree), read("", KvRead::GetTree)];
     let Answer::Txn(Err(failed)) = f.store.query(&Query::Txn(twice)) else {
-        panic!("should be too much");
+        panic!("the results should exceed the limit");
     };
     assert_eq!(failed.len(), 1);
     assert_eq!(failed[0].op_index, 1);

@@ -77,8 +77,13 @@ impl Bench {
 
     fn ask(&self, request: &TopologyRequest) -> Topology {
         let mut known: Vec<RegisteredService> = Vec::new();
-        for service in self.services.iter().filter(|one| one.kind.is_empty()) {
-            let in_mesh = |one: &Service| one.mesh_target().as_deref() == Some(&service.service);
+        for service in self
+            .services
+            .iter()
+            .filter(|service| service.kind.is_empty())
+        {
+            let in_mesh =
+                |other: &Service| other.mesh_target().as_deref() == Some(&service.service);
             known.push(RegisteredService {
                 name: service.service.clone(),
                 in_mesh: self.services.iter().any(in_mesh),
@@ -235,7 +240,7 @@ fn transparent_proxies_have_the_upstreams_that_intentions_allow() {
             ("db", "specific-intention", true)
         ]
     );
-    assert!(web.downstreams.is_empty(), "no other is transparent");
+    assert!(web.downstreams.is_empty(), "no other proxy is transparent");
 }
 
 #[test]
@@ -357,28 +362,28 @@ fn ingress_gateway_is_a_downstream_of_its_services() {
         ingress: true,
         default_allow: true,
     };
-    let one = bench().entry(door(json!([listener(80, "tcp", "web")])));
-    let drawn_of = one.ask(&request);
+    let single = bench().entry(door(json!([listener(80, "tcp", "web")])));
+    let gateway = single.ask(&request);
     assert_eq!(
-        drawn(&drawn_of.upstreams),
+        drawn(&gateway.upstreams),
         [("web", "proxy-registration", true)]
     );
-    assert_eq!((&*drawn_of.protocol, drawn_of.transparent), ("tcp", false));
+    assert_eq!((&*gateway.protocol, gateway.transparent), ("tcp", false));
     assert_eq!(
-        drawn(&one.of("web").downstreams),
+        drawn(&single.of("web").downstreams),
         [("door", "proxy-registration", false)]
     );
-    assert!(one.of("db").downstreams.is_empty());
+    assert!(single.of("db").downstreams.is_empty());
     let all = bench()
         .http()
         .entry(door(json!([listener(80, "http", "*")])));
-    let drawn_of = all.ask(&request);
-    assert_eq!(drawn_of.protocol, "http");
-    assert_eq!(drawn_of.upstreams.len(), 2);
+    let gateway = all.ask(&request);
+    assert_eq!(gateway.protocol, "http");
+    assert_eq!(gateway.upstreams.len(), 2);
     assert_eq!(
         bench().ask(&request),
         Topology::default(),
-        "nobody knows it"
+        "the gateway has no config entry"
     );
 }
 
