@@ -12,7 +12,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Whether the metric with this full name is pushed. The longest prefix decides; of two equal ones, the block.
+    /// Whether the metric with this full name is pushed. The longest matching prefix decides, and a block rule wins a tie.
     pub(super) fn allows(&self, name: &str) -> bool {
         let longest = |prefixes: &[String]| {
             let matching = prefixes.iter().filter(|prefix| name.starts_with(*prefix));

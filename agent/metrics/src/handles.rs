@@ -1,4 +1,4 @@
-//! Handles to metrics that are recorded often, which save the lookup by name.
+//! Handles to frequently recorded metrics. A handle avoids the lookup by name.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -24,7 +24,7 @@ pub use push::{Sink, SinkAddress};
 pub use statsd::Format;
 use unsent::Unsent;
 
-/// First part of the names in `/v1/agent/metrics`, and by default of those that are pushed.
+/// Prefix of the metric names in `/v1/agent/metrics`, and the default prefix of pushed metrics.
 const PREFIX: &str = "consul";
 /// Length of a window in milliseconds.
 const WINDOW_MS: u64 = 10_000;
@@ -86,10 +86,10 @@ impl Settings {
     }
 }
 
-/// Number of metrics from which [`Metrics::count_bounded`] adds no new labels; about 1 MB of memory.
+/// Once this many metrics exist, [`Metrics::count_bounded`] adds no new label values. They take about 1 MB of memory.
 const LABELLED_METRICS_MAX: usize = 2048;
 
-/// Most bytes of labels in [`Metrics::count_bounded`].
+/// Maximum total size of the labels in [`Metrics::count_bounded`], in bytes.
 const LABEL_BYTES_MAX: usize = 512;
 
 /// All metrics of one agent.
@@ -132,7 +132,7 @@ enum Kind {
 /// One metric.
 struct Metric {
     keeps_values: bool,
-    /// Its kind, if it is pushed to a sink.
+    /// The metric's kind if the metric is pushed to a sink, otherwise `None`.
     pushed_as: Option<Kind>,
     state: Mutex<State>,
 }
@@ -193,7 +193,7 @@ impl Aggregate {
         }
         let count = self.count as f64;
         let spread = count * self.squares - self.sum * self.sum;
-        // Rounding can make it slightly negative.
+        // Rounding can make `spread` slightly negative.
         (spread.max(0.0) / (count * (count - 1.0))).sqrt()
     }
 }
@@ -286,8 +286,8 @@ impl Metrics {
 
     /// Increments a counter whose labels come from requests.
     ///
-    /// A request cannot make the metrics grow without limit: from 2048 metrics on, and for labels of more than 512
-    /// bytes, new label values are counted together in one counter without labels.
+    /// Requests cannot make the metrics grow without limit: once there are 2048 metrics, or if the labels exceed 512 bytes, new
+    /// label values are counted together in one counter without labels.
     pub fn count_bounded(&self, name: &str, labels: &[(&str, &str)]) {
         let bytes: usize = labels
             .iter()
@@ -311,8 +311,8 @@ impl Metrics {
         metric.keep_for_push(&mut state, value);
     }
 
-    /// Sets the gauges that are polled together, and removes those that only the previous call had, such as a former
-    /// leader's.
+    /// Sets the gauges that are polled together. Removes gauges that the previous call set and this call does not, such as the
+    /// leader gauges on a former leader.
     pub fn replace_gauges(&self, gauges: impl IntoIterator<Item = (&'static str, f64)>) {
         let mut polled = self.polled.lock().unwrap_or_else(PoisonError::into_inner);
         let previous = std::mem::take(&mut *polled);
@@ -339,8 +339,8 @@ impl Metrics {
         }
     }
 
-    /// As [`Self::timer`], with quantiles of the last 10 to 20 seconds. An alert on them ends when the values stop, as they
-    /// do on a former leader.
+    /// Like [`Self::timer`], but the quantiles cover only the last 10 to 20 seconds. An alert on them therefore resolves when no
+    /// more values are recorded, as on a former leader.
     pub fn recent_timer(&self, name: &str, labels: &[(&str, &str)]) -> Timer {
         let timer = self.timer(name, labels);
         timer.metric.state().expires = true;
@@ -366,6 +366,7 @@ impl Metrics {
             counters: Vec::new(),
             samples: Vec::new(),
         };
+
         for (key, metric) in self.metrics().iter() {
             let mut state = metric.state();
             if key.kind == Kind::Gauge {
@@ -376,6 +377,7 @@ impl Metrics {
                 });
                 continue;
             }
+
             state.advance(now);
             let found = if state.window == shown {
                 state.current
@@ -385,6 +387,7 @@ impl Metrics {
             if found.count == 0 {
                 continue;
             }
+
             let aggregated = Aggregated {
                 name: self.settings.shown_name(key),
                 count: found.count,
@@ -411,6 +414,7 @@ impl Metrics {
         }
         let mut text = String::new();
         let mut last = String::new();
+
         for (key, metric) in self.metrics().iter() {
             let mut state = metric.state();
             let name = prometheus_name(&format!("{PREFIX}.{}", key.name));
@@ -424,6 +428,7 @@ impl Metrics {
                 let _ = writeln!(text, "# HELP {name} {name}\n# TYPE {name} {kind}");
                 last.clone_from(&name);
             }
+
             let labels = prometheus_labels(&key.labels);
             match key.kind {
                 Kind::Gauge => {
@@ -478,7 +483,7 @@ impl Metrics {
         self.metrics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes what the metrics have recorded since the last call.
+    /// Takes the values that the metrics have recorded since the last call.
     fn take_unsent(&self) -> Vec<(Key, Box<Unsent>)> {
         let take = |(key, metric): (&Key, &Arc<Metric>)| {
             let unsent = metric.state().unsent.take()?;

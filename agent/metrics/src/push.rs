@@ -21,15 +21,15 @@ use agent_env::{BoxStream, Datagrams, Net, connect_to_host};
 
 /// Time between two pushes.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Gauges are read at every tenth push, which is once for each default flush interval of statsd.
+/// Gauges are read at every tenth push, which matches the default flush interval of statsd.
 const PUSHES_PER_GAUGES: usize = 10;
-/// Pushes that wait for a slow sink. Further ones are dropped.
+/// Maximum number of pushes queued for a slow sink. Further pushes are dropped.
 const QUEUED_PUSHES_MAX: usize = 4;
 /// Time limit to connect and send one push.
 const SEND_TIME_MAX: Duration = Duration::from_secs(5);
 /// Pause after a failure. Source: go-metrics.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// Age from which the name of a UDP sink is resolved again. No error would show that it has moved.
+/// How long the resolved address of a UDP sink is used before it is resolved again. UDP gives no error when the sink has moved.
 const ADDRESS_AGE_MAX: Duration = Duration::from_secs(60);
 /// Largest datagram, which fits into an Ethernet frame. Source: go-metrics.
 const DATAGRAM_BYTES_MAX: usize = 1400;
@@ -39,9 +39,9 @@ const DATAGRAM_BYTES_MAX: usize = 1400;
 pub struct Sink {
     /// `statsd`, `statsite` or `dogstatsd`, for logs and labels.
     pub name: &'static str,
-    /// Where it listens.
+    /// The address that the sink listens on.
     pub address: SinkAddress,
-    /// What it reads.
+    /// The line format that the sink expects.
     pub format: Format,
 }
 
@@ -67,7 +67,7 @@ enum Connection {
 }
 
 impl Metrics {
-    /// Pushes to the sinks of the settings until it is dropped. `gauges` returns the current values of the gauges.
+    /// Pushes metrics to the configured sinks until the future is dropped. `gauges` returns the current values of the gauges.
     pub async fn push(
         self: Arc<Self>,
         net: Arc<dyn Net>,
@@ -81,6 +81,7 @@ impl Metrics {
             senders.push(send_all(&*net, sink, pushes, dropped.clone()));
             queues.push((sink, queue, dropped));
         }
+
         let collect = async {
             for number in (0..PUSHES_PER_GAUGES).cycle() {
                 sleep(INTERVAL).await;
@@ -103,7 +104,7 @@ impl Metrics {
     }
 }
 
-/// Sends each push to one sink. Logs when it begins to fail, and when it works again.
+/// Sends each push to one sink. Logs when sending starts to fail, and when it recovers.
 async fn send_all(
     net: &dyn Net,
     sink: &Sink,
@@ -169,7 +170,7 @@ async fn connect(net: &dyn Net, address: &SinkAddress) -> io::Result<Connection>
     Ok(match address {
         SinkAddress::Tcp(host, port) => Connection::Tcp(connect_to_host(net, host, *port).await?),
         SinkAddress::Udp(host, port) => {
-            // IPv4 first, as in Go: `localhost` has both kinds, and most sinks listen on that one.
+            // Prefer IPv4, as Go does: `localhost` resolves to both families, and most sinks listen on IPv4.
             let found = net.resolve(host, *port).await?;
             let to = found.into_iter().min_by_key(SocketAddr::is_ipv6);
             let to = to.ok_or_else(|| io::Error::other("the name has no address"))?;
@@ -214,7 +215,7 @@ mod tests {
         let metrics = Arc::new(Metrics::new(Arc::new(SystemClock), settings));
         let (net, mut listener) = InProcess::new();
         tokio::spawn(Arc::clone(&metrics).push(Arc::new(net), || vec![("up", 1.0)]));
-        // More than the connection buffers.
+        // Record more data than the connection can buffer.
         for _ in 0..500 {
             metrics.sample(&"long".repeat(100), &[], 1.0);
         }

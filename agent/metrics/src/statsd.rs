@@ -1,11 +1,12 @@
-//! The line formats of statsd and DogStatsD, with the names that go-metrics gives. Pure.
+//! The line formats of statsd and DogStatsD, with the same metric names as go-metrics. Pure.
 
 use std::fmt::Write as _;
 
 use super::unsent::Unsent;
 use super::{Key, Kind, Settings};
 
-/// The label that [`Format::Plain`] leaves out, because `serf.member.*` was released without it, and must keep its names.
+/// The label that [`Format::Plain`] omits. The `serf.member.*` metrics were released without this label, and their names must not
+/// change.
 const UNLISTED_LABEL: &str = "network";
 
 /// How labels are written.
@@ -13,7 +14,7 @@ const UNLISTED_LABEL: &str = "network";
 pub enum Format {
     /// statsd and statsite: the values of labels are appended to the name.
     Plain,
-    /// DogStatsD: labels are tags, after these global ones. Gauges have no host in their names.
+    /// DogStatsD: labels are sent as tags, after the global tags in this variant. Gauge names do not include the host.
     Tagged(Vec<String>),
 }
 
@@ -45,7 +46,7 @@ pub(super) fn encode(
     match key.kind {
         Kind::Counter => line(&unsent.value, "c"),
         Kind::Gauge => {
-            // statsd takes a value with a sign as a change of the gauge.
+            // statsd interprets a signed value as a delta, so reset the gauge to 0 first.
             if unsent.value < 0.0 && *format == Format::Plain {
                 line(&0, "g");
             }
@@ -77,12 +78,12 @@ fn tags(global: &[String], labels: &[(String, String)]) -> String {
     }
 }
 
-/// Replaces the separators of the formats: label values may come from requests.
+/// Replaces the formats' separator characters with `_`, because label values may come from requests.
 fn sanitize(text: &str) -> String {
     text.replace(|c: char| c.is_control() || " :|,#@".contains(c), "_")
 }
 
-/// Splits lines into datagrams of at most `bytes_max` bytes. A longer line gets one of its own.
+/// Splits lines into datagrams of at most `bytes_max` bytes. A longer line gets a datagram of its own.
 pub(super) fn datagrams(mut text: &str, bytes_max: usize) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let mut lines = text.split_inclusive('\n');

@@ -63,7 +63,7 @@ fn a_window_is_summarized_in_consuls_format() {
         "Samples": [{"Name": "consul.kvs.apply", "Count": 3, "Rate": 1.5, "Sum": 15.0, "Min": 2.0, "Max": 9.0,
             "Mean": 5.0, "Stddev": 13f64.sqrt(), "Labels": {"k": "v"}}],
     });
-    // The first window is shown immediately, and as the last complete one during the second.
+    // The first window is shown immediately, and is still shown during the second window as the last complete window.
     assert_eq!(summary(&metrics), expected);
     clock.0.fetch_add(WINDOW_MS, Ordering::SeqCst);
     assert_eq!(summary(&metrics), expected);

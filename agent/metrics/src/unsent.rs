@@ -1,6 +1,6 @@
-//! What a metric has recorded since the last push. Pure.
+//! The values that a metric has recorded since the last push. Pure.
 
-/// Most values of one sample in a push. Beyond that, evenly spaced ones are sent with their sample rate.
+/// Maximum number of values of one sample in a push. Beyond that, evenly spaced values are sent, with their sample rate.
 const VALUES_MAX: usize = 512;
 
 /// The records of one metric since the last push.
