@@ -202,7 +202,7 @@ mod tests {
     use agent_env::{InProcess, SystemClock};
 
     #[tokio::test(start_paused = true)]
-    async fn sink_that_reads_nothing_loses_pushes_and_is_connected_again() {
+    async fn stalled_sink_loses_pushes_and_is_reconnected() {
         let sink = Sink {
             name: "statsite",
             address: SinkAddress::Tcp("sink".into(), 8125),

@@ -161,13 +161,13 @@ mod tests {
     }
 
     #[test]
-    fn negative_gauge_is_not_taken_for_a_change() {
+    fn negative_gauge_is_not_sent_as_a_delta() {
         let text = lines(&Format::Plain, Kind::Gauge, &[], &[-5.0]);
         assert_eq!(text, "consul.vm1.a.b:0|g\nconsul.vm1.a.b:-5|g\n");
     }
 
     #[test]
-    fn thinned_out_samples_have_their_rate() {
+    fn downsampled_values_carry_their_sample_rate() {
         let text = lines(&Format::Plain, Kind::Sample, &[], &[1.0; 1024]);
         assert_eq!(text, "consul.a.b:1|ms|@0.500000\n".repeat(512));
     }

@@ -142,7 +142,7 @@ consul_raft_commit_time_count 1000
 }
 
 #[test]
-fn prefix_and_filter_apply_only_to_what_is_pushed() {
+fn prefix_and_filter_apply_only_to_pushed_metrics() {
     let (_, metrics) = metrics(Settings {
         host: Some("h".into()),
         prometheus: true,
@@ -187,7 +187,7 @@ fn nothing_is_kept_for_a_push_without_a_sink() {
 }
 
 #[test]
-fn former_leader_reports_no_gauge_of_a_leader() {
+fn former_leader_does_not_report_leader_gauges() {
     let (_, metrics) = metrics(Settings::default());
     metrics.gauge("streams", &[], 1.0);
     metrics.replace_gauges([("autopilot.healthy", 1.0), ("server.isLeader", 1.0)]);
