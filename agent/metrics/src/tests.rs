@@ -34,7 +34,7 @@ fn labels_from_requests_have_a_limit() {
     let counters = shown["Counters"].as_array().unwrap();
     assert_eq!(counters.len(), LABELLED_METRICS_MAX + 1);
     let count = |labels: serde_json::Value| {
-        let found = counters.iter().find(|one| one["Labels"] == labels);
+        let found = counters.iter().find(|counter| counter["Labels"] == labels);
         found.unwrap()["Count"].clone()
     };
     assert_eq!(count(json!({})), 11);
