@@ -91,7 +91,8 @@ impl FormatFlags {
         }
     }
 
-    /// Prints one resource or a list of them, as JSON or with `pretty`, which gets the resource and the value of -meta.
+    /// Prints a resource or a list of resources, either as JSON or with `pretty`, which receives each resource and the value of
+    /// -meta.
     fn print(
         &self,
         value: &Value,
@@ -128,12 +129,12 @@ fn indented(value: &Value) -> String {
     }
 }
 
-/// The value of a text field, which is empty when the field is missing.
+/// The value of a string field; empty if the field is missing.
 fn text<'a>(row: &'a Value, key: &str) -> &'a str {
     row[key].as_str().unwrap_or_default()
 }
 
-/// The variable of a templated policy. Older agents show it as `Name`.
+/// The `name` variable of a templated policy. Older agents return it as `Name`.
 fn variable(variables: &Value) -> &str {
     match text(variables, "name") {
         "" => text(variables, "Name"),
@@ -141,7 +142,7 @@ fn variable(variables: &Value) -> &str {
     }
 }
 
-/// Builder of lines `Label:   value` with aligned values.
+/// Builds lines of the form `Label:   value`, with aligned values.
 struct Lines {
     width: usize,
     text: String,
@@ -331,7 +332,8 @@ impl GrantFlags {
     }
 }
 
-/// Removes the service identities that a new one narrows or includes, and names those that stay beside a new one.
+/// Removes each existing service identity whose datacenters contain, or are contained in, those of a new identity for the same
+/// service. Warns about the identities for that service that remain.
 fn narrow_identities(row: &mut Map<String, Value>, new: &[Value], io: &mut Io<'_>) {
     let Some(Value::Array(identities)) = row.get_mut("ServiceIdentities") else {
         return;
@@ -375,7 +377,7 @@ fn append(row: &mut Map<String, Value>, key: &str, more: impl IntoIterator<Item 
     }
 }
 
-/// The content that a flag gives: the text itself, `@FILE`, or `-` for standard input.
+/// Resolves a flag value that is literal text, `@FILE`, or `-` for standard input.
 fn content(given: &str, io: &mut Io<'_>) -> Result<String, Failure> {
     match (given, given.strip_prefix('@')) {
         ("-", _) => io.read_text(given),
@@ -384,7 +386,7 @@ fn content(given: &str, io: &mut Io<'_>) -> Result<String, Failure> {
     }
 }
 
-/// A client with the query parameters of all its requests.
+/// A client, with the query parameters to add to each of its requests.
 struct Call<'a> {
     client: Client,
     params: Vec<(&'static str, Option<&'a str>)>,
@@ -434,7 +436,7 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// The whole ID of a policy or a role, which is given by its ID, a prefix of it, or its name.
+    /// Resolves the full ID of a policy or role from its ID, an ID prefix, or its name.
     async fn id_of(&self, kind: Kind, id: &str, name: &str) -> Result<String, Failure> {
         match (id, name) {
             ("", "") => Err(Failure::Usage(format!(

@@ -202,12 +202,12 @@ pub(crate) struct Flags {
     ui_dir: Option<String>,
     #[command(flatten)]
     unsupported: UnsupportedFlags,
-    /// Refused, with a better message than clap's
+    /// Positional arguments, which are rejected with a clearer message than clap's
     #[arg(hide = true)]
     arguments: Vec<String>,
 }
 
-/// Consul's flags that are not supported, as findings about those that were given.
+/// Consul's unsupported flags. Holds a finding for each one that was given.
 #[derive(Debug, Default)]
 struct UnsupportedFlags(Vec<Finding>);
 
@@ -216,12 +216,12 @@ pub fn parse(args: &[String]) -> Result<Options, Failure> {
     flags::parse::<Flags>(args)?.options()
 }
 
-/// The command with its flags, outside the tree.
+/// The definition of the `agent` command with its flags, independent of the command tree.
 pub(super) fn definition() -> Command {
     Flags::augment_args(Command::new("agent"))
 }
 
-/// The flags of the agent for another command, which collects them for [`parse`].
+/// The agent's flags as arguments of another command, which collects their values and passes them to [`parse`].
 pub(super) fn collected_flags() -> Vec<Arg> {
     let command = definition();
     let args = command.get_arguments().filter(|arg| !arg.is_positional());

@@ -58,14 +58,14 @@ pub(crate) struct ServerFlags {
     stale: Option<bool>,
 }
 
-/// `-stale` where Consul's command has it without any effect.
+/// A hidden `-stale` flag, for commands on which Consul accepts it without any effect.
 #[derive(Debug, Default, Args)]
 pub(crate) struct IgnoredStale {
     #[arg(long = "stale", hide = true)]
     _stale: Option<bool>,
 }
 
-/// The flags of [`ServerFlags`] for commands about the agent itself. Consul's have them without any effect.
+/// Hidden versions of [`ServerFlags`], for commands about the local agent. Consul accepts them there without any effect.
 #[derive(Debug, Default, Args)]
 pub(crate) struct IgnoredServerFlags {
     #[arg(long = "datacenter", hide = true)]
@@ -112,6 +112,7 @@ impl ApiFlags {
                 ));
             }
         }
+
         let address = self.http_addr.clone().filter(|address| !address.is_empty());
         let address = address.or_else(|| env("CONSUL_HTTP_ADDR"));
         let address = address.as_deref().unwrap_or("127.0.0.1:8500");
@@ -129,6 +130,7 @@ impl ApiFlags {
         } else {
             client
         };
+
         let client = client.with_proxy(&env);
         let client = match env("CONSUL_HTTP_AUTH") {
             // A user without a password.
@@ -143,14 +145,16 @@ impl ApiFlags {
         }
     }
 
-    /// The token that [`ApiFlags::client`] sends. Its file, which may be a pipe, is not read again afterwards.
+    /// Loads the token that [`ApiFlags::client`] sends, and caches it, because the token file may be a pipe that can be read only
+    /// once.
     pub(super) fn load_token(&mut self, io: &Io<'_>) -> Result<Option<String>, Failure> {
         self.token = self.token(&|name| variable(io.env, name))?;
         self.token_file = None;
         Ok(self.token.clone())
     }
 
-    /// The flags that were given, for other commands to reach the same agent. Never the secret of `-token`.
+    /// The connection flags that were given, so that other commands can reach the same agent. Never includes the secret of
+    /// `-token`.
     pub(super) fn given(&self) -> Vec<String> {
         let flags = [
             ("http-addr", &self.http_addr),
@@ -166,7 +170,7 @@ impl ApiFlags {
         given.collect()
     }
 
-    /// Whether flags name files with certificates or a token, whose paths hold only on this machine.
+    /// Whether any flag names a certificate or token file. Such paths are valid only on this machine.
     pub(super) fn names_files(&self) -> bool {
         let files = [
             &self.token_file,
@@ -177,7 +181,7 @@ impl ApiFlags {
         files.iter().any(|file| file.is_some())
     }
 
-    /// The token of the first source that has one: flags before the environment, and a file before a value.
+    /// Selects the token. Flags take precedence over the environment, and a token file over a literal token.
     fn token(&self, env: &dyn Fn(&str) -> Option<String>) -> Result<Option<String>, Failure> {
         let from_file = |file: Option<String>| match file.filter(|file| !file.is_empty()) {
             None => Ok(None),
@@ -241,7 +245,7 @@ pub(super) fn flag_or_variable(flag: Option<&str>, name: &str, io: &Io<'_>) -> O
 /// The value of an environment variable, unless it is empty.
 fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
     let value = env(name)?;
-    // $(cat FILE) leaves a byte-order mark, and the first half of a line end of Windows.
+    // `$(cat FILE)` keeps a byte order mark and the `\r` of a Windows line ending.
     let value = value.trim_start_matches('\u{feff}');
     let value = value.trim_end_matches(['\r', '\n']);
     Some(value.to_owned()).filter(|value| !value.is_empty())
@@ -252,7 +256,7 @@ fn read_token(file: &str) -> Result<Option<String>, Failure> {
     let failed = format!("Error loading token file {file}");
     let bytes = agent_env::bounded_file::read(file).map_err(Failure::because(&failed))?;
     let text = text_file::decode(bytes).map_err(Failure::because(&failed))?;
-    // `jq .SecretID` prints it in quotes.
+    // `jq .SecretID` prints the token in quotes.
     let token = text.trim().trim_matches('"');
     if token.contains(|c: char| c.is_control() || !c.is_ascii()) {
         let text = format!("{failed}: it must contain only the secret ID of a token");
@@ -261,7 +265,7 @@ fn read_token(file: &str) -> Result<Option<String>, Failure> {
     Ok(Some(token.to_owned()).filter(|token| !token.is_empty()))
 }
 
-/// A server name without the port, which Consul accepts, too.
+/// Strips the port from a TLS server name. Consul also accepts a name with a port.
 fn without_port(name: &str) -> &str {
     if let Some((address, _)) = name.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return address;

@@ -85,7 +85,7 @@ pub(crate) struct NodesFlags {
     service: Option<String>,
 }
 
-/// A node of the catalog. Instances of a service have the same fields of their node.
+/// A catalog node. The entries for service instances contain the same node fields.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Node {
@@ -114,6 +114,7 @@ async fn nodes(flags: NodesFlags, io: &mut Io<'_>) -> CommandResult {
         }
         return Ok(0);
     }
+
     let detailed = flags.detailed == Some(true);
     let mut rows = vec![match detailed {
         true => table::row(["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"]),
@@ -163,7 +164,7 @@ async fn find_nodes(flags: &NodesFlags, client: &Client) -> Result<(Vec<Node>, b
     Ok((nodes, may_be_filtered))
 }
 
-/// Reads a list, and whether ACLs may have removed something from it.
+/// Fetches a list, and returns whether ACLs may have filtered it.
 async fn list<T: DeserializeOwned>(
     client: &Client,
     path: &str,
@@ -175,7 +176,8 @@ async fn list<T: DeserializeOwned>(
     Ok((list, may_be_filtered(&response.headers)))
 }
 
-/// Agents do not tell a request without a token that they have filtered its result, so the default policy counts, too.
+/// Whether ACLs may have filtered a response. Agents omit the filter header for requests without a token, so a default policy of
+/// deny counts too.
 fn may_be_filtered(headers: &HeaderMap) -> bool {
     let policy = headers.get("X-Consul-Default-Acl-Policy");
     headers.contains_key("X-Consul-Results-Filtered-By-Acls")
@@ -259,6 +261,7 @@ async fn find_services(
         #[serde(default)]
         tags: Option<Vec<String>>,
     }
+
     let failed = "Error listing services";
     if let Some(node) = flags.node.as_ref().filter(|name| !name.is_empty()) {
         let params = query(flags.server.params());
@@ -273,6 +276,7 @@ async fn find_services(
         }
         return Ok((services, may_be_filtered));
     }
+
     let metas: Vec<String> = flags
         .node_meta
         .iter()

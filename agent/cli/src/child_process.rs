@@ -14,13 +14,13 @@ mod stop_signals;
 
 pub(super) use stop_signals::StopSignals;
 
-/// How long processes may take to end after a signal, before they get the next one.
+/// How long to wait for processes to exit after a signal before escalating to the next signal.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Pause between two looks at the processes that still run.
+/// Interval at which to poll for processes that are still running.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Builds the command: the words are a program with its arguments, or a line for the shell.
+/// Builds the command from `words`: a program with its arguments, or a shell command line if `shell` is set.
 pub(super) fn command(shell: bool, words: &[String]) -> Command {
     match (shell, words) {
         (false, [program, args @ ..]) => {
@@ -38,8 +38,8 @@ pub(super) fn command(shell: bool, words: &[String]) -> Command {
 
 /// A running command.
 ///
-/// It stays in the process group of this program, so that it can read from the terminal and gets Ctrl-C. What it has
-/// started is found through `/proc`.
+/// The command stays in this process's process group, so that it can read from the terminal and receives Ctrl-C. Its descendants
+/// are found through `/proc`.
 pub(super) struct RunningCommand {
     id: i32,
     ended: oneshot::Receiver<io::Result<ExitStatus>>,
@@ -48,7 +48,7 @@ pub(super) struct RunningCommand {
 }
 
 impl RunningCommand {
-    /// Starts the command. `input` is for its standard input, if that is a pipe.
+    /// Starts the command. `input` is written to its standard input, if that is a pipe.
     ///
     /// # Errors
     /// When it cannot be started.
@@ -68,7 +68,7 @@ impl RunningCommand {
         })
     }
 
-    /// Waits for the end of the command itself. Call it until it has returned once. Cancel safe.
+    /// Waits for the command itself to exit. Must not be called again after it has returned. Cancel safe.
     ///
     /// # Errors
     /// When the exit status is unknown.
@@ -85,8 +85,8 @@ impl RunningCommand {
         self.status
     }
 
-    /// Sends `signal` to the command and to everything it has started, then SIGTERM and SIGKILL to what is left. Returns
-    /// whether all have ended.
+    /// Sends `signal` to the command and its descendants, and escalates to SIGTERM and SIGKILL for those that remain. Returns
+    /// whether all have exited.
     pub(super) async fn stop(&mut self, signal: Signal) -> bool {
         let mut signals = vec![signal, Signal::TERM, Signal::KILL];
         signals.dedup();
@@ -106,14 +106,14 @@ impl RunningCommand {
         false
     }
 
-    /// Waits until the command and everything it has started have ended.
+    /// Waits until the command and all its descendants have exited.
     pub(super) async fn all_ended(&mut self) {
         if !self.has_ended {
-            // An unknown status does not change that it has ended.
+            // Ignore the error: the command has exited even if its status is unknown.
             let _ = self.wait().await;
         }
         loop {
-            // Processes whose parent has ended may be children of this one now.
+            // Reap orphans, which may have been reparented to this process.
             while matches!(rustix::process::wait(WaitOptions::NOHANG), Ok(Some(_))) {}
             if descendants::running().is_empty() {
                 return;

@@ -35,6 +35,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     check_directories(&directories)?;
     let locks = directories.iter().map(|directory| lock(directory));
     let _locks = locks.collect::<Result<Vec<_>, _>>()?;
+
     let env = Env::real();
     let source = most_complete(&env, &directories).await?;
     let cluster = env.random.uuid();
@@ -43,8 +44,9 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         Some(_) if data_dir::has_raft(directory) => Role::EmptyServer(cluster),
         _ => Role::Unbound,
     };
+
     let mut plan: Vec<_> = directories.iter().map(|path| (path, role(path))).collect();
-    // The voter comes last, so that the same command chooses it again after a crash.
+    // Commit the voter last, so that a rerun after a crash selects the same voter.
     plan.sort_by_key(|(_, role)| matches!(role, Role::Voter(_)));
     for (directory, role) in &plan {
         let prepared = data_dir::clone::prepare(&env, directory, *role).await;
@@ -54,6 +56,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         let committed = data_dir::clone::commit(&env, directory);
         committed.map_err(failed(directory, "fix this and run the command again"))?;
     }
+
     if let Some(Source { cluster: from, .. }) = source {
         writeln!(io.out, "Cloned cluster {from} as cluster {cluster}")?;
     }
@@ -78,7 +81,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// Refuses what is no data directory, before a lock file is created in it.
+/// Rejects paths that are not data directories, before a lock file is created in them.
 fn check_directories(directories: &[PathBuf]) -> Result<(), Failure> {
     if directories.is_empty() {
         let text = "Must specify at least one data directory";
@@ -105,8 +108,8 @@ fn lock(directory: &Path) -> Result<agent_env::FileLock, Failure> {
     data_dir::lock(directory, "stop it, or clone a copy of the directory").map_err(Failure::from)
 }
 
-/// The directory with the highest last term, then index: by the rules of Raft it has every entry that any of the others
-/// knows to be committed. The first one of equals.
+/// Selects the directory with the highest last term, then last index. By Raft's rules, it has every entry that any of the others
+/// knows to be committed. The first directory wins a tie.
 async fn most_complete<'a>(
     env: &Env,
     directories: &'a [PathBuf],

@@ -1,8 +1,8 @@
 //! The root of the tree of commands.
 //!
-//! A group is an enum with a variant for each sub-command. The doc comment of a variant is its line in the group's help.
-//! With `defer`, clap builds only the flags of the command that was selected; their struct's doc comment then begins
-//! the command's own help.
+//! A command group is an enum with a variant for each subcommand. A variant's doc comment is its line in the group's help. With
+//! `defer`, clap builds only the flags of the selected command, and the doc comment of the flags struct opens that command's own
+//! help.
 
 use std::pin::{Pin, pin};
 
@@ -145,7 +145,7 @@ pub(crate) enum Command {
     /// Shows which clients send the most requests
     #[command(example = "top -sort=writes")]
     Top(top::Flags),
-    /// Finds where the way from an Envoy proxy to an upstream ends
+    /// Diagnoses the connection from an Envoy proxy to an upstream
     #[command(subcommand, example = "troubleshoot upstreams")]
     Troubleshoot(troubleshoot::Command),
     /// Validates configuration files
@@ -154,14 +154,14 @@ pub(crate) enum Command {
     /// Prints the version
     #[command(example = "version -format=json")]
     Version(version::Flags),
-    /// Watches for changes, and runs a command at each
+    /// Watches for changes, and runs a command on each change
     #[command(example = "watch -type=key -key=app/port ./reload.sh")]
     #[command(example = "watch -type=service -service=web")]
     Watch(watch::Flags),
 }
 
 impl Command {
-    /// The exit code if the command fails, also because of its flags.
+    /// The exit code for a failure of the command, including invalid flags.
     pub(super) fn failure_code(&self) -> u8 {
         match self {
             Self::Intention(intention::Command::Check(_)) => intention::CHECK_FAILED,
@@ -231,7 +231,7 @@ pub(super) fn run(
     }
 }
 
-/// Runs a command that waits for the network, on a runtime of one thread.
+/// Runs an async command on a single-threaded runtime.
 fn block_on(command: impl Future<Output = CommandResult>) -> CommandResult {
     let command = pin!(command);
     block_on_dyn(command)

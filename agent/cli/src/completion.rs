@@ -1,5 +1,5 @@
-//! Shell completion, as in Consul: the shell runs this program with `COMP_LINE`, and `-autocomplete-install` configures
-//! the shells to do so. `agent completion` prints a script for those who install it themselves.
+//! Shell completion, as in Consul: the shell runs this binary with `COMP_LINE` set, and `-autocomplete-install` configures the
+//! shells to do so. `agent completion` prints a script for manual installation.
 
 use std::fs;
 use std::io::Write as _;
@@ -54,7 +54,7 @@ struct Hook {
     lines: Vec<String>,
 }
 
-/// The hooks of the shells in use, which are those whose startup files exist.
+/// The hooks for the user's shells. A shell counts as used if its startup file exists.
 fn hooks(home: &Path, program: &Path, exists: &dyn Fn(&Path) -> bool) -> Vec<Hook> {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     let program = program.display();
@@ -116,7 +116,7 @@ pub(super) fn uninstall(io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// The hooks for this user and this program.
+/// The hooks for the current user and this binary.
 ///
 /// # Errors
 /// When no shell is found.
@@ -135,7 +135,7 @@ fn installed_shells(io: &Io<'_>) -> Result<Vec<Hook>, Failure> {
     Ok(hooks)
 }
 
-/// The text of a startup file, which is empty when there is none.
+/// Reads a startup file; a missing file counts as empty.
 fn read(file: &Path) -> std::io::Result<String> {
     match fs::read_to_string(file) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
@@ -185,7 +185,7 @@ fn remove(hook: &Hook) -> std::io::Result<bool> {
     }
     let mut left = left.join("\n");
     left.push('\n');
-    // Written in place, not renamed over: startup files are often symbolic links.
+    // Write in place instead of renaming a new file, because startup files are often symbolic links.
     fs::write(&hook.file, left)?;
     Ok(true)
 }

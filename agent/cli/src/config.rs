@@ -13,7 +13,7 @@ use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, escape, flags, history};
 use agent_client::{Client, Response, escape_path, query};
 
-/// Begins the message about an entry that cannot be parsed.
+/// Prefix of the error message for an entry that cannot be parsed.
 pub(super) const UNREADABLE: &str = "Failed to decode config entry input";
 
 #[derive(Subcommand)]
@@ -31,7 +31,7 @@ pub(crate) enum Command {
     /// Prints a config entry as JSON
     #[command(example = "config read -kind=service-defaults -name=web")]
     Read(ReadFlags),
-    /// Takes config entries back to an earlier state
+    /// Restores config entries to an earlier state
     #[command(example = "config undo -kind=service-defaults -name=web -time=10m")]
     Undo(history::undo::Flags<history::Entries>),
     /// Creates or updates a config entry from a file or standard input
@@ -112,7 +112,7 @@ async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
     let found = client.get_json(&path).await;
     let found: Vec<Value> = found.map_err(Failure::because(&prefix))?;
     for entry in found {
-        // The mesh entry has no name field; there is one, named like its kind.
+        // The `mesh` entry has no `Name` field. It is a singleton that is named after its kind.
         let name = entry["Name"].as_str().unwrap_or(&flags.kind);
         writeln!(io.out, "{}", escape::line(name))?;
     }
@@ -146,6 +146,7 @@ async fn write(flags: WriteFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandRe
     };
     let cas = flags::on(flags.cas);
     let index = index(cas, flags.modify_index.or(cas.then_some(0)))?;
+
     let document = DocumentFile::read(file, UNREADABLE, io)?;
     let entry = document.to_json();
     let (kind, name) = names(&entry, &document)?;
@@ -155,6 +156,7 @@ async fn write(flags: WriteFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandRe
         params.push(("cas", Some(index)));
     }
     let path = format!("/v1/config{}", query(params));
+
     let response = client.put(&path, Bytes::from(entry.to_string())).await;
     let response = response.and_then(Response::success).map_err(|error| {
         let error = error.to_string();
@@ -165,6 +167,7 @@ async fn write(flags: WriteFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandRe
     let written: bool = serde_json::from_slice(&response.body).map_err(Failure::because(
         &format!("Error writing config entry {kind}/{name}"),
     ))?;
+
     io.warn_of(&response);
     if !written {
         return Err(Failure::Message(format!(
@@ -215,6 +218,7 @@ async fn delete(flags: DeleteFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
     require(&kind, "Must specify the -kind parameter")?;
     require(&name, "Must specify the -name parameter")?;
     let index = index(flags::on(flags.cas), flags.modify_index)?;
+
     let client = flags.api.client(io)?;
     let mut params = flags.server.params();
     if let Some(index) = &index {
@@ -303,7 +307,8 @@ pub(super) async fn find(
     }
 }
 
-/// Writes an entry that [`find`] has returned, or a new one. False if it was changed or created meanwhile.
+/// Writes an entry from [`find`], or a new entry, with check-and-set. Returns false if the entry was changed or created
+/// concurrently.
 pub(super) async fn write_if_unchanged(
     client: &Client,
     entry: &Value,

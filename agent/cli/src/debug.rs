@@ -48,7 +48,7 @@ pub(crate) struct Flags {
     output: String,
 }
 
-/// What to collect, for how long and into which folder.
+/// What to collect, for how long and into which directory.
 struct Plan {
     client: Client,
     targets: Vec<&'static str>,
@@ -66,6 +66,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             "Capture validation failed: error querying target agent: {error}. verify connectivity and agent address"
         ))
     })?;
+
     let mut targets = chosen(&flags.capture)?;
     if own["DebugConfig"]["EnableDebug"] != true && targets.contains(&"pprof") {
         targets.retain(|target| *target != "pprof");
@@ -74,6 +75,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             "[WARN] Unable to capture pprof. Set enable_debug to true on target agent to enable profiling."
         )?;
     }
+
     let folder = match flags.output.as_str() {
         "" => PathBuf::from(format!(
             "consul-debug-{}",
@@ -89,6 +91,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         interval,
         folder,
     };
+
     let version = own["Config"]["Version"].as_str().unwrap_or_default();
     let output = plan.output(flags.archive);
     writeln!(
@@ -104,6 +107,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     ] {
         writeln!(io.out, "{label:>14}: '{value}'")?;
     }
+
     plan.write_index(version)?;
     plan.capture_static(io).await?;
     plan.capture_dynamic(io).await?;
@@ -114,7 +118,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// Duration and interval, once they are checked.
+/// Validates and returns the duration and the interval.
 fn times(flags: &Flags) -> Result<(Duration, Duration), Failure> {
     let GoDuration(duration) = flags.duration;
     let GoDuration(interval) = flags.interval;
@@ -135,13 +139,13 @@ fn times(flags: &Flags) -> Result<(Duration, Duration), Failure> {
     )))
 }
 
-/// The targets with these names; all if there are none.
+/// Resolves target names. An empty list selects all targets.
 fn chosen(names: &[String]) -> Result<Vec<&'static str>, Failure> {
     if names.is_empty() {
         return Ok(TARGETS.to_vec());
     }
     let find = |name: &String| {
-        // Former name of the target.
+        // `cluster` is the former name of the target `members`.
         let wanted = if name == "cluster" { "members" } else { name };
         let found = TARGETS.into_iter().find(|target| *target == wanted);
         found.ok_or_else(|| {
@@ -153,7 +157,7 @@ fn chosen(names: &[String]) -> Result<Vec<&'static str>, Failure> {
     names.iter().map(find).collect()
 }
 
-/// Creates the folder. Neither it nor its archive may exist.
+/// Creates the output directory. Fails if the directory or its archive exists.
 fn create_folder(folder: &Path) -> Result<(), Failure> {
     let shown = folder.display();
     let exists = |path: &Path| path.symlink_metadata().is_ok();
@@ -200,7 +204,7 @@ impl Plan {
         self.write("index.json", format!("{index:#}\n").as_bytes())
     }
 
-    /// Writes a file for each target that does not change over time. A failure is printed, and the next target follows.
+    /// Writes a file for each target that does not change over time. If a target fails, prints a warning and continues.
     async fn capture_static(&self, io: &mut Io<'_>) -> Result<(), Failure> {
         for (target, path) in [
             ("host", "/v1/agent/host"),
@@ -229,7 +233,7 @@ impl Plan {
             "Beginning capture interval {now} ({})",
             self.interval.as_secs()
         )?;
-        // TRACE would include every step of Raft, which is megabytes within seconds.
+        // Capture the log at DEBUG: TRACE would include every step of Raft, which is megabytes within seconds.
         let follow = async {
             let all = tokio::join!(
                 self.follow("metrics", "/v1/agent/metrics/stream", "metrics.json", end),
@@ -256,7 +260,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Writes an endless response to a file until `end`.
+    /// Writes a streamed response to a file until `end`.
     async fn follow(
         &self,
         target: &str,

@@ -1,4 +1,4 @@
-//! HCL and JSON files that a command sends to an agent, with the places in them that messages name.
+//! HCL and JSON files that a command sends to an agent. Maps the agent's error messages back to positions in the file.
 
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ pub(super) struct DocumentFile {
 }
 
 impl DocumentFile {
-    /// Reads a file, or with `-` standard input. `failed` begins the message about a syntax error.
+    /// Reads a file, or standard input for `-`. `failed` is the prefix of the message for a syntax error.
     pub(super) fn read(file: &str, failed: &str, io: &mut Io<'_>) -> Result<Self, Failure> {
         let text = io.read_text(file)?;
         let name = match file {
@@ -38,9 +38,9 @@ impl DocumentFile {
         document::to_json(self.root.clone())
     }
 
-    /// `FILE:LINE:COLUMN` of the first field that a message names, or `FILE`.
+    /// `FILE:LINE:COLUMN` of the first field that a message mentions, or just `FILE`.
     pub(super) fn place(&self, message: &str) -> String {
-        // A path, such as Sources[0].Name, or a quoted name. Other words may be anything.
+        // Consider only paths such as Sources[0].Name, and quoted names. Ordinary words could match a field by accident.
         let names = message
             .split_whitespace()
             .filter(|word| word.contains(['"', '\'', '.', '[']));

@@ -51,6 +51,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
             return Err(Failure::Usage(text));
         }
     };
+
     let mut params = flags.server.params();
     for (name, value) in [
         ("node", &flags.node),
@@ -66,6 +67,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         escape_path(&flags.name),
         query(params)
     );
+
     #[derive(Deserialize)]
     struct Fired {
         #[serde(rename = "ID")]

@@ -1,7 +1,7 @@
 //! `agent exec`: runs a command on remote nodes with Consul's protocol.
 //!
-//! The job is a key under `PREFIX/SESSION/`, which a user event announces. Under the same prefix, each node writes an
-//! acknowledgement, the output of the command and its exit code. All keys are deleted with the session.
+//! The job is a key under `PREFIX/SESSION/`, and a user event announces it to the nodes. Under the same prefix, each node writes
+//! an acknowledgement, the command's output and its exit code. All keys are deleted with the session.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use agent_client::{Client, Error, KvPut, Response, escape_path, query};
 use agent_types::duration::GoDuration;
 use agent_types::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
 
-/// Time to live of the session, which is renewed after half of it.
+/// TTL of the session. The session is renewed every half TTL.
 const SESSION_TTL: Duration = Duration::from_secs(15);
 
 /// Pause after a blocking query that returned without a change.
@@ -80,6 +80,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     if flags.service.is_empty() && !flags.tag.is_empty() {
         return wrong("Cannot provide tag filter without service filter.");
     }
+
     let mut spec = Spec {
         wait: flags.wait.0,
         ..Spec::default()
@@ -90,11 +91,12 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         words if flags.shell => spec.command = words.join(" "),
         words => spec.args = words.to_vec(),
     }
+
     let datacenter = flags.datacenter.as_deref().filter(|dc| !dc.is_empty());
     let client = flags.api.client(io)?.in_datacenter(datacenter);
     let verbose = flags::on(flags.verbose);
     let mut session = create_session(&client, None).await;
-    // The agent's node is not in the catalog of another datacenter.
+    // The agent's node is not in another datacenter's catalog, so create the session on one of that datacenter's servers.
     if session.is_err()
         && datacenter.is_some()
         && let Some(server) = healthy_server(&client).await
@@ -105,6 +107,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     if verbose {
         writeln!(io.out, "Created remote execution session: {session}")?;
     }
+
     let renewing = tokio::spawn(renew(client.clone(), session.clone()));
     let job = Job {
         client,
@@ -117,7 +120,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         _ = signals.next() => Err(Failure::Message("Shutdown triggered, stopping the job".into())),
     };
     renewing.abort();
-    // The keys are deleted with the session, which expires by itself.
+    // Cleanup is best effort: the session expires by itself, which deletes the keys.
     let _ = timeout(SESSION_TTL, job.clean_up()).await;
     done
 }
@@ -131,7 +134,7 @@ async fn healthy_server(client: &Client) -> Option<String> {
     found[0]["Node"]["Node"].as_str().map(str::to_owned)
 }
 
-/// Creates a session of this node, or else of the agent's.
+/// Creates a session on `node`, or on the agent's node by default.
 async fn create_session(client: &Client, node: Option<&str>) -> Result<String, Failure> {
     #[derive(Deserialize)]
     struct Created {
@@ -183,6 +186,7 @@ impl Job<'_> {
         if verbose {
             writeln!(io.out, "Uploaded remote execution spec")?;
         }
+
         sleep(self.flags.wait_repl.0).await;
         let id = self.fire().await;
         let id = id.map_err(Failure::because("Failed to fire event"))?;
@@ -228,7 +232,7 @@ impl Job<'_> {
         let mut completed = 0;
         let mut bad = false;
         loop {
-            // Twice as long while a node is known to run the command.
+            // Wait twice as long while a node is known to be running the command.
             let is_running = acknowledged > completed;
             let patience = self.flags.wait.0 * if is_running { 2 } else { 1 };
             let new_keys = async {
@@ -357,9 +361,9 @@ impl Job<'_> {
     }
 }
 
-/// What a node has written.
+/// The meaning of a key that a node has written.
 enum Event {
-    /// It has received the job.
+    /// The node has received the job.
     Acknowledged,
     /// The command has ended with this exit code.
     Completed(String),

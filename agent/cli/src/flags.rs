@@ -19,11 +19,11 @@ pub(crate) struct Normal {
     /// Names without dashes, and values. A switch has the value `true` or `false`.
     flags: Vec<(String, String)>,
     pub(crate) arguments: Vec<String>,
-    /// Whether `--` has ended the flags.
+    /// Whether the flags were terminated by `--`.
     pub(crate) has_separator: bool,
 }
 
-/// Why a command line was not normalised. The messages are Go's.
+/// An error in the flag syntax. The messages match Go's.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     #[error("flag: help requested")]
@@ -43,14 +43,14 @@ impl Normal {
         Some(value)
     }
 
-    /// Whether a flag is given with a value that is not empty, or as a switch that is on.
+    /// Whether a flag is given with a non-empty value, or is a switch that is on.
     pub(crate) fn sets(&self, flag: &Arg) -> bool {
         let unset = if is_switch(flag) { "false" } else { "" };
         let mut given = self.flags.iter();
         given.any(|(name, value)| is_called(flag, name) && value != unset)
     }
 
-    /// Lets clap parse the values. `words` select the command within `parser`.
+    /// Parses the values with clap. `words` are the subcommand names that select the command within `parser`.
     pub(crate) fn matches(&self, parser: Command, words: &[&str]) -> Result<ArgMatches, Failure> {
         let mut line: Vec<_> = words.iter().map(|&word| word.to_owned()).collect();
         let flags = self.flags.iter();
@@ -66,7 +66,7 @@ impl Normal {
 }
 
 impl Error {
-    /// The failure of a command, with the flag that was probably meant.
+    /// Converts the error to a usage failure, with a "did you mean" suggestion for an unknown flag.
     pub(crate) fn explain(&self, command: &Command) -> Failure {
         if let Self::Unknown(flag) = self
             && let Some(meant) = suggest::closest(flag, listed(command).filter_map(Arg::get_long))
@@ -83,7 +83,7 @@ impl From<clap::Error> for Failure {
     }
 }
 
-/// Parses flags that are not this process's command line, such as those of a file or of Consul's process.
+/// Parses flags that do not come from this process's command line, such as those from a file or from a Consul process.
 pub(crate) fn parse<T: Args>(args: &[String]) -> Result<T, Failure> {
     let command = T::augment_args(Command::new("agent"));
     let normal = normalise(args, &command).map_err(|error| error.explain(&command))?;
@@ -135,13 +135,13 @@ pub(crate) fn is_help(word: &str) -> bool {
     matches!(word, "-h" | "-help" | "--help")
 }
 
-/// Whether a flag for help stands anywhere before `--`, which is when Consul prints the help.
+/// Whether a help flag appears anywhere before `--`. Consul prints the help in that case.
 pub(crate) fn mentions_help(args: &[String]) -> bool {
     let mut words = args.iter().take_while(|word| *word != "--");
     words.any(|word| is_help(word))
 }
 
-/// The name without dashes of a word that is written as a flag, and its value.
+/// Splits a flag word into its name, without dashes, and its optional `=value`.
 pub(crate) fn split(word: &str) -> (&str, Option<&str>) {
     let flag = word.strip_prefix("--").or_else(|| word.strip_prefix('-'));
     let flag = flag.unwrap_or(word);
@@ -151,7 +151,7 @@ pub(crate) fn split(word: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Adds the flags that the tree has deferred to a command.
+/// Builds a command, which adds the flags whose definition the tree has deferred.
 pub(crate) fn build(command: Command) -> Command {
     let mut command = command.disable_help_flag(true);
     command.build();
@@ -163,18 +163,18 @@ pub(crate) fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     command.get_arguments().find(|arg| is_called(arg, name))
 }
 
-/// The flags that help, completion and suggestions offer.
+/// The flags that appear in help, completion and suggestions.
 pub(crate) fn listed(command: &Command) -> impl Iterator<Item = &Arg> {
     let args = command.get_arguments();
     args.filter(|arg| !arg.is_positional() && !arg.is_hide_set())
 }
 
-/// Whether a flag is on or off, and needs no value.
+/// Whether a flag is a boolean switch, which needs no value.
 pub(crate) fn is_switch(arg: &Arg) -> bool {
     arg.get_value_parser().type_id() == TypeId::of::<bool>()
 }
 
-/// Makes a flag one that the help omits, and whose values are only collected for [`given`].
+/// Hides a flag from the help, and makes it only collect its raw values for [`given`].
 pub(crate) fn collected(flag: Arg, kind: FlagKind) -> Arg {
     let flag = flag.hide(true).action(ArgAction::Append);
     match kind {
@@ -210,9 +210,9 @@ fn takes(flag: &Arg, next: &str) -> bool {
     is_optional && go_bool::parse(next).is_some()
 }
 
-/// The value of an integer flag in decimal, if it is written as in Go source: `0x1f`, `0o17`, `0b11` or `1_000`.
+/// Converts the value of an integer flag to decimal, if it uses Go's literal syntax: `0x1f`, `0o17`, `0b11` or `1_000`.
 ///
-/// A leading zero does not mean octal, because releases have read `010` as ten.
+/// A leading zero does not mean octal, because earlier releases read `010` as ten.
 fn as_decimal(flag: &Arg, value: &str) -> Option<String> {
     let integers = [
         TypeId::of::<u8>(),
@@ -247,7 +247,7 @@ fn switch_value(flag: &str, value: Option<&str>) -> Result<bool, Error> {
     })
 }
 
-/// An error of clap in one line, with the flag as it was typed.
+/// Formats a clap error as one line, with a single dash before the flag.
 fn message(error: &clap::Error) -> String {
     let context = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.clone()),

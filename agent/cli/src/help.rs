@@ -7,7 +7,7 @@ use clap::{Arg, Command};
 use super::flags;
 use super::place::Place;
 
-/// Heading of the flags that say how to reach an agent. They come last in the help.
+/// Heading for the flags that configure the connection to an agent. They come last in the help.
 pub(super) const CONNECTION: &str = "Connection flags";
 
 /// Width of the help, in characters.
@@ -16,9 +16,9 @@ const WIDTH: usize = 80;
 /// Indentation of the description of a flag or an argument.
 const DESCRIPTION_INDENT: &str = "        ";
 
-/// Examples in the tree: `#[command(example = "kv get app/port")]`.
+/// Attaches examples to a command: `#[command(example = "kv get app/port")]`.
 pub(super) trait Example {
-    /// Adds a command line, without the program's name.
+    /// Adds an example command line, without the binary's name.
     fn example(self, line: &str) -> Self;
 }
 
@@ -30,7 +30,7 @@ impl Example for Command {
     }
 }
 
-/// The examples of a command, without the program's name.
+/// The examples of a command, without the binary's name.
 pub(super) fn examples(command: &Command) -> Vec<String> {
     let lines = command.get_before_help().cloned().unwrap_or_default();
     lines.to_string().lines().map(str::to_owned).collect()
@@ -74,7 +74,7 @@ pub(super) fn page(place: &Place<'_>) -> String {
     parts.join("\n")
 }
 
-/// What follows the name of a command in its usage.
+/// The part of the usage line that follows the command's name.
 fn operands(command: &Command) -> String {
     if command.has_subcommands() {
         return " COMMAND [FLAGS] [ARGUMENTS]".to_owned();
@@ -90,7 +90,7 @@ fn operands(command: &Command) -> String {
     operands
 }
 
-/// Lines below a title; empty if there are no lines.
+/// Formats a section with a title; empty if there are no lines.
 fn section(title: &str, lines: String) -> String {
     if lines.is_empty() {
         return lines;
@@ -146,7 +146,7 @@ fn values(flag: &Arg) -> String {
     text
 }
 
-/// Breaks each line of a text between words, and indents the result.
+/// Word-wraps each line of a text, and indents the result.
 fn wrap(text: &str, indent: &str) -> String {
     let mut wrapped = String::new();
     for paragraph in text.lines() {

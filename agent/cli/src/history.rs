@@ -17,7 +17,7 @@ use super::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::{Client, escape_path, query};
 use difference::Difference;
 
-/// The key or the prefix that a command is about.
+/// The key or prefix that a command operates on.
 #[derive(Args)]
 pub(crate) struct Keys {
     /// All keys with the prefix KEY
@@ -28,7 +28,7 @@ pub(crate) struct Keys {
     key: Vec<String>,
 }
 
-/// The config entries that a command is about.
+/// The config entries that a command operates on.
 #[derive(Args)]
 pub(crate) struct Entries {
     /// Kind of the entries; intentions are service-intentions [default: all kinds]
@@ -39,7 +39,7 @@ pub(crate) struct Entries {
     name: String,
 }
 
-/// Rows with a history, as the API names them.
+/// The keys or config entries whose history is requested, as the API addresses them.
 pub(crate) struct Target {
     /// `kv` or `config`.
     table: &'static str,
@@ -48,10 +48,10 @@ pub(crate) struct Target {
 }
 
 pub(crate) trait Selection: Args {
-    /// The command that it belongs to, which is also its table.
+    /// The command group, `kv` or `config`, which is also the table's name in the API.
     const TABLE: &'static str;
 
-    /// How to get rows back without the history.
+    /// Advice on how to restore rows that are not in the history.
     const REMEDY: &'static str;
 
     /// The name, and whether it is a prefix.
@@ -99,7 +99,7 @@ impl Selection for Entries {
 }
 
 impl Target {
-    /// What to try if it has no history.
+    /// A hint to print if the target has no history.
     fn recurse_hint(&self) -> &'static str {
         if self.is_prefix || self.table != Keys::TABLE {
             ""
@@ -140,7 +140,7 @@ pub(crate) struct Flags<S: Selection> {
     selection: S,
 }
 
-/// What one command has changed.
+/// The changes made by one write.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Edit {
@@ -173,6 +173,7 @@ pub(super) async fn run<S: Selection>(
     if flags::on(flags.purge) {
         return purge::run(&client, &target, io).await;
     }
+
     let failed = "Error reading the history";
     let mut omissions = Omissions::default();
     let mut edits: Vec<serde_json::Value> = omissions
@@ -186,6 +187,7 @@ pub(super) async fn run<S: Selection>(
         writeln!(io.out, "{edits:#}")?;
         return Ok(0);
     }
+
     let edits = Vec::<Edit>::deserialize(edits).map_err(Failure::because(failed))?;
     if edits.is_empty() {
         let hint = target.recurse_hint();

@@ -1,12 +1,13 @@
-//! Flags that a command accepts without an effect, always or beside other flags. Each gets a warning. It is refused only
-//! where ignoring it would grant or delete more than was asked for.
+//! Flags that a command accepts but ignores, either always or in combination with other flags. Each causes a warning. A flag is
+//! refused only if ignoring it would grant or delete more than the user asked for.
 
 use super::flags::Normal;
 use super::{Failure, Io, Line};
 
-/// Flags of a command that have no effect, and when.
+/// A rule that says which flags of a command have no effect, and under which condition.
 ///
-/// Flags are separated by spaces. So are the alternatives of a condition: `-flag`, `-flag=value` or `arguments`.
+/// `flags` is a space-separated list. A condition is a space-separated list of alternatives: `-flag`, `-flag=value` or
+/// `arguments`.
 pub(super) struct Rule {
     flags: &'static str,
     when: When,
@@ -14,7 +15,7 @@ pub(super) struct Rule {
 
 #[derive(Clone, Copy)]
 enum When {
-    /// For this reason.
+    /// The flags never have an effect, for the given reason.
     Always(&'static str),
     With(&'static str),
     Without(&'static str),
@@ -22,10 +23,10 @@ enum When {
 }
 
 impl Rule {
-    /// For commands that write.
+    /// The rule for commands that write, on which `-stale` has no effect.
     pub(super) const STALE_WRITE: Self = Self::always("-stale", "the leader handles every write");
 
-    /// For commands that no server takes part in.
+    /// The rule for commands that the local agent handles without a server.
     pub(super) const LOCAL_REQUEST: Self = Self::always(
         "-datacenter -stale",
         "it is handled by the agent at -http-addr",
@@ -52,7 +53,7 @@ impl Rule {
     }
 }
 
-/// Warns of the flags of a command line that have no effect, or refuses them.
+/// Warns about the flags on a command line that have no effect, or refuses them.
 pub(super) fn check(line: &Line<'_>, rules: &[Rule], io: &mut Io<'_>) -> Result<(), Failure> {
     let holds = |condition: &str| condition.split(' ').any(|word| has(&line.normal, word));
     for rule in rules {
@@ -72,7 +73,7 @@ pub(super) fn check(line: &Line<'_>, rules: &[Rule], io: &mut Io<'_>) -> Result<
     Ok(())
 }
 
-/// Warns of a flag without an effect, or refuses it. `why` continues the sentence.
+/// Warns about a flag that has no effect, or refuses it. `why` is appended to the message.
 pub(super) fn report(
     flag: &str,
     line: &Line<'_>,
@@ -89,7 +90,7 @@ pub(super) fn report(
     Ok(())
 }
 
-/// Whether a command line has one alternative of a condition.
+/// Whether a command line satisfies one alternative of a condition.
 fn has(normal: &Normal, word: &str) -> bool {
     let Some(flag) = word.strip_prefix('-') else {
         return !normal.arguments.is_empty();

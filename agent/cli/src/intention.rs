@@ -1,4 +1,4 @@
-//! `agent intention`: which services may connect to which.
+//! `agent intention`: manages intentions, which control which services may connect to each other.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub(crate) enum Command {
     Match(MatchFlags),
 }
 
-/// Exit codes of `check` when the connection is denied, and when that is not known. Source: Consul.
+/// Exit codes of `check` for a denied connection, and for a failed check. Source: Consul.
 const DENIED: u8 = 1;
 pub(super) const CHECK_FAILED: u8 = 2;
 
@@ -106,6 +106,7 @@ async fn check(flags: CheckFlags, io: &mut Io<'_>) -> CommandResult {
         let text = "Error: command requires exactly two arguments: src and dst";
         return Err(Failure::Usage(text.into()));
     };
+
     #[derive(Deserialize)]
     struct Checked {
         #[serde(rename = "Allowed")]
@@ -180,6 +181,7 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
             Ok(None)
         };
         let existing = existing.map_err(Failure::because(&prefix))?;
+
         let body = Bytes::from(intention.to_string());
         let params = flags.server.params();
         let (method, path) = match &existing {
@@ -197,6 +199,7 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
                 (hyper::Method::POST, path)
             }
         };
+
         let done = client
             .request(method, &path, body)
             .await
@@ -211,7 +214,8 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
     Ok(0)
 }
 
-/// Removes the default partition and namespace from both names. The API does that in parameters, but not in a body.
+/// Removes the default partition and namespace from both names. The API strips them from query parameters, but not from a request
+/// body.
 fn strip_default_scope(intention: &mut Value, io: &mut Io<'_>) {
     for field in ["SourceName", "DestinationName"] {
         let given = intention[field].as_str().unwrap_or_default().to_owned();
@@ -261,7 +265,7 @@ fn intentions(flags: &CreateFlags, io: &mut Io<'_>) -> Result<Vec<Value>, Failur
 
 fn from_file(file: &str, flags: &CreateFlags, io: &mut Io<'_>) -> Result<Value, Failure> {
     let mut intention = DocumentFile::read(file, config::UNREADABLE, io)?.to_json();
-    // The API takes the fields in any case.
+    // The API accepts field names in any case, so normalize the ones that this command reads.
     for name in ["SourceName", "DestinationName", "Action"] {
         if let Some(fields) = intention.as_object_mut()
             && let Some(key) = fields

@@ -23,13 +23,14 @@ pub type CommandResult = Result<u8, Failure>;
 pub enum Failure {
     /// A message for the user.
     Message(String),
-    /// The command line is invalid. The message is followed by a hint at the help.
+    /// The command line is invalid. The message is followed by a pointer to the help.
     Usage(String),
     /// The output cannot be written.
     Output(io::Error),
 }
 
-/// Discards the output once its reader has gone, so that `kv import | head` imports all keys and has the true exit code.
+/// A writer that discards output after a broken pipe, so that `kv import | head` still imports all keys and returns the real exit
+/// code.
 pub(super) struct DiscardWhenClosed<'a>(pub(super) &'a mut dyn Write);
 
 impl Write for DiscardWhenClosed<'_> {
@@ -69,14 +70,14 @@ impl Failure {
         })
     }
 
-    /// Turns an error into a failure with this text in front of it.
+    /// Returns a function that turns an error into a failure with this prefix.
     pub(crate) fn because<E: std::fmt::Display>(prefix: &str) -> impl FnOnce(E) -> Failure {
         move |error| Failure::Message(format!("{prefix}: {error}"))
     }
 }
 
 impl Io<'_> {
-    /// Reads a text file, or with `-` standard input.
+    /// Reads a text file, or standard input for `-`.
     pub(crate) fn read_text(&mut self, file: &str) -> Result<String, Failure> {
         let failed = "Failed to load data";
         if file != "-" {
@@ -87,7 +88,7 @@ impl Io<'_> {
         text_file::decode(bytes).map_err(Failure::because(failed))
     }
 
-    /// The data that an argument stands for: standard input for `-`, a file for `@FILE`, or else itself.
+    /// Resolves a data argument: standard input for `-`, a file for `@FILE`, and otherwise the argument itself.
     pub(crate) fn read_data(&mut self, argument: &str, max_bytes: u64) -> Result<Vec<u8>, Failure> {
         match argument.strip_prefix('@') {
             Some(path) => bounded_file::read_up_to(path, max_bytes).map_err(Failure::because(
@@ -123,7 +124,7 @@ impl Io<'_> {
         1
     }
 
-    /// Prints the warnings of a response about what it has ignored or left out.
+    /// Prints the warning headers of a response, which report what the agent ignored or left out.
     pub(crate) fn warn_of(&mut self, response: &agent_client::Response) {
         for header in [
             "X-Consul-Config-Warning",
@@ -138,9 +139,9 @@ impl Io<'_> {
         }
     }
 
-    /// Prints a message to the error stream. It may contain what a server has answered, so terminal codes are escaped.
+    /// Prints a message to the error stream. Terminal codes are escaped, because the message may contain text from a server.
     pub(crate) fn warn(&mut self, text: impl AsRef<str>) {
-        // An error here cannot be reported anywhere; the exit code still tells.
+        // A write error cannot be reported anywhere; the exit code still signals a failure.
         let _ = writeln!(self.err, "{}", super::escape::lines(text.as_ref()));
     }
 }

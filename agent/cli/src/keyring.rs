@@ -97,6 +97,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
             "local-only can only be used with -list".into(),
         ));
     }
+
     let client = flags.api.client(io)?;
     if let Some((key, method, said)) = wanted.pop() {
         writeln!(io.out, "==> {said}")?;
@@ -109,6 +110,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         }
         return Ok(0);
     }
+
     writeln!(io.out, "==> Gathering installed encryption keys...")?;
     let params = flags::on(flags.local_only).then_some(("local-only", Some("true")));
     let path = format!("/v1/operator/keyring{}", query(params));

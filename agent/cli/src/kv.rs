@@ -11,7 +11,7 @@ mod get;
 mod import;
 mod put;
 
-/// Limit for the input of one value: the largest value that an agent can accept fits, also in base64.
+/// Maximum input size for one value. It fits the largest value that an agent can accept, even in base64.
 pub(super) const VALUE_BYTES_MAX: u64 = 32 << 20;
 
 #[derive(Subcommand)]
@@ -38,7 +38,7 @@ pub(crate) enum Command {
     #[command(example = "kv put app/port 8080")]
     #[command(example = "kv put app/config @config.json")]
     Put(put::Flags),
-    /// Takes a key or prefix back to an earlier state
+    /// Restores a key or prefix to an earlier state
     #[command(example = "kv undo app/port")]
     #[command(example = "kv undo -recurse -time=10m app/")]
     Undo(history::undo::Flags<history::Keys>),

@@ -31,7 +31,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// Refuses to stop the agent `node` if the user has named another one.
+/// Fails if the agent's node name is not the one that the user gave, so that the wrong agent is not stopped.
 pub(super) fn check_node(node: &str, wanted: &str) -> Result<(), Failure> {
     if node == wanted {
         return Ok(());

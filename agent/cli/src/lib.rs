@@ -1,8 +1,8 @@
-//! The command line, with a file for each command. All but `agent`, `clone`, `completion`, `keygen`, `tls`, `validate`,
-//! `version` and `snapshot inspect` are clients of the HTTP API.
+//! The command line interface, with one file for each command. All commands except `agent`, `clone`, `completion`, `keygen`,
+//! `tls`, `validate`, `version` and `snapshot inspect` are clients of the HTTP API.
 //!
-//! The commands form one tree, whose root is in `command.rs`. `place.rs` follows a command line through the tree, and
-//! `line.rs` parses the rest of the line. Help, completion and suggestions come from the same tree.
+//! The commands form a tree, whose root is in `command.rs`. `place.rs` resolves a command line to a command in the tree, and
+//! `line.rs` parses the remaining arguments. Help, completion and suggestions are derived from the same tree.
 //!
 //! Exit codes are Consul's: 0 for success, 1 for a failure, 2 for a negative answer (`members -status` without a match),
 //! 127 for a missing or unknown command.
@@ -72,16 +72,16 @@ pub use io::{CommandResult, Failure, Io};
 use line::Line;
 use place::{Place, Request};
 
-/// Name of the binary, for a command line that lacks it.
+/// Default name of the binary, used if the command line does not provide one.
 const PROGRAM: &str = "agent";
 
-/// Exit code if the first word is missing or no command. Source: Consul.
+/// Exit code if the first argument is missing or is not a command. Source: Consul.
 const NO_COMMAND: u8 = 127;
 
-/// What the binary adds to the command line.
+/// The build information and the daemon entry point, which the binary's `main` supplies.
 #[derive(Debug)]
 pub struct Binary {
-    /// The commit that it was built from; may be empty.
+    /// The commit that the binary was built from; may be empty.
     pub revision: &'static str,
     /// The date of that commit in RFC 3339 format.
     pub build_date: &'static str,
@@ -89,7 +89,7 @@ pub struct Binary {
     pub daemon: fn(agent_config::Options, &mut Io<'_>) -> CommandResult,
 }
 
-/// The name of every command, also of those that the help omits.
+/// The names of all top-level commands, including hidden ones.
 pub fn verbs() -> Vec<String> {
     let tree = command::tree(PROGRAM);
     let commands = tree.get_subcommands();
@@ -122,7 +122,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>, binary: &Binary) -> ExitCo
 fn run(program: &str, args: &[String], io: &mut Io<'_>, binary: &Binary) -> u8 {
     let tree = command::tree(program);
 
-    // The shell asks for completions of a command line.
+    // A shell sets `COMP_LINE` when it requests completions.
     if let Some(line) = (io.env)("COMP_LINE") {
         let point = (io.env)("COMP_POINT").and_then(|point| point.parse().ok());
         let line = point
@@ -195,7 +195,7 @@ fn run_line(line: &Line<'_>, io: &mut Io<'_>, binary: &Binary) -> CommandResult 
     let command = line.parse()?;
 
     let mut out = io::DiscardWhenClosed(&mut *io.out);
-    // A stream that is only output ends with its reader.
+    // `monitor` only streams output, so it must stop when its reader closes the pipe.
     let out: &mut dyn std::io::Write = match command {
         Command::Monitor(_) => &mut *out.0,
         _ => &mut out,

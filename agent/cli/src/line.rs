@@ -1,6 +1,6 @@
-//! What follows the name of a command: its flags and arguments. Pure.
+//! Parses the flags and arguments that follow a command's name. Pure.
 //!
-//! An argument may begin with a dash. Two settings of clap mark the arguments that are passed on as they are:
+//! An argument may begin with a dash. Two clap settings mark the arguments that are passed through unchanged:
 //! - `trailing_var_arg`: the last value name is another program, and the words after that are its arguments.
 //! - `allow_hyphen_values`: the last value name is a value to store.
 
@@ -17,23 +17,23 @@ pub(crate) struct Line<'a> {
     pub(crate) normal: Normal,
 }
 
-/// What an argument is for.
+/// The role of a positional argument.
 #[derive(PartialEq, Eq)]
 enum Purpose {
-    /// It names something, such as a key, a file or a program.
+    /// The argument names something, such as a key, a file or a program.
     Name,
-    /// It is a value to store.
+    /// The argument is a value to store.
     Value,
-    /// It is passed to another program.
+    /// The argument is passed to another program.
     Passed,
 }
 
 impl<'a> Line<'a> {
-    /// Separates flags from arguments. As in Consul, a flag for help also counts after an argument.
+    /// Separates flags from arguments. As in Consul, a help flag is also recognized after an argument.
     pub(crate) fn read(place: &'a Place<'a>, args: &'a [String]) -> Result<Self, flags::Error> {
         let command = place.definition();
         let mut normal = Normal::default();
-        // Commands that are not supported give their reason, whatever their flags are.
+        // An unsupported command skips flag parsing, so that it always prints why it is unsupported.
         if command.is_allow_external_subcommands_set() {
             normal.arguments = args.to_vec();
         } else {
@@ -57,7 +57,7 @@ impl<'a> Line<'a> {
         parse(self.place, &self.normal)
     }
 
-    /// The name of a flag of the command that stands among the arguments.
+    /// The name of the first flag that was given after an argument, and was therefore read as an argument.
     pub(crate) fn misplaced_flag(&self) -> Option<&str> {
         self.dashed_arguments().find_map(|(word, purpose)| {
             let (name, _) = flags::split(word);
@@ -83,9 +83,9 @@ impl<'a> Line<'a> {
     }
 }
 
-/// Whether an invalid command line gets the help instead of its error, as `config read -kind -h` does in Consul.
+/// Whether an invalid command line should print the help instead of its error, as `config read -kind -h` does in Consul.
 ///
-/// Never if the command runs a program: `lock -typo job df -h` must not look like a success.
+/// This is never true for a command that runs a program: `lock -typo job df -h` must not look like a success.
 pub(super) fn may_ask_for_help(place: &Place<'_>, args: &[String]) -> bool {
     let mut positionals = place.definition().get_positionals();
     flags::mentions_help(args) && !positionals.any(Arg::is_trailing_var_arg_set)

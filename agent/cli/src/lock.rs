@@ -28,26 +28,26 @@ pub(super) use leadership::Leadership;
 use renewal::Renewal;
 use semaphore::Semaphore;
 
-/// Flags value of the keys of locks, which must be the same as in Consul's client for both to exclude each other.
+/// The `Flags` value of lock keys. It must match Consul's client, so that the two exclude each other.
 const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 
-/// Time to live of the session, which is renewed after half of it.
+/// TTL of the session, which is renewed well before it expires.
 const SESSION_TTL: Duration = Duration::from_secs(15);
 
-/// How long a blocking query waits, and the longest time until its response is complete.
+/// The wait time of a blocking query, and the timeout for its response.
 const WAIT: &str = "15s";
 const TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Pause before the next attempt when a free lock was refused, usually because of the lock delay after a lost session.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Time beyond `-timeout` for the requests that take a free lock.
+/// Extra time beyond `-timeout` for the requests that acquire a free lock.
 const REQUEST_GRACE: Duration = Duration::from_secs(10);
 
 /// Pause after a failed query of the lock while the command runs.
 const MONITOR_PAUSE: Duration = Duration::from_secs(1);
 
-/// Longest time for the release. The session, which holds the lock, expires by itself then.
+/// Timeout for releasing the lock. After this time, the session expires anyway, which releases the lock.
 const RELEASE_TIME_MAX: Duration = SESSION_TTL;
 
 /// Runs a command while holding the lock PREFIX/.lock. If the lock is lost, and on SIGINT, SIGTERM, SIGHUP and SIGQUIT,
@@ -100,7 +100,7 @@ struct Lock {
     session: String,
 }
 
-/// What is held while the command runs.
+/// The lock or semaphore slot that is held while the command runs.
 enum Guard {
     Lock(Lock),
     Semaphore(Semaphore),
@@ -165,6 +165,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     if flags.n == 0 {
         return Err(Failure::Usage("Limit must be greater than 0".into()));
     }
+
     let verbose = flags.verbose == Some(true);
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     let client = client.in_datacenter(flags.datacenter.as_deref());
@@ -174,7 +175,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         "" => format!("Consul lock for '{}' at '{key}'", command.join(" ")),
         name => name.to_owned(),
     };
-    // Nobody else would delete the key of a contender that is killed.
+    // Semaphores use `Delete`, because nothing else would remove the contender key of a killed process.
     let behavior = if flags.n == 1 {
         Behavior::Release
     } else {
@@ -185,6 +186,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let renewal = Renewal::start(client.clone(), &session, created);
     let signals =
         StopSignals::listen_as_parent().map_err(Failure::because("Cannot handle signals"))?;
+
     if verbose {
         match flags.n {
             1 => writeln!(io.out, "Setting up lock at path: {key}")?,
@@ -207,6 +209,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
             limit: limit as usize,
         }),
     };
+
     let result = hold(&flags, &lock, &renewal, command, signals, io).await;
     drop(renewal);
     let _ = timeout(RELEASE_TIME_MAX, lock.release()).await;
@@ -226,7 +229,7 @@ async fn create_session(client: &Client, name: &str, behavior: Behavior) -> Resu
     created.map(|created: Created| created.id)
 }
 
-/// Acquires the lock, and runs the command until it ends, the lock is lost or a signal asks to stop.
+/// Acquires the lock, and runs the command until it exits, the lock is lost, or a stop signal arrives.
 async fn hold(
     flags: &Flags,
     lock: &Guard,
@@ -246,7 +249,7 @@ async fn hold(
         writeln!(io.out, "Lock acquired, running the command")?;
     }
     let mut running = start(flags, command).map_err(Failure::because("Child process died"))?;
-    // From here on, output that cannot be written must not stop what ends the command.
+    // From here on, an output error must not prevent the child from being stopped.
     let lost = tokio::select! {
         biased;
         signal = signals.next() => {
@@ -262,7 +265,8 @@ async fn hold(
         status = running.wait() => {
             let status = status.map_err(Failure::because("Child process died"))?;
             let code = exit_code(flags, status, io);
-            // What a command that was not killed has left running on purpose does not need the lock.
+            // Stop the descendants only if the command was killed. After a normal exit, they were left running on purpose and do
+            // not need the lock.
             if status.signal().is_some() {
                 stop(&mut running, Signal::TERM, io).await;
             }
@@ -274,7 +278,7 @@ async fn hold(
     Ok(1)
 }
 
-/// Ends the command and all processes that it has started.
+/// Stops the command and all its descendants.
 async fn stop(running: &mut RunningCommand, signal: Signal, io: &mut Io<'_>) {
     if !running.stop(signal).await {
         io.warn("Child processes cannot be killed, keeping the lock until they exit");
@@ -282,7 +286,7 @@ async fn stop(running: &mut RunningCommand, signal: Signal, io: &mut Io<'_>) {
     }
 }
 
-/// Acquires the lock within the time that the flags give.
+/// Acquires the lock within the time limit of `-try` or `-timeout`.
 async fn acquire(flags: &Flags, lock: &Guard, renewal: &Renewal) -> Result<(), Failure> {
     let limit = match &flags.try_for {
         Some(GoDuration(time)) => *time,
@@ -297,12 +301,12 @@ async fn acquire(flags: &Flags, lock: &Guard, renewal: &Renewal) -> Result<(), F
     .await
     .and_then(|acquired| acquired)
     .map_err(Failure::because(failed))?;
-    // The lock may have become free at the end of an outage.
+    // The lock may have been acquired right after an outage, so wait for a recent session renewal.
     let renewed = timeout(SESSION_TTL, renewal.current()).await;
     renewed.map_err(|_| Failure::Message(format!("{failed}: the session cannot be renewed")))
 }
 
-/// Waits until the deadline, if there is one.
+/// Awaits a future, with a timeout if there is a deadline.
 async fn until<T>(
     deadline: Option<Instant>,
     wait: impl Future<Output = T>,
@@ -316,7 +320,7 @@ async fn until<T>(
 }
 
 fn start(flags: &Flags, words: &[String]) -> std::io::Result<RunningCommand> {
-    // Processes whose parent ends become children of this one, so that none is overlooked when they have to end.
+    // Become a subreaper, so that orphaned descendants are reparented to this process and can still be stopped.
     set_child_subreaper(Some(getpid()))?;
     let mut command = child_process::command(flags.shell, words);
     if flags.pass_stdin != Some(true) {
@@ -326,7 +330,7 @@ fn start(flags: &Flags, words: &[String]) -> std::io::Result<RunningCommand> {
     RunningCommand::start(&mut command, Vec::new())
 }
 
-/// The exit code for the end of the command. Reports its failure.
+/// Maps the child's exit status to this command's exit code, and reports a failure of the child.
 fn exit_code(flags: &Flags, status: ExitStatus, io: &mut Io<'_>) -> u8 {
     if status.success() {
         return 0;
@@ -369,7 +373,7 @@ impl Lock {
         }
     }
 
-    /// Whether a session holds or wants a slot of a semaphore beside the key.
+    /// Whether any session holds or waits for a slot of a semaphore under the same prefix.
     async fn has_contenders(&self) -> Result<bool, Error> {
         let pairs = self
             .client
@@ -399,7 +403,7 @@ impl Lock {
         }
     }
 
-    /// A blocking query for the key. Returns it with its index.
+    /// Runs a blocking query for the lock key. Returns the entry, if any, and the response's index.
     async fn look(&self, index: u64) -> Result<(Option<KvPair>, u64), Error> {
         let wait = match index {
             0 => String::new(),

@@ -43,6 +43,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             "-segment is not supported: only \"_all\" exists".into(),
         ));
     }
+
     let status =
         Regex::new(&flags.status).map_err(Failure::because("Failed to compile status regexp"))?;
     let client = flags.api.client(io)?;
@@ -56,7 +57,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let mut members: Vec<AgentMember> = members
         .await
         .map_err(Failure::because("Error retrieving members"))?;
-    // Every agent is a member of its own LAN pool.
+
+    // Every agent is a member of its own LAN pool, so an empty list needs an explanation.
     if members.is_empty() && filter.is_none() {
         io.warn(if flags::on(flags.wan) {
             NO_WAN_MEMBERS
@@ -68,6 +70,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     if members.is_empty() {
         return Ok(NOTHING_MATCHED);
     }
+
     sort(&mut members);
     let rows = if flags.detailed == Some(true) {
         detailed(&members)
@@ -78,7 +81,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// Servers first, then by name.
+/// Sorts servers first, then by name.
 fn sort(members: &mut [AgentMember]) {
     members.sort_by(|a, b| (!is_server(a), &a.name).cmp(&(!is_server(b), &b.name)));
 }

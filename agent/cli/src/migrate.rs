@@ -23,7 +23,7 @@ mod screen;
 mod summary;
 mod validate;
 
-/// Explains what the flags cannot.
+/// Help text that is printed after the flags.
 const HELP: &str = "Kinds: policies, roles, auth-methods, binding-rules, tokens, config-entries, \
 intentions, queries, nodes, keys.\n\n\
 The command first prints what it will write. It can be run again, and writes only what still \
@@ -104,7 +104,8 @@ pub(crate) struct Flags {
     /// Compare both clusters, print what differs, and write nothing; the exit code is 1 if anything differs
     #[arg(long)]
     verify: Option<bool>,
-    /// Also delete what only the cluster at -to has; if all keys are copied, end its sessions too. For the way back
+    /// Also delete objects that exist only in the cluster at -to; if all keys are copied, end its sessions too. For migrating
+    /// back
     #[arg(long)]
     prune: Option<bool>,
     /// Nodes to copy: external for those that no agent manages, or all
@@ -155,6 +156,7 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             return Err(Failure::Usage(text));
         }
     };
+
     let random: Arc<dyn Random> = Arc::new(OsRandom);
     let old = ReadOnly::new(flags.old_client(io)?, Side::Old, Arc::clone(&random));
     let new = Target::new(flags.new_client(io)?, random);
@@ -169,6 +171,7 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         "comparing both clusters",
         &Tallies::new(),
     )?;
+
     let plan = migration.plan().await.map_err(message)?;
     if matches!(mode, Mode::DryRun | Mode::Verify) {
         let text = if is_json {
@@ -189,6 +192,7 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         report(flags, phase, &text, &plan)?;
         return Ok(u8::from(phase == Phase::Failed));
     }
+
     screen.print(&summary::plan(&plan, false));
     screen.begin("Copied");
     if !screen.may_replace(&plan, &mut **input) {
@@ -203,6 +207,7 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         summary::result(&result)
     };
     out.write_all(text.as_bytes())?;
+
     let (phase, text) = match failed {
         0 => (
             Phase::Done,
@@ -214,7 +219,8 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(u8::from(failed > 0))
 }
 
-/// Does what `-prune` does, without asking, in the datacenter of `config`. Returns the number of objects that could not be copied.
+/// Copies like `-prune`, without asking for confirmation, for the datacenter of `config`. Returns the number of objects that
+/// could not be copied.
 pub(super) async fn mirror(
     from: Client,
     to: Client,
@@ -246,12 +252,13 @@ pub(super) async fn mirror(
     migration.plan().await.map_err(message)?;
 
     let result = migration.copy().await.map_err(message)?;
-    // Without a reader, the copy must still be completed.
+    // Ignore write errors: the copy must complete even if nothing reads the output.
     let _ = io.err.write_all(summary::brief(&result).as_bytes());
     Ok(failed(&result))
 }
 
-/// Copies, and follows if that was asked for. A signal ends the copy, or the following in order.
+/// Copies, and then follows changes if requested. A signal aborts the copy; while following, the first signal triggers a final
+/// comparison and a second one aborts.
 async fn copy(
     flags: &Flags,
     mode: Mode,
@@ -304,7 +311,7 @@ fn report(flags: &Flags, phase: Phase, message: &str, tallies: &Tallies) -> Resu
     let Some(path) = flags.report_file.as_deref() else {
         return Ok(());
     };
-    // Kubernetes mounts the file for termination messages alone, so another file cannot replace it.
+    // Write in place: Kubernetes mounts the termination message file individually, so it cannot be replaced by a rename.
     let written = std::fs::write(path, agent_migrate::report(phase, message, tallies));
     let failed = format!("Error writing the report {}", path.display());
     written.map_err(Failure::because(&failed))
@@ -359,7 +366,7 @@ impl Flags {
         })
     }
 
-    /// A client that ignores Consul's variables: they are about the new cluster.
+    /// The client for the old cluster. It ignores the `CONSUL_*` environment variables, which apply to the new cluster.
     fn old_client(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
         let Some(address) = self.from.clone().filter(|address| !address.is_empty()) else {
             let text = "-from is missing: the address of the cluster to copy";
@@ -413,11 +420,11 @@ impl Flags {
     }
 }
 
-/// The client of a side, whose flags begin with `side`.
+/// Builds the client for one cluster. `side` is the prefix of its flags, `from` or `to`.
 fn client(side: &str, flags: &ApiFlags, io: &mut Io<'_>) -> Result<Client, Failure> {
     flags.client(io).map_err(|failure| match failure {
         Failure::Message(text) => {
-            // Other commands have these flags without the name of a side.
+            // The message names the flags of other commands, which lack the `from` or `to` prefix.
             let text = text.replace("-client-", &format!("-{side}-client-"));
             Failure::Message(format!("-{side}: {text}"))
         }

@@ -1,4 +1,4 @@
-//! What a command has left out. Success means all of it, so each omission is named.
+//! Reports what a command has left out. Success implies that nothing was left out, so every omission is named.
 
 use std::fmt;
 
@@ -8,13 +8,13 @@ use serde::de::DeserializeOwned;
 use super::{CommandResult, Io, escape};
 use agent_client::{Client, Error};
 
-/// Exit code of a command that has done only a part.
+/// Exit code of a command that completed only partially.
 const INCOMPLETE: u8 = 3;
 
-/// Most names in one sentence.
+/// Maximum number of names in one sentence.
 const NAMES_MAX: usize = 20;
 
-/// A sentence for each kind of omission.
+/// The omissions of a command, as one sentence for each kind.
 #[derive(Default)]
 pub(super) struct Omissions(Vec<String>);
 
@@ -57,12 +57,12 @@ impl Omissions {
         );
     }
 
-    /// Adds that ACLs hide rows.
+    /// Adds a note that ACLs have hidden some rows.
     pub(super) fn add_hidden(&mut self) {
         self.add("ACLs hide some rows from this token, and these are left out. Use a token with more permissions.");
     }
 
-    /// Reads a list, and notes whether ACLs have shortened it. Agents tell that only to a request with a token.
+    /// Reads a list, and records whether ACLs have filtered it. Agents report that only for requests with a token.
     pub(super) async fn read_list<T: DeserializeOwned>(
         &mut self,
         client: &Client,
@@ -94,7 +94,7 @@ impl Omissions {
         Ok(code)
     }
 
-    /// Prints them to the error stream, for a command whose output and exit code are fixed.
+    /// Prints the omissions to the error stream, for a command whose standard output and exit code must not change.
     pub(super) fn warn(&self, io: &mut Io<'_>) {
         self.0.iter().for_each(|one| io.warn(escape::line(one)));
     }

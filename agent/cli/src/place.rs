@@ -1,4 +1,4 @@
-//! A place in the tree of commands, and what a command line asks for there. Pure.
+//! A position in the command tree, and the resolution of a command line to such a position. Pure.
 
 use std::cell::OnceCell;
 
@@ -6,23 +6,23 @@ use clap::Command;
 
 use super::flags;
 
-/// A command or a group, with the groups above it.
+/// A command or a group in the tree, with the path that leads to it.
 #[derive(Clone)]
 pub(super) struct Place<'a> {
     root: &'a Command,
     /// The commands below the root, one for each word.
     path: Vec<&'a Command>,
-    /// The last of them with its flags, which the tree does not hold.
+    /// The last command of `path`, built on demand with its flags, which the tree defers.
     built: OnceCell<Command>,
 }
 
-/// What a command line asks for.
+/// The action that a command line requests.
 pub(super) enum Request<'a> {
-    /// To run a command with these flags and arguments.
+    /// Run a command with these flags and arguments.
     Run(Place<'a>, &'a [String]),
-    /// To print the help of a command or a group.
+    /// Print the help of a command or a group.
     Help(Place<'a>),
-    /// The line ends at a group.
+    /// The command line names a group, but none of its commands.
     Missing(Place<'a>),
     /// A group has no command of this name.
     Unknown(Place<'a>, &'a str),
@@ -37,7 +37,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// The commands of a group, also the hidden ones.
+    /// The commands of a group, including hidden ones.
     pub(super) fn children(&self) -> impl Iterator<Item = Self> {
         let commands = self.node().get_subcommands();
         commands.map(|command| self.with_path([&self.path[..], &[command]].concat()))
@@ -49,14 +49,14 @@ impl<'a> Place<'a> {
         Some(self.with_path([&self.path[..], &[command]].concat()))
     }
 
-    /// The group that contains this command; the root for the root.
+    /// The group that contains this command. The root is its own parent.
     pub(super) fn parent(&self) -> Self {
         let mut path = self.path.clone();
         path.pop();
         self.with_path(path)
     }
 
-    /// The commands of a group that help, completion and suggestions offer.
+    /// The commands of a group that appear in help, completion and suggestions.
     pub(super) fn listed(&self) -> impl Iterator<Item = &'a Command> + use<'a> {
         let commands = self.node().get_subcommands();
         commands.filter(|command| !command.is_hide_set())
@@ -119,7 +119,7 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Follows the words of a command line through the tree. `help` and the flags for help may stand anywhere among them.
+/// Resolves the words of a command line in the tree. `help` and the help flags may appear anywhere among them.
 pub(super) fn request<'a>(tree: &'a Command, args: &'a [String]) -> Request<'a> {
     let mut place = Place::root(tree);
     let mut wants_help = false;

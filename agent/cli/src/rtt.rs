@@ -46,6 +46,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             return Err(Failure::Usage(text.into()));
         }
     };
+
     let client = flags.api.client(io)?;
     let second = match second {
         Some(second) => second.clone(),
@@ -55,6 +56,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         let text = "Node names must be specified as <node name>.<datacenter> with -wan";
         return Err(Failure::Message(text.into()));
     }
+
     let coordinates = coordinates(&client, flags::on(flags.wan)).await?;
     let find = |node: &str| {
         let found = coordinates

@@ -186,7 +186,7 @@ fn text_of(service: &Value, key: &str) -> String {
     text.unwrap_or_default().to_owned()
 }
 
-/// The ID of a service, which is its name unless it has one.
+/// The ID of a service, which defaults to its name.
 fn id_of(service: &Value) -> String {
     match text_of(service, "id") {
         id if id.is_empty() => text_of(service, "name"),

@@ -45,7 +45,7 @@ pub(crate) enum Command {
     Save(save::Flags),
 }
 
-/// Notes in the help of each command.
+/// The note about S3 in the help of each snapshot command.
 const S3_HELP: &str = "FILE may be s3://BUCKET/KEY, an object in S3-compatible storage. The \
     credentials are read from the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY \
     and, optionally, AWS_SESSION_TOKEN. Without them, the pod's IAM role on EKS is used \
@@ -53,7 +53,7 @@ const S3_HELP: &str = "FILE may be s3://BUCKET/KEY, an object in S3-compatible s
     ~/.aws/credentials (AWS_PROFILE), then with AWS_EC2_METADATA_DISABLED=false the role of the \
     EC2 instance.";
 
-/// Title of the list of what a snapshot of Consul has and a restore leaves out.
+/// Title of the list of objects in a Consul snapshot that a restore skips.
 const LEFT_OUT: &str = "Some objects in the Consul snapshot are not supported:";
 
 /// Connection settings for S3-compatible storage.
@@ -142,7 +142,7 @@ fn decode(bytes: &Bytes) -> Result<(About, Store), String> {
     Ok((about, store))
 }
 
-/// Does slow work on another thread, so that the snapshot agent renews its session meanwhile.
+/// Runs slow work on a blocking thread, so that the snapshot agent can keep renewing its session.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {

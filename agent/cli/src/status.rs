@@ -25,13 +25,13 @@ const CRITICAL: u8 = 2;
 /// Exit code if there are only warnings.
 const WARNING: u8 = 3;
 
-/// Age of its last response to the leader from which an unhealthy server no longer counts as alive.
+/// An unhealthy server no longer counts as alive once its last response to the leader is this old.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Number of repairs that are shown, the latest first.
+/// Maximum number of repairs to show, latest first.
 const REPAIRS_MAX: usize = 3;
 
-/// What to do if a valid token is refused.
+/// The advice to print if the agent may have refused a valid token.
 const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent reaches none, run the command on such a server. If none is alive, use the token of acl.tokens.agent_recovery, which SIGHUP loads from the configuration.";
 
 /// Shows the leader, the quorum, the health of servers, services and nodes, and each problem with its remedy. Works
@@ -56,7 +56,7 @@ pub(super) enum Format {
     Json,
 }
 
-/// The response of an agent. Those of 0.2.0 lack some fields.
+/// The diagnosis that an agent returns. Agents of 0.2.0 omit some fields.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Diagnosis {
@@ -107,7 +107,8 @@ struct Server {
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let (mut diagnosis, mut json) = fetch(&client, flags.datacenter.as_deref()).await?;
-    // Remedies for another datacenter must be run there.
+
+    // Remedies for another datacenter must be run there, so this command's connection flags do not apply to them.
     let is_remote = flags.datacenter.is_some() && diagnosis.node.is_empty();
     let node = &diagnosis.node;
     let given = flags.api.given();
@@ -116,6 +117,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             step.node.is_empty() || step.node == *node
         });
     }
+
     match flags.format {
         Format::Json => {
             json["Problems"] = serde_json::json!(diagnosis.problems);
@@ -150,6 +152,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             }
         }
     }
+
     Ok(
         match diagnosis.problems.iter().map(|one| one.severity).min() {
             None => 0,
@@ -167,7 +170,7 @@ pub(super) async fn fetch(
     const FAILED: &str = "Error querying the status";
     let params = datacenter.map(|name| ("dc", Some(name)));
     let path = format!("{}{}", diagnosis::PATH, query(params));
-    // A client that inherits the servers' policy reports a token that it cannot resolve as a server error.
+    // A client that inherits the servers' ACL policy returns a 500 for a token that it cannot resolve.
     let may_be_unresolved = |status: StatusCode| {
         status == StatusCode::FORBIDDEN
             || (status == StatusCode::INTERNAL_SERVER_ERROR && datacenter.is_none())
@@ -198,12 +201,13 @@ fn row(cells: [&str; 2]) -> Vec<Cell> {
     toned(Tone::Normal, cells)
 }
 
-/// A row whose value is good or bad.
+/// A row with a label and a value that is coloured by `tone`.
 fn rated(label: &str, tone: Tone, value: &str) -> Vec<Cell> {
     vec![(Tone::Normal, label.to_owned()), (tone, value.to_owned())]
 }
 
-/// The rows about the quota, the history and limits. A limit is no problem, but is easily forgotten.
+/// The rows for the quota, the history and rate limits. A rate limit is not a problem, but is shown because it is easily
+/// forgotten.
 fn state_facts(usage: &StateUsage) -> Vec<Vec<Cell>> {
     let state = format!("{}; quota {}", size::print(usage.bytes), usage.quota_text());
     let history = usage.history_seconds.map(Duration::from_secs);
@@ -222,7 +226,7 @@ fn state_facts(usage: &StateUsage) -> Vec<Vec<Cell>> {
 }
 
 impl Server {
-    /// Whether this is a voter that runs. One that lags behind is unhealthy, but still responds to the leader.
+    /// Whether this server is a running voter. A lagging voter is unhealthy, but counts because it still responds to the leader.
     fn is_live_voter(&self) -> bool {
         let responds = duration::parse(&self.last_contact).is_ok_and(|age| age < CONTACT_AGE_MAX);
         self.status != "non-voter" && (self.healthy || responds)
@@ -230,7 +234,7 @@ impl Server {
 }
 
 impl Diagnosis {
-    /// Whether the quorum depends on the server that has answered, because another one is down.
+    /// Whether the quorum depends on the responding server, because another voter is down.
     pub(super) fn is_essential(&self) -> bool {
         let (own, others): (Vec<&Server>, Vec<&Server>) = self
             .servers
@@ -245,7 +249,7 @@ impl Diagnosis {
                 .any(|server| !server.healthy && server.status != "non-voter")
     }
 
-    /// The servers that have not reported a log. A recovery gives them up.
+    /// The servers that have not reported their log. A recovery treats them as lost.
     pub(super) fn servers_without_log(&self) -> Vec<LostServer> {
         let lost = |server: &Server| {
             Some(LostServer {
@@ -271,6 +275,7 @@ impl Diagnosis {
             (node, None) => format!("{node}, {release}"),
             (node, Some(pid)) => format!("{node}, {release}, PID {pid}"),
         };
+
         let alive = self.servers.iter().filter(|server| server.is_live_voter());
         let alive = alive.count();
         let quorum = format!(
@@ -284,6 +289,7 @@ impl Diagnosis {
         };
         let tolerance = self.failure_tolerance.to_string();
         let known = |is_known: bool, text| if is_known { text } else { "-" };
+
         let mut facts = vec![
             row(["Agent", &agent]),
             row(["Datacenter", &self.datacenter]),
@@ -308,11 +314,13 @@ impl Diagnosis {
         for repair in repairs.rev().take(REPAIRS_MAX) {
             facts.push(row(["Repair", &format!("{}: {}", repair.at, repair.text)]));
         }
+
         let mut text = table::paint(&facts, palette);
         if !self.servers.is_empty() {
             text.push('\n');
             text.push_str(&table::paint(&self.server_rows(), palette));
         }
+
         let checks = match self.catalog {
             Some(catalog) if catalog.filtered_by_acls => {
                 "No check that this token may read is critical."

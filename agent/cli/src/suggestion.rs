@@ -14,12 +14,12 @@ const SYNONYMS: [&[&str]; 5] = [
     &["list", "ls"],
 ];
 
-/// The message about a word that is no command of a group.
+/// The error message for a word that is not a command of the group.
 pub(super) fn unknown_command(group: &Place<'_>, word: &str) -> String {
     let invocation = group.invocation();
     let all = format!("Run '{invocation} -help' for all commands.");
 
-    // The value of a flag may be a token, and is not repeated.
+    // Do not echo a flag's value, which may be a token.
     let (name, _) = flags::split(word);
     if word.starts_with('-') && !name.is_empty() {
         return format!("Flags come after the command: '{invocation} COMMAND -{name}'. {all}");
@@ -33,7 +33,8 @@ pub(super) fn unknown_command(group: &Place<'_>, word: &str) -> String {
     }
 }
 
-/// A hint for a line such as `agent -http-addr=... members`, which would start an agent if its flags were an agent's.
+/// Returns a hint for a line such as `agent -http-addr=... members`, where a flag precedes the command and the line would be read
+/// as starting an agent.
 pub(super) fn flag_before_command(tree: &Command, args: &[String]) -> Option<String> {
     let root = Place::root(tree);
     let (name, _) = flags::split(args.first()?);
@@ -52,7 +53,7 @@ pub(super) fn flag_before_command(tree: &Command, args: &[String]) -> Option<Str
     ))
 }
 
-/// The command that a word probably stands for. A synonym wins over a typing error, because `set` is close to `get`.
+/// The command that the user probably meant. A synonym takes precedence over a typo, because `set` is also close to `get`.
 fn meant<'a>(group: &Place<'a>, word: &str) -> Option<Place<'a>> {
     let names = || group.listed().map(Command::get_name);
     let is_synonym = |name: &&str| {

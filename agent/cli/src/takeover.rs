@@ -34,10 +34,10 @@ mod scratch;
 mod swap;
 mod unit;
 
-/// The variable with which tests replace `/` in the paths of unit files and records.
+/// Environment variable that tests set to replace `/` in the paths of unit files and records.
 const ROOT: &str = "AGENT_TAKEOVER_ROOT";
 
-/// Most hosts that a message names.
+/// Maximum number of hosts listed in a message.
 const NAMES_MAX: usize = 20;
 
 #[derive(Subcommand)]
@@ -169,14 +169,14 @@ struct StepFlags {
     /// Consul's systemd unit
     #[arg(long, default_value = "consul")]
     unit: String,
-    /// Longest wait for other hosts or for an agent
+    /// Maximum time to wait for other hosts or for an agent
     #[arg(long, default_value = "2m")]
     wait: GoDuration,
 }
 
 /// The settings of a step that controls Consul's unit.
 struct Step {
-    /// A client of the local agent, whichever product that is.
+    /// HTTP client for the local agent, which may be Consul or this agent.
     client: Client,
     token: Option<String>,
     unit: Unit,
@@ -235,7 +235,8 @@ impl ConsulFlags {
 
 impl StepFlags {
     fn load(mut self, io: &mut Io<'_>) -> Result<Step, Failure> {
-        // A broken ssh connection must not end a step during the outage. The handler outlasts its stream.
+        // Ignore SIGHUP, so that a broken ssh connection does not end a step during the outage. The signal handler stays
+        // installed after its stream is dropped.
         drop(signal(SignalKind::hangup()).map_err(Failure::because("Cannot handle signals"))?);
         let root = (io.env)(ROOT).unwrap_or_else(|| "/".to_owned());
         Ok(Step {
@@ -271,7 +272,7 @@ fn with_next(next: &str) -> impl FnOnce(Failure) -> Failure {
     }
 }
 
-/// The result of a step on a host that runs this agent.
+/// The output of a step on a host that already runs this agent.
 fn swapped(node: &str) -> String {
     format!("{node} is swapped.\nNext: run 'agent status'.")
 }

@@ -1,4 +1,4 @@
-//! Whole commands against a scripted agent: what they send, print and exit with.
+//! Runs whole commands against a scripted agent, and checks their requests, output and exit codes.
 
 use std::io::{self, Write};
 
@@ -21,7 +21,7 @@ pub(crate) const WITHOUT_DAEMON: Binary = Binary {
     daemon: |_, _| Err(Failure::Message("cannot run an agent here".to_owned())),
 };
 
-/// What a command did.
+/// The exit code, output and requests of a command.
 #[derive(Debug, PartialEq)]
 struct Ran {
     code: u8,
@@ -31,7 +31,7 @@ struct Ran {
     bodies: Vec<String>,
 }
 
-/// Runs `line` (split at spaces) against an agent that gives `answers`.
+/// Runs `line` (split at spaces) against a scripted agent that responds with `answers`.
 fn run_with(line: &str, input: &str, env: &[(&str, &str)], answers: &[ScriptedAnswer]) -> Ran {
     let mut out = Vec::new();
     let ran = run_into(&mut out, line, input, env, answers);
@@ -48,11 +48,12 @@ fn run_into(
     env: &[(&str, &str)],
     answers: &[ScriptedAnswer],
 ) -> Ran {
-    // The agent lives in a runtime of its own: a command brings its own.
+    // The scripted agent needs a separate runtime, because each command creates its own.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .expect("a runtime");
+
     let server = runtime.block_on(ScriptedServer::start(answers));
     let address = server.address.clone();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
@@ -61,6 +62,7 @@ fn run_into(
             let _ = stopped.await;
         });
     });
+
     let args: Vec<String> = line
         .split(' ')
         .filter(|a| !a.is_empty())
@@ -73,6 +75,7 @@ fn run_into(
             .map(|(_, v)| (*v).to_owned());
         found.or_else(|| (name == "CONSUL_HTTP_ADDR").then(|| address.clone()))
     };
+
     let mut err = Vec::new();
     let mut io = Io {
         out,
@@ -81,6 +84,7 @@ fn run_into(
         env: &env,
     };
     let code = run("agent", &args, &mut io, &WITHOUT_DAEMON);
+
     stop.send(()).expect("the agent waits");
     agent.join().expect("the agent ends");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("UTF-8");
@@ -97,19 +101,19 @@ fn run_into(
     }
 }
 
-/// The same without input and environment.
+/// Like [`run_with`], but with empty input and no environment variables.
 fn ran(line: &str, answers: &[ScriptedAnswer]) -> Ran {
     run_with(line, "", &[], answers)
 }
 
-/// A command that must succeed: its output, and what it sent.
+/// Runs a command that must succeed, and returns its output and its requests.
 fn good(line: &str, answers: &[ScriptedAnswer]) -> (String, Vec<String>) {
     let ran = ran(line, answers);
     assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{line}");
     (ran.out, ran.sent)
 }
 
-/// A command that must fail with exit code 1: its complaint.
+/// Runs a command that must fail with exit code 1, and returns its error output.
 fn bad(line: &str, answers: &[ScriptedAnswer]) -> String {
     let ran = ran(line, answers);
     assert_eq!((ran.code, ran.out.as_str()), (1, ""), "{line}");
@@ -133,23 +137,27 @@ fn members_are_listed_servers_first_then_by_name() {
          c1    127.0.0.9:8301  alive   client  1.19.0  2         dc1  default    <default>  -\n"
     );
     assert_eq!(sent, ["GET /v1/agent/members"]);
+
     let (out, _) = good("members -detailed -status=failed|left", &[(200, MEMBERS)]);
     assert_eq!(
         out,
         "Node  Address         Status  Tags\n\
          z     127.0.0.3:8301  failed  build=1.19.0:,dc=dc1,role=consul,vsn=2\n"
     );
+
     let (_, sent) = good("members -wan", &[(200, MEMBERS)]);
     assert_eq!(sent, ["GET /v1/agent/members?wan=1"]);
     let (_, sent) = good("members -filter=Name==a", &[(200, MEMBERS)]);
     assert_eq!(sent, ["GET /v1/agent/members?filter=Name%3D%3Da"]);
     let (_, sent) = good("members -wan -filter=Status!=1", &[(200, MEMBERS)]);
     assert_eq!(sent, ["GET /v1/agent/members?wan=1&filter=Status%21%3D1"]);
+
     let none = ran("members -status leaving", &[(200, MEMBERS)]);
     assert_eq!(
         (none.code, none.out.as_str(), none.err.as_str()),
         (2, "", "")
     );
+
     assert!(bad("members -status=[", &[]).starts_with("Failed to compile status regexp: "));
     assert_eq!(
         bad("members", &[(500, "No cluster leader\n")]),
@@ -168,8 +176,10 @@ fn join_counts_and_names_what_failed() {
             "PUT /v1/agent/join/127.0.0.3:8301"
         ]
     );
+
     let (_, sent) = good("join -wan x", &[(200, "")]);
     assert_eq!(sent, ["PUT /v1/agent/join/x?wan=1"]);
+
     let some = ran("join x y", &[(500, "no such host"), (200, "")]);
     assert_eq!(
         (some.code, some.out.as_str()),
@@ -183,6 +193,7 @@ fn join_counts_and_names_what_failed() {
         bad("join x", &[(500, "refused")]),
         "Error joining address 'x': Unexpected response code: 500 (refused)\nFailed to join any nodes.\n"
     );
+
     let refused = bad("join secret_access_key=hidden", &[]);
     assert!(
         refused.contains("retry_join") && !refused.contains("hidden"),
@@ -248,6 +259,7 @@ fn raft_peers_are_listed_removed_and_led() {
          (unknown)  i2  127.0.0.2:8300  follower  false  3             10            2 commits\n"
     );
     assert_eq!(sent, ["GET /v1/operator/raft/configuration?stale"]);
+
     let (out, sent) = good(
         "operator raft remove-peer -address=127.0.0.2:8300",
         &[(200, "")],
@@ -261,6 +273,7 @@ fn raft_peers_are_listed_removed_and_led() {
         bad("operator raft remove-peer", &[]),
         "Error removing peer: an address or id is required for the peer to remove\n"
     );
+
     let (out, sent) = good(
         "operator raft transfer-leader -id i2 -datacenter dc2",
         &[(200, "{\"Success\":true}")],
@@ -272,6 +285,7 @@ fn raft_peers_are_listed_removed_and_led() {
             "PUT /v1/operator/raft/transfer-leader?id=i2&dc=dc2"
         )
     );
+
     assert!(bad("operator raft zz", &[]).starts_with("There is no command \"zz\"."));
     assert!(bad("operator", &[]).contains("\nUsage: agent operator COMMAND"));
 }
@@ -295,6 +309,7 @@ fn kv_get_prints_values_keys_and_details() {
         (out.as_str(), &sent[0][..]),
         ("p/a\np/b\n", "GET /v1/kv/p/?keys&separator=%2F")
     );
+
     let (out, _) = good("kv get -detailed -recurse p", &[(200, PAIRS)]);
     assert_eq!(
         out,
@@ -303,6 +318,7 @@ fn kv_get_prints_values_keys_and_details() {
          CreateIndex      8\nFlags            0\nKey              p/b\nLockIndex        0\n\
          ModifyIndex      8\nSession          -\nValue            \n"
     );
+
     assert_eq!(
         bad("kv get zz", &[(404, "")]),
         "Error! No key exists at: zz\n"
@@ -325,6 +341,7 @@ fn kv_put_writes_values_from_everywhere() {
         (&put.sent[0][..], &put.bodies[0][..]),
         ("PUT /v1/kv/a/b?flags=42", "-5")
     );
+
     let put = run_with("kv put a -", "from stdin", &[], &[(200, "true")]);
     assert_eq!(put.bodies, ["from stdin"]);
     assert_eq!(
@@ -336,6 +353,7 @@ fn kv_put_writes_values_from_everywhere() {
         bad("kv put a @/no/such/file", &[])
             .starts_with("Error! Failed to read file /no/such/file: ")
     );
+
     assert_eq!(
         bad("kv put -cas -modify-index=3 a x", &[(200, "false")]),
         "Error! Did not write to a: CAS failed\n"
@@ -344,6 +362,7 @@ fn kv_put_writes_values_from_everywhere() {
         bad("kv put -cas a x", &[(200, "false")]),
         "Error! Did not write to a: CAS performed with index=0 and key already exists.\n"
     );
+
     let (out, sent) = good("kv put -acquire -session=s1 a x", &[(200, "true")]);
     assert_eq!(
         (out.as_str(), &sent[0][..]),
@@ -353,6 +372,7 @@ fn kv_put_writes_values_from_everywhere() {
         bad("kv put -release -session=s1 a x", &[(200, "false")]),
         "Error! Did not release lock\n"
     );
+
     assert!(bad("kv put -acquire a x", &[]).starts_with("Missing -session"));
     assert!(bad("kv put a x y", &[]).starts_with("Too many arguments (expected 1 or 2, got 3)\n"));
 }
@@ -553,7 +573,7 @@ fn validate_names_file_line_and_column() {
     );
 }
 
-/// A pipe that nobody reads any more, and a full disk.
+/// A writer that always fails with the given error, to simulate a broken pipe or a full disk.
 struct Closed(io::ErrorKind);
 
 impl Write for Closed {
@@ -614,6 +634,7 @@ fn operator_autopilot_shows_and_changes_the_configuration() {
          ServerStabilizationTime = 0s\nRedundancyZoneTag = \"\"\nDisableUpgradeMigration = false\nUpgradeVersionTag = \"\"\n"
     );
     assert_eq!(sent, ["GET /v1/operator/autopilot/configuration"]);
+
     let line =
         "operator autopilot set-config -cleanup-dead-servers=false -server-stabilization-time=3s";
     let ran = run_with(line, "", &[], &[(200, AUTOPILOT), (200, "true")]);
@@ -631,6 +652,7 @@ fn operator_autopilot_shows_and_changes_the_configuration() {
     assert_eq!(body["CleanupDeadServers"], false);
     assert_eq!(body["ServerStabilizationTime"], "3s");
     assert_eq!(body["MaxTrailingLogs"], 250);
+
     let line = "operator autopilot set-config -min-quorum=3";
     assert_eq!(
         bad(line, &[(200, AUTOPILOT), (200, "false")]),

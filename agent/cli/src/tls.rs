@@ -50,7 +50,7 @@ pub(super) fn run(command: Command, io: &mut Io<'_>) -> CommandResult {
     }
 }
 
-/// Converts the value of a flag in days.
+/// Converts a flag's number of days to a duration.
 fn days(flag: &str, days: u32) -> Result<Duration, Failure> {
     match days {
         1..=36_500 => Ok(Duration::from_secs(u64::from(days) * 86_400)),
@@ -60,13 +60,13 @@ fn days(flag: &str, days: u32) -> Result<Duration, Failure> {
     }
 }
 
-/// The trimmed values of a flag. Scripts pass empty ones for variables that are not set.
+/// The trimmed, non-empty values of a flag. Scripts pass empty values for unset variables.
 fn non_empty(values: &[String]) -> Vec<String> {
     let values = values.iter().map(|value| value.trim().to_owned());
     values.filter(|value| !value.is_empty()).collect()
 }
 
-/// Fails if a file with this name exists, which may be the only copy of a key.
+/// Fails if a file with this name exists, because that file may be the only copy of a key.
 fn must_be_new(name: &str) -> Result<(), Failure> {
     match fs::symlink_metadata(name) {
         Ok(_) => Err(Failure::Message(format!("{name} already exists."))),
@@ -86,7 +86,7 @@ fn print_validity(cert: &str, io: &mut Io<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes a new file. Only its owner can read a `secret` one.
+/// Writes a new file. If `secret` is set, only its owner can read it.
 fn save(name: &str, text: &str, secret: bool, io: &mut Io<'_>) -> Result<(), Failure> {
     use std::os::unix::fs::OpenOptionsExt as _;
     let mode = if secret { 0o600 } else { 0o644 };

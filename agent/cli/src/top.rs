@@ -1,4 +1,4 @@
-//! `agent top`: who sends the requests.
+//! `agent top`: shows which callers send the most requests.
 
 use std::fmt::Write as _;
 use std::io::IsTerminal as _;
@@ -30,7 +30,7 @@ pub(crate) struct Flags {
     /// Datacenter to query [default: the agent's]
     #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
-    /// Show what this agent has received, not what the servers of the datacenter have
+    /// Show the requests to this agent instead of those to the servers of the datacenter
     #[arg(long)]
     local: Option<bool>,
     /// Column by which rows are ordered [default: all of them together]
@@ -66,6 +66,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         "/v1/operator/top{}",
         query(datacenter.into_iter().chain(local))
     );
+
     let failed = "Error querying the requests";
     let report = client.get_json(&path).await;
     let report: TrafficReport = report.map_err(Failure::because(failed))?;
@@ -73,6 +74,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         writeln!(io.out, "{:#}", serde_json::json!(report))?;
         return Ok(0);
     }
+
     let mut text = print(report, &flags);
     while !flags::on(flags.once) && std::io::stdout().is_terminal() {
         write!(io.out, "{CLEAR}{text}")?;
@@ -96,6 +98,7 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
         Some(Column::Time) => counts.microseconds,
         Some(Column::Waiting) => counts.waiting,
     };
+
     let titles = ["Token", "Address", "Route", "Key prefix", "Service"];
     let mut rows = Vec::new();
     for (title, list) in titles.into_iter().zip(report.lists_mut()) {
@@ -108,6 +111,7 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
             rows.extend(list.iter().take(flags.n).map(cells));
         }
     }
+
     let place = if flags::on(flags.local) {
         "this agent"
     } else {

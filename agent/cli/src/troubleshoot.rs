@@ -1,4 +1,4 @@
-//! `agent troubleshoot`: follows the way of a request through an Envoy, and says where it ends.
+//! `agent troubleshoot`: traces the path of a request through an Envoy, and reports where it fails.
 
 mod envoy;
 mod path;
@@ -25,7 +25,7 @@ const BROKEN: u8 = 2;
 #[derive(Subcommand)]
 #[command(defer = true)]
 pub(crate) enum Command {
-    /// Checks the way from an Envoy to one of its upstreams
+    /// Checks the path from an Envoy to one of its upstreams
     #[command(example = "troubleshoot proxy -upstream-envoy-id=db")]
     Proxy(ProxyFlags),
     /// Lists the upstreams of an Envoy
@@ -45,15 +45,15 @@ struct AdminFlags {
 pub(crate) struct UpstreamsFlags {
     #[command(flatten)]
     admin: AdminFlags,
-    /// As in Consul, so that both commands take the same flags.
+    /// Accepted as in Consul, so that both commands take the same flags.
     #[command(flatten)]
     _api: ApiFlags,
     #[command(flatten)]
     _server: IgnoredServerFlags,
 }
 
-/// Follows the way from a running Envoy to one upstream: listener, route, healthy endpoints, certificate and intention.
-/// The agent is asked for the intention, which needs service:read on the upstream. The exit code is 2 if a check fails.
+/// Checks the path from a running Envoy to one upstream: listener, route, healthy endpoints, certificate and intention. The
+/// intention is read from the agent, which needs service:read on the upstream. The exit code is 2 if a check fails.
 #[derive(Args)]
 pub(crate) struct ProxyFlags {
     #[command(flatten)]
@@ -88,6 +88,7 @@ async fn upstreams(flags: UpstreamsFlags, line: &Line<'_>, io: &mut Io<'_>) -> C
         )],
         io,
     )?;
+
     let envoy = Envoy::read(&flags.admin.endpoint(io)).await?;
     let mut explicit = vec![row(["Envoy ID", "Listens on", "Leads to"])];
     let mut transparent = vec![row(["IPs", "Leads to"])];
@@ -108,6 +109,7 @@ async fn upstreams(flags: UpstreamsFlags, line: &Line<'_>, io: &mut Io<'_>) -> C
             explicit.push(row([&listener.id, &listener.address, &destinations]));
         }
     }
+
     let sections = [
         ("Explicit upstreams, for -upstream-envoy-id", explicit),
         (
@@ -121,6 +123,7 @@ async fn upstreams(flags: UpstreamsFlags, line: &Line<'_>, io: &mut Io<'_>) -> C
             _ => writeln!(io.out, "{title}:\n{}", table::print(&rows))?,
         }
     }
+
     let hint = if envoy.is_gateway() {
         "The listeners and services of a gateway come from its config entries."
     } else {
@@ -141,6 +144,7 @@ async fn proxy(flags: ProxyFlags, io: &mut Io<'_>) -> CommandResult {
             checks.push(path::intention(source, destination, decision));
         }
     }
+
     for check in &checks {
         let outcome = match check.outcome {
             Outcome::Passed => "ok",
@@ -157,6 +161,7 @@ async fn proxy(flags: ProxyFlags, io: &mut Io<'_>) -> CommandResult {
             writeln!(io.out, "{:22}-> {}", "", escape::line(&check.remedy))?;
         }
     }
+
     let end = checks.iter().find(|check| check.outcome == Outcome::Failed);
     match end {
         Some(check) => writeln!(io.out, "\nFirst failed check: {}.", check.stage)?,
@@ -195,7 +200,8 @@ impl ProxyFlags {
     }
 }
 
-/// Asks the agent what the intentions say. The datacenter of the destination decides, unless the flags name one.
+/// Asks the agent whether intentions allow the connection. Queries the destination's datacenter, unless the flags specify
+/// another.
 async fn decide(
     client: &Client,
     server: &ServerFlags,
@@ -213,6 +219,7 @@ async fn decide(
         source_name: String,
         permissions: Option<Vec<serde::de::IgnoredAny>>,
     }
+
     let path = |verb: &str, more: [(&'static str, &str); 2]| {
         let mut params = server.params();
         params.extend(more.map(|(name, value)| (name, Some(value))));
@@ -229,6 +236,7 @@ async fn decide(
     if checked.allowed {
         return Ok(Decision::Allowed);
     }
+
     let matching = path("match", [("by", "destination"), ("name", to)]);
     let matching: std::collections::BTreeMap<String, Vec<Intention>> =
         client.get_json(&matching).await?;

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::Failure;
 
-// Any flags and arguments. A doc comment would replace the help of the command.
+// Accepts any flags and arguments. This is not a doc comment, because clap would use that as the command's help.
 #[derive(Args)]
 #[command(allow_external_subcommands = true)]
 pub(crate) struct Arguments {

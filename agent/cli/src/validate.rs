@@ -39,11 +39,12 @@ pub(crate) struct Flags {
     agent: AgentFlags,
 }
 
-/// The flags of an agent, each as `-flag=value`. They are parsed later, so that `-report` gets an invalid value too.
+/// The flags of an agent, each as `-flag=value`. They are parsed later, so that the error for an invalid value is also written to
+/// the `-report` file.
 struct AgentFlags(Vec<String>);
 
 impl AgentFlags {
-    /// All flags of an agent except the one that this command has itself.
+    /// All flags of an agent except `-config-format`, which this command defines itself.
     fn definitions() -> impl Iterator<Item = Arg> {
         let flags = agent::collected_flags().into_iter();
         flags.filter(|flag| flag.get_long() != Some("config-format"))
@@ -153,14 +154,14 @@ fn is_missing_file(error: &agent_tls::Error) -> bool {
 /// Checks that the certificates could be loaded, and that their CA is usable.
 fn check_tls(loaded: Result<Tls, agent_tls::Error>) -> Result<Tls, Failure> {
     let tls = loaded.map_err(Failure::because(FAILED))?;
-    // Releases up to 0.4.0 accept such a CA, so an upgrade would cut this agent off.
+    // Releases up to 0.4.0 accept such a CA, so an upgrade would disconnect this agent from the cluster.
     if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
         return Err(Failure::because(FAILED)(defect));
     }
     Ok(tls)
 }
 
-/// Checks what a start needs on this machine besides certificates and free ports.
+/// Checks the requirements for starting on this machine, other than certificates and free ports.
 fn check_start(config: &Config) -> Result<(), String> {
     let mut folders = config.data_dir.ancestors();
     if let Some(found) = folders.find(|path| path.exists())
@@ -168,6 +169,7 @@ fn check_start(config: &Config) -> Result<(), String> {
     {
         return Err(format!("data_dir: {} is not a directory", found.display()));
     }
+
     let files = [
         ("log_file", &config.log.file),
         ("pid_file", &config.pid_file),
@@ -180,16 +182,18 @@ fn check_start(config: &Config) -> Result<(), String> {
         HttpAddress::Unix(path) => Some(("addresses", path)),
         HttpAddress::Tcp(_) => None,
     });
+
     for (key, path) in files.chain(sockets) {
         let shown = path.display();
-        // The agent chooses the name of the log in a folder.
+        // If `log_file` is a directory, the agent chooses the file name.
         let is_folder = key == "log_file" && path.to_string_lossy().ends_with('/');
         let folder = if is_folder {
             Some(path.as_path())
         } else {
             path.parent()
         };
-        // The start creates the data directory and its parents. The empty path, which is the current folder, is one of them.
+        // At startup the agent creates the data directory and its parents. The parents include the empty path, which is the
+        // current directory.
         if folder.is_some_and(|folder| !folder.is_dir() && !config.data_dir.starts_with(folder)) {
             return Err(format!("{key}: the directory of {shown} does not exist"));
         }
@@ -197,6 +201,7 @@ fn check_start(config: &Config) -> Result<(), String> {
             return Err(format!("{key}: {shown} is a directory"));
         }
     }
+
     check_listeners(config)?;
     check_definitions(config).map_err(|error| error.to_string())
 }
@@ -219,6 +224,7 @@ fn check_listeners(config: &Config) -> Result<(), String> {
             }
         }
     }
+
     while let Some((key, a)) = listeners.pop() {
         for (other, b) in &listeners {
             let has_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
@@ -243,6 +249,7 @@ fn check_definitions(config: &Config) -> Result<(), local::Error> {
             checks.extend(own.checks);
         }
     }
+
     for check in config.checks.iter().map(RawDefinition::to_check) {
         let check = check?;
         if !check.service_id.is_empty() && !ids.contains(&check.service_id) {
@@ -250,6 +257,7 @@ fn check_definitions(config: &Config) -> Result<(), local::Error> {
         }
         checks.push(check);
     }
+
     let settings = &config.check_settings;
     let allowed = settings.enable_script_checks || settings.enable_local_script_checks;
     if !allowed && checks.iter().any(CheckDefinition::runs_program) {
@@ -344,7 +352,7 @@ mod tests {
         assert_eq!(validate_file(fine).err(), None);
     }
 
-    /// Validates the files of a folder with flags of an agent, as the operator does. Returns the report.
+    /// Validates the files of a directory together with agent flags, as the operator does. Returns the report.
     fn report(config: &str, flags: &[&str]) -> String {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("a.json"), config).unwrap();

@@ -1,14 +1,14 @@
-//! Groups whose sub-commands share one set of flags, such as `acl token`. Each sub-command names the flags that it uses.
+//! Command groups whose subcommands share one set of flags, such as `acl token`. Each subcommand declares the flags that it uses.
 //!
-//! A flag of another sub-command is not in the help. It is refused where ignoring it would grant or delete more than was
-//! asked for, and ignored with a warning elsewhere.
+//! The flags of other subcommands are hidden from its help. Such a flag is rejected if ignoring it would grant or delete more
+//! than the user asked for. Otherwise it is ignored with a warning.
 
 use clap::{Arg, Command};
 
 use super::help::CONNECTION;
 use super::{Failure, Io, Line, flags, ignored};
 
-/// The flags of a sub-command in the tree: `#[command(uses = "id name")]`.
+/// Declares the flags that a subcommand uses: `#[command(uses = "id name")]`.
 pub(super) trait Uses {
     /// Hides all flags except these and the connection flags. Names have no dashes, and are separated by spaces.
     fn uses(self, names: &str) -> Self;
@@ -24,8 +24,8 @@ impl Uses for Command {
     }
 }
 
-/// Warns of the flags that only other sub-commands use. It refuses those in `refused`, where a name also stands for its form
-/// with `append-`.
+/// Warns about flags that only other subcommands use, and rejects those listed in `refused`. A name in `refused` also matches its
+/// `append-` form.
 pub(super) fn check(line: &Line<'_>, refused: &str, io: &mut Io<'_>) -> Result<(), Failure> {
     let args = line.place.definition().get_arguments();
     let foreign = args.filter(|flag| flag.is_hide_set() && line.normal.sets(flag));

@@ -58,8 +58,8 @@ pub(super) fn run(flags: Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResu
     Ok(0)
 }
 
-/// The version as JSON. Not in Consul: `Release`, the version of this binary, and `Formats`, those of the formats that it
-/// understands.
+/// The version as JSON. Two fields are not in Consul: `Release`, the version of this binary, and `Formats`, the format versions
+/// that it understands.
 pub(super) fn document(binary: &Binary) -> Value {
     let (min, default, max) = PROTOCOLS;
     json!({

@@ -1,4 +1,4 @@
-//! `agent watch`: watches for changes, and runs a command at each.
+//! `agent watch`: watches for changes, and runs a command on each change.
 
 use std::process::Stdio;
 
@@ -40,7 +40,7 @@ pub(crate) struct Flags {
     #[arg(long, default_value = "")]
     name: String,
     /// Type service: only instances whose checks pass
-    // In Consul it takes a value, so the `true` of `-passingonly true` is not the command.
+    // In Consul this flag takes a value, so `true` in `-passingonly true` must not be parsed as the command.
     #[arg(long, num_args = 0..=1)]
     passingonly: Option<bool>,
     /// Type keyprefix: prefix of the keys to watch
@@ -116,7 +116,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 }
 
-/// Reads the watched data, and remembers what the command has got.
+/// Reads the watched data, and remembers what was last passed to the command.
 enum Reader {
     Whole {
         watched: Watched,
@@ -139,7 +139,7 @@ impl Reader {
         }
     }
 
-    /// Returns the next data with its index, and tries again after failures.
+    /// Waits for the next change, and returns the data with its index. Retries after failures.
     async fn wait_for_change(
         &mut self,
         client: &Client,
@@ -162,7 +162,7 @@ impl Reader {
         }
     }
 
-    /// Runs one blocking query. None if nothing has changed.
+    /// Runs one blocking query. Returns `None` if nothing has changed.
     async fn read(
         &mut self,
         client: &Client,
@@ -201,7 +201,7 @@ impl Reader {
         }
     }
 
-    /// After an error, the next response may come from a new cluster, whose indexes are lower.
+    /// Resets the index after an error, because the next response may come from a new cluster with lower indexes.
     fn forget_index(&mut self) {
         match self {
             Self::Whole { watched, seen, .. } => watched.reset(seen),
@@ -242,7 +242,7 @@ fn pretty(value: &Value) -> Result<String, Failure> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Starts the command with this data. Changes until it ends are reported as one.
+/// Starts the command with this data. Changes that occur while it runs are coalesced into one.
 fn start(flags: &Flags, value: &Value, index: u64) -> Result<RunningCommand, Failure> {
     let mut command = child_process::command(flags.shell, &flags.command);
     command

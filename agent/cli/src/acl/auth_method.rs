@@ -123,7 +123,7 @@ impl Flags {
         ] {
             if let Some(value) = value {
                 let text = content(value, io)?;
-                // The line end of a file is no part of a token or an address.
+                // Trim the file's trailing newline, which is not part of a JWT or an address.
                 let text = match key {
                     "CACert" => text.as_str(),
                     _ => text.trim(),

@@ -6,13 +6,13 @@ use super::{Call, text};
 use crate::Failure;
 use agent_state::{ANONYMOUS_ACCESSOR, AclPolicy};
 
-/// Number of characters of a whole ID, which is a UUID.
+/// Length of a full ID, which is a UUID.
 const ID_CHARACTERS: usize = 36;
 
 /// A kind of resource that is selected by its ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Its ID is the accessor ID.
+    /// A token, which is identified by its accessor ID.
     Token,
     Policy,
     Role,
@@ -30,7 +30,7 @@ impl Kind {
         }
     }
 
-    /// The path of the list of all resources.
+    /// The API path that lists all resources of this kind.
     fn list(self) -> &'static str {
         match self {
             Kind::Token => "/v1/acl/tokens",
@@ -40,7 +40,7 @@ impl Kind {
         }
     }
 
-    /// The ID that is known without a request: a whole one, or that of a built-in resource given by its name.
+    /// Resolves an ID without a request, if `given` is a full ID or the name of a built-in resource.
     fn known_id(self, given: &str) -> Option<String> {
         let builtin = match self {
             Kind::Token if given == "anonymous" => Some(ANONYMOUS_ACCESSOR),
@@ -57,7 +57,7 @@ impl Kind {
         }
     }
 
-    /// The only ID in the list that starts with `prefix`.
+    /// Finds the only ID in `rows` that starts with `prefix`.
     fn find(self, prefix: &str, rows: &Value) -> Result<String, String> {
         let key = match self {
             Kind::Token => "AccessorID",
@@ -79,7 +79,7 @@ impl Kind {
 }
 
 impl Call<'_> {
-    /// The whole ID of a resource that the user gave by its ID, a unique prefix of it, or the name of a built-in one.
+    /// Resolves the full ID of a resource from its ID, a unique ID prefix, or the name of a built-in resource.
     pub(super) async fn whole_id(&self, kind: Kind, given: &str) -> Result<String, Failure> {
         let given = given.trim();
         if let Some(id) = kind.known_id(given) {

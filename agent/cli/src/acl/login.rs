@@ -60,11 +60,13 @@ pub(crate) async fn login(flags: LoginFlags, line: &Line<'_>, io: &mut Io<'_>) -
             return Err(Failure::Usage(text));
         }
     }
+
     let mut meta = Map::new();
     for pair in &flags.meta {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         meta.insert(key.to_owned(), json!(value));
     }
+
     let call = Call::new(&flags.api, &flags.server, io)?;
     let token = if is_oidc {
         let place = (&*flags.method, &*flags.oidc_callback_listen_addr);
@@ -85,7 +87,7 @@ async fn exchange(
 ) -> Result<Value, Failure> {
     let bearer = agent_env::text_file::read(&flags.bearer_token_file);
     let bearer = bearer.map_err(Failure::because("Error reading bearer token file"))?;
-    // `jq .token` prints it in quotes.
+    // `jq .token` prints the token in quotes.
     let bearer = bearer.trim().trim_matches('"');
     if bearer.is_empty() {
         let text = format!("No bearer token found in {}", flags.bearer_token_file);
@@ -121,7 +123,7 @@ fn write(file: &str, secret: &str) -> std::io::Result<()> {
         .truncate(true)
         .mode(0o600)
         .open(file)?;
-    // The file may have existed. A device such as /dev/stdout stays as it is.
+    // Tighten the permissions in case the file already existed. Leave a device such as /dev/stdout unchanged.
     let found = file.metadata()?;
     if found.is_file() && found.permissions().mode() & 0o077 != 0 {
         file.set_permissions(Permissions::from_mode(0o600))?;

@@ -1,4 +1,4 @@
-//! `agent login -type=oidc`: a login in the browser, which the provider sends back to this command.
+//! `agent login -type=oidc`: a login in the browser, which the provider redirects to a callback that this command serves.
 
 use std::time::Duration;
 
@@ -14,25 +14,25 @@ use super::super::{Failure, Io};
 use super::{Call, text};
 use agent_env::{OsRandom, Random as _};
 
-/// Where the browser comes back to.
+/// Path of the callback to which the provider redirects the browser.
 const PATH: &str = "/oidc/callback";
 
-/// Time for the whole login. The servers forget it then.
+/// Timeout for the whole login. The servers discard a pending login after this time.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Time for the browser to send a request. Browsers also open connections that they do not use.
+/// Timeout for the browser to send a request. Browsers also open connections that they never use.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Largest request that is read.
+/// Maximum size of a request.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
-/// Most connections at a time.
+/// Maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 64;
 
-/// A request of the browser that belongs to the login.
+/// The browser's callback request for this login.
 struct Callback {
     stream: TcpStream,
-    /// The provider's code, or why it sent none.
+    /// The provider's authorization code, or the error that it sent instead.
     code: Result<String, String>,
 }
 
@@ -49,6 +49,7 @@ pub(super) async fn login(
     let port = listener.local_addr().map_err(Failure::because(&wrong))?;
     let host = listen.rsplit_once(':').map_or(listen, |(host, _)| host);
     let redirect_uri = format!("http://{host}:{}{PATH}", port.port());
+
     let nonce = OsRandom.uuid().to_string();
     let mut start =
         json!({ "AuthMethod": method, "RedirectURI": redirect_uri, "ClientNonce": nonce });
@@ -62,6 +63,7 @@ pub(super) async fn login(
     let page = text(&started, "AuthURL");
     let state = state_of(page)
         .ok_or_else(|| Failure::Message(format!("{failed}: {page:?} has no state")))?;
+
     io.warn(format!(
         "Complete the login via your OIDC provider. Open this address in a browser on this computer:\n\n    {page}\n"
     ));
@@ -73,6 +75,7 @@ pub(super) async fn login(
             return Err(Failure::Message(text.to_owned()));
         }
     };
+
     let token = match code {
         Err(why) => Err(Failure::Message(format!("Error logging in: {why}"))),
         Ok(code) => {
@@ -84,23 +87,24 @@ pub(super) async fn login(
                 .await
         }
     };
+
     let said = match &token {
         Ok(_) => "You are logged in. You can close this page and go back to the terminal.",
         Err(_) => "The login failed. See the terminal for details.",
     };
-    // The browser may have been closed. The terminal has the result too.
+    // Ignore errors: the browser may have been closed, and the terminal shows the result too.
     let _ = answer(&mut stream, "200 OK", said).await;
     token
 }
 
-/// The state in the address of a login page.
+/// The `state` parameter of the provider's login URL.
 fn state_of(page: &str) -> Option<String> {
     let url = Url::parse(page).ok()?;
     let state = url.query_pairs().find(|(name, _)| name == "state")?.1;
     Some(state.into_owned())
 }
 
-/// Waits for the request that ends the login with this state. Others are answered, such as those for an icon.
+/// Waits for the callback request with this `state`. Other requests, such as for a favicon, get a 404.
 async fn callback(listener: &TcpListener, state: &str) -> std::io::Result<Callback> {
     let mut requests = FuturesUnordered::new();
     loop {
@@ -140,7 +144,8 @@ async fn read(mut stream: TcpStream) -> std::io::Result<(TcpStream, String)> {
     Ok((stream, target))
 }
 
-/// The provider's code in a request, or why there is none. `None` if the request is not about the login with this state.
+/// Extracts the authorization code, or the provider's error, from a request. `None` if the request is not the callback for this
+/// `state`.
 fn code_of(target: &str, state: &str) -> Option<Result<String, String>> {
     let url = Url::parse("http://localhost").ok()?.join(target).ok()?;
     let value = |name: &str| {

@@ -13,7 +13,7 @@ pub(super) type Formatter = fn(&Value, bool) -> String;
 pub(super) struct Resource {
     /// Name in messages: `binding rule`.
     pub(super) name: &'static str,
-    /// Path for creating one: `/v1/acl/binding-rule`. The ID of an existing one follows it.
+    /// API path for creating a resource, such as `/v1/acl/binding-rule`. The path of an existing resource appends its ID.
     pub(super) path: &'static str,
     /// Formats one resource.
     pub(super) pretty: Formatter,
@@ -72,7 +72,7 @@ impl Resource {
         Ok(0)
     }
 
-    /// The current resource, for an update to merge with.
+    /// Reads the current resource, so that an update can merge into it.
     pub(super) async fn current(
         &self,
         id: &str,
@@ -102,7 +102,7 @@ impl Resource {
     }
 }
 
-/// Names the rules of a policy that have no effect.
+/// Warns about each rule of a policy that has no effect.
 fn warn_of_ignored_rules(row: &Value, io: &mut Io<'_>) {
     let rules = row["Rules"].as_str().map(agent_acl::Rules::parse);
     for warning in rules.iter().flatten().flat_map(agent_acl::Rules::warnings) {

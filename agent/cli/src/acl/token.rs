@@ -130,7 +130,7 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
-    /// The whole accessor ID of the token.
+    /// Resolves the token's full accessor ID.
     async fn accessor(&self, call: &Call<'_>) -> Result<String, Failure> {
         let given = match (self.accessor_id.as_str(), self.id.as_str()) {
             ("", "") => {
@@ -151,7 +151,7 @@ impl Flags {
         }
     }
 
-    /// Sets the fields that an update or a clone may only repeat.
+    /// Sets the immutable fields. In an update or a clone, they must equal the existing values.
     fn set_immutable(&self, row: &mut Map<String, Value>) {
         if !self.secret.is_empty() {
             row.insert("SecretID".to_owned(), json!(self.secret));
@@ -300,7 +300,7 @@ async fn read(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult 
     flags.format.print(&row, io, pretty)
 }
 
-/// Replaces the kinds of grants that are given, except those with a -merge flag.
+/// Updates a token. Each kind of grant that is given replaces the existing ones, unless its -merge flag is set.
 async fn update(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult {
     let accessor = flags.accessor(call).await?;
     let path = path(&accessor);
@@ -308,6 +308,7 @@ async fn update(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResul
     let Value::Object(mut row) = call.get(&path, &failed).await? else {
         return Err(Failure::Message(failed));
     };
+
     flags.describe(&mut row);
     flags.set_immutable(&mut row);
     let given = &flags.grants;
@@ -342,6 +343,7 @@ async fn update(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResul
             row.remove(key);
         }
     }
+
     flags.grant(&mut row, call, io).await?;
     let failed = format!("Failed to update token {accessor:?}");
     let row = call.put(&path, &Value::Object(row), &failed).await?;
@@ -366,6 +368,7 @@ pub(super) fn pretty(row: &Value, with_meta: bool) -> String {
         lines.meta(row);
     }
     lines.grants(row);
+
     let rows = |key: &str| row[key].as_array().into_iter().flatten();
     let title = |row: &Value| format!("{} - {}", text(row, "ID"), text(row, "Name"));
     let policies = rows("ExpandedPolicies").flat_map(|policy| {

@@ -1,4 +1,4 @@
-//! The processes that this one has started, directly or through others.
+//! Finds the descendants of this process.
 
 use std::fs;
 
@@ -10,8 +10,8 @@ struct Process {
     session: i32,
 }
 
-/// The IDs of all running descendants in the session of this process. A program that starts a session of its own is a
-/// daemon, which is meant to outlive the command that started it.
+/// The IDs of all running descendants in this process's session. A descendant that starts its own session is a daemon, which is
+/// meant to outlive the command that started it.
 pub(super) fn running() -> Vec<i32> {
     let processes: Vec<Process> = fs::read_dir("/proc")
         .into_iter()
@@ -21,7 +21,7 @@ pub(super) fn running() -> Vec<i32> {
             let name = entry.file_name();
             name.as_encoded_bytes().iter().all(u8::is_ascii_digit)
         })
-        // A process may end at any time, and its file with it.
+        // A process may exit at any time, which removes its `stat` file.
         .filter_map(|entry| fs::read(entry.path().join("stat")).ok())
         .filter_map(|stat| parse(&String::from_utf8_lossy(&stat)))
         .collect();
@@ -32,7 +32,7 @@ pub(super) fn running() -> Vec<i32> {
 /// Parses the content of a `stat` file; `None` for a process that has ended.
 fn parse(stat: &str) -> Option<Process> {
     let (id, rest) = stat.split_once(' ')?;
-    // The name stands in parentheses, and may contain spaces and parentheses.
+    // The process name is in parentheses, and may itself contain spaces and parentheses.
     let (_, rest) = rest.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
     match fields[..] {

@@ -6,23 +6,23 @@ use futures::future::select_all;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-/// Signals that no longer end this program by themselves.
+/// Handlers for stop signals, which replace the default action of terminating the process.
 pub(crate) struct StopSignals(Vec<(Signal, unix::Signal)>);
 
 impl StopSignals {
-    /// Starts to listen for SIGINT and SIGTERM. Consul's commands pass on the same two.
+    /// Starts listening for SIGINT and SIGTERM, the two signals that Consul's commands forward.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When a signal handler cannot be installed.
     pub(crate) fn listen() -> io::Result<Self> {
         Ok(Self(vec![catch(Signal::INT)?, catch(Signal::TERM)?]))
     }
 
-    /// For a program that must not end before its child: also listens for SIGHUP and SIGQUIT, and discards SIGUSR1 and
-    /// SIGUSR2. A signal that is ignored, as under `nohup`, stays ignored.
+    /// Like [`StopSignals::listen`], for a process that must not exit before its child. Also listens for SIGHUP and SIGQUIT, and
+    /// discards SIGUSR1 and SIGUSR2. A signal that is already ignored, as under `nohup`, stays ignored.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When a signal handler cannot be installed.
     pub(crate) fn listen_as_parent() -> io::Result<Self> {
         let mut signals = Self::listen()?;
         let ignored = ignored_signals().unwrap_or(u64::MAX);
@@ -31,7 +31,7 @@ impl StopSignals {
             signals.0.push(catch(signal)?);
         }
         for signal in [Signal::USR1, Signal::USR2].into_iter().filter(is_fatal) {
-            // The handler outlives its stream.
+            // The handler stays installed after its stream is dropped.
             drop(catch(signal)?);
         }
         Ok(signals)

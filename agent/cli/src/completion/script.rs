@@ -1,4 +1,4 @@
-//! `agent completion`: prints the script that makes a shell ask this program.
+//! `agent completion`: prints a script that makes a shell call this binary for completions.
 
 use clap::Subcommand;
 
@@ -20,7 +20,7 @@ pub(crate) enum Shell {
 
 /// Runs the command.
 pub(crate) fn run(shell: Shell, io: &mut Io<'_>) -> CommandResult {
-    // The packages of a release install the same files.
+    // The release packages install the same files.
     let script = match shell {
         Shell::Bash => include_str!("../../../../deploy/completion/bash"),
         Shell::Fish => include_str!("../../../../deploy/completion/fish"),

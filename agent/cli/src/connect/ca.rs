@@ -97,12 +97,14 @@ async fn set_config(flags: SetFlags, line: &Line<'_>, io: &mut Io<'_>) -> Comman
             "{unreadable}: expected an object with Provider and Config"
         )));
     };
+
     let forced = flags::on(flags.force_without_cross_signing);
     fields.retain(|key, _| {
         let key = key.replace('_', "");
         !key.eq_ignore_ascii_case("forcewithoutcrosssigning")
     });
     fields.insert("ForceWithoutCrossSigning".to_owned(), forced.into());
+
     let path = format!("{PATH}{}", query(flags.server.params()));
     let prefix = "Error setting CA configuration";
     let response = client
@@ -137,7 +139,8 @@ async fn rotate(flags: RotateFlags, io: &mut Io<'_>) -> CommandResult {
             "The root certificate was supplied as RootCert. Set a new RootCert and PrivateKey with 'agent connect ca set-config', or add -force for a self-signed root.".to_owned(),
         ));
     }
-    // A number, or a string with it.
+
+    // `PrivateKeyBits` may be a number or a numeric string.
     let bits = settings
         .get("PrivateKeyBits")
         .map(Value::to_string)
@@ -149,6 +152,7 @@ async fn rotate(flags: RotateFlags, io: &mut Io<'_>) -> CommandResult {
     let key = rcgen::KeyPair::generate_for(algorithm);
     let key = key.map_err(Failure::because("Error generating a key"))?;
     settings.insert("PrivateKey".to_owned(), key.serialize_pem().into());
+
     let body = serde_json::json!({
         "Provider": current["Provider"],
         "Config": settings,

@@ -23,16 +23,17 @@ use agent_client::tls::files;
 use bootstrap::{Certificates, Prometheus, PrometheusTls, Settings};
 pub(super) use flags::Flags;
 
-/// Characters in a line of PEM. Source: RFC 7468.
+/// Number of characters in a line of PEM. Source: RFC 7468.
 const PEM_LINE_LENGTH: usize = 64;
 
-/// Runs the command. Unless it fails or only prints the bootstrap, this process becomes Envoy.
+/// Runs the command. Unless it fails or only prints the bootstrap, it replaces this process with Envoy.
 pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     let mut flags = flags.checked(line, io)?;
     let token = flags.api.load_token(io)?.unwrap_or_default();
     let client = flags.api.client(io)?;
     let starts_envoy = !on(flags.bootstrap);
-    // What can fail without the registration comes first, so that it leaves no gateway behind.
+
+    // Run all checks that do not need the registration first, so that a failure leaves no registered gateway behind.
     if starts_envoy
         && !on(flags.ignore_envoy_compatibility)
         && let Some(warning) = process::check_version(flags.binary())?
@@ -55,6 +56,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     if token.is_empty() && has_acls(&client).await {
         io.warn("No ACL token was provided to Envoy, and ACLs are enabled: pass one with service:write as -token-file or CONSUL_HTTP_TOKEN.");
     }
+
     let proxy = Registration::read(&client, &id, flags.node_name.as_deref()).await?;
     flags.log(io, &format!("service: {}", proxy.source_service()));
     if let Some(kind) = flags.gateway.filter(|_| !on(flags.register)) {
@@ -66,6 +68,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
             ));
         }
     }
+
     let mut access_logs = proxy.proxy["AccessLogs"].clone();
     let problem = agent_xds::access_log_problem(&access_logs);
     if let Some(problem) =
@@ -74,6 +77,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         io.warn(format!("{problem}. The admin interface gets no such log."));
         access_logs = Value::Null;
     }
+
     let settings = Settings {
         proxy_id: id,
         service: proxy.source_service().to_owned(),
@@ -97,6 +101,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     for warning in bootstrap::warnings(&settings, config) {
         io.warn(warning);
     }
+
     let bootstrap = format!("{bootstrap:#}\n");
     if !starts_envoy {
         io.out.write_all(bootstrap.as_bytes())?;
@@ -108,7 +113,8 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     Err(process::exec(flags.binary(), &flags.envoy_args, &bootstrap))
 }
 
-/// Envoy exits if it cannot open the file of a log in its bootstrap.
+/// Returns a message if the directory of the access log file is missing. Envoy exits if it cannot open a log file of its
+/// bootstrap.
 fn missing_log_directory(logs: &Value) -> Option<String> {
     let directory = Path::new(logs["Path"].as_str()?).parent()?;
     let is_missing = directory.is_absolute() && !directory.is_dir();
@@ -132,7 +138,7 @@ async fn proxy_id(flags: &Flags, client: &Client) -> Result<String, Failure> {
     }
 }
 
-/// Whether the agent has ACLs enabled. Without them, it answers 401.
+/// Whether the agent has ACLs enabled. An agent without ACLs answers this request with 401.
 async fn has_acls(client: &Client) -> bool {
     let response = client.get("/v1/acl/token/self").await;
     response.is_ok_and(|response| matches!(response.status, StatusCode::OK | StatusCode::FORBIDDEN))

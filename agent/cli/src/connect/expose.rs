@@ -41,6 +41,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         let text = "A port must be provided via the -port flag.";
         return Err(Failure::Usage(text.to_owned()));
     }
+
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.server.datacenter());
     let stale = flags.server.stale().then_some(("stale", None));
@@ -52,6 +53,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let failed = Failure::because("Error fetching existing ingress gateway configuration");
     let entry = find(&client, &path).await.map_err(failed)?;
     let mut entry = entry.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
+
     add_service(&mut entry, service, &flags)?;
     let written = write_if_unchanged(&client, &entry).await;
     if !written.map_err(Failure::because("Error writing ingress config entry"))? {
@@ -78,7 +80,7 @@ fn name<'a>(text: &'a str, flag: &str) -> Result<&'a str, Failure> {
     }
 }
 
-/// Adds the service to the listener of the port, which is created if necessary. Of a service that is there, only the
+/// Adds the service to the listener on the port, creating the listener if necessary. If the service is already listed, only its
 /// hosts change.
 fn add_service(entry: &mut Value, service: &str, flags: &Flags) -> Result<(), Failure> {
     let new = json!({"Port": flags.port, "Protocol": flags.protocol});
@@ -95,7 +97,7 @@ fn add_service(entry: &mut Value, service: &str, flags: &Flags) -> Result<(), Fa
     Ok(())
 }
 
-/// The item of a list, which may be null, that has the same `key` as `new`; or else `new`, added to the list.
+/// Returns the list item that has the same `key` as `new`, appending `new` if there is none. `list` may be null.
 fn find_or_add<'a>(list: &'a mut Value, key: &str, new: Value) -> &'a mut Value {
     let mut items = list.as_array().cloned().unwrap_or_default();
     let found = items.iter().position(|item| item[key] == new[key]);
@@ -112,7 +114,7 @@ async fn allow(client: &Client, gateway: &str, service: &str, io: &mut Io<'_>) -
     let path = format!("/v1/connect/intentions/exact{pair}");
     let failed = Failure::because("Error looking up existing intention");
     let existing = find(client, &path).await.map_err(failed)?;
-    // One with permissions stays, too: allowing everything would drop its restrictions.
+    // Also keep an intention with L7 permissions: replacing it with "allow" would drop its restrictions.
     if existing.is_some_and(|intention| intention["Action"] != "deny") {
         writeln!(
             io.out,

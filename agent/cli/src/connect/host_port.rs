@@ -14,7 +14,7 @@ pub(crate) fn split(text: &str) -> Option<(&str, u16)> {
 }
 
 /// Resolves a host, because Envoy needs IP addresses in its bootstrap. Prefers IPv4, on which agents listen by default.
-/// An empty host is this machine.
+/// An empty host means localhost.
 pub(super) async fn resolve(host: &str, port: u16) -> Result<SocketAddr, String> {
     if host.is_empty() || host == "localhost" {
         return Ok(SocketAddr::new(IpAddr::from([127, 0, 0, 1]), port));

@@ -1,4 +1,4 @@
-//! Typed access to `Proxy.Config`, which the agent stores without looking at it. Pure.
+//! Typed access to `Proxy.Config`, which the agent stores as opaque JSON. Pure.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -42,7 +42,7 @@ impl<'a> ProxyConfig<'a> {
         }
     }
 
-    /// An address to listen on. Without a host, it stands for all interfaces.
+    /// An address to listen on. An empty host means all interfaces.
     pub(super) fn bind_address(self, key: &str) -> Result<Option<SocketAddr>, String> {
         let Some(text) = self.text(key)? else {
             return Ok(None);
@@ -82,7 +82,7 @@ impl<'a> ProxyConfig<'a> {
         }
     }
 
-    /// The value of a key, which matches in any case as in Consul. `None` if it is null or an empty string.
+    /// The value of a key, which is case-insensitive as in Consul. `None` if the value is null or an empty string.
     pub(super) fn get(self, key: &str) -> Option<&'a Value> {
         let fields = self.0.as_object()?;
         let similar = || fields.iter().find(|(k, _)| k.eq_ignore_ascii_case(key));
@@ -91,7 +91,7 @@ impl<'a> ProxyConfig<'a> {
     }
 }
 
-/// The message about a key with an unusable value.
+/// The error message for a key with an invalid value.
 pub(super) fn invalid(key: &str, why: &str) -> String {
     format!("Invalid {key} in Proxy.Config of the proxy or in proxy-defaults: {why}")
 }

@@ -59,7 +59,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// `proxies` are sorted by their state.
+/// Formats the status table. `proxies` must be sorted by state.
 fn print(proxies: &[ProxyStatus], now: Timestamp) -> String {
     let mut rows = vec![row([
         "Proxy",
@@ -83,6 +83,7 @@ fn print(proxies: &[ProxyStatus], now: Timestamp) -> String {
             Some((last, count)) if *last == state => *count += 1,
             _ => counts.push((state.clone(), 1)),
         }
+
         let cells = [
             &proxy.id,
             &proxy.node,
@@ -96,6 +97,7 @@ fn print(proxies: &[ProxyStatus], now: Timestamp) -> String {
         rows.push(row(
             cells.map(|cell| if cell.is_empty() { "-" } else { cell })
         ));
+
         let rejection = proxy.last_rejection.as_ref().map(|one| {
             format!(
                 "rejected {} {}: {}",
@@ -122,6 +124,7 @@ fn print(proxies: &[ProxyStatus], now: Timestamp) -> String {
             let _ = writeln!(notes, "  {}", escape::line(line));
         }
     }
+
     let counts = counts
         .iter()
         .map(|(state, count)| format!("{count} {state}"));
@@ -129,7 +132,7 @@ fn print(proxies: &[ProxyStatus], now: Timestamp) -> String {
     format!("{}{notes}\nTotal: {counts}\n", table::print(&rows))
 }
 
-/// Such as `5m ago` or `in 2d`.
+/// Formats a time relative to `now`, such as `5m ago` or `in 2d`.
 fn relative(time: Timestamp, now: Timestamp) -> String {
     let seconds = time.as_second() - now.as_second();
     let units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')];

@@ -110,6 +110,7 @@ fn from_flags(flags: &Flags) -> Result<Redirection, String> {
         ),
         _ => Ok(()),
     }?;
+
     let dns_ip: Option<IpAddr> = match flags.consul_dns_ip.as_str() {
         "" => (flags.consul_dns_port != 0).then_some([127, 0, 0, 1].into()),
         text => {
@@ -120,6 +121,7 @@ fn from_flags(flags: &Flags) -> Result<Redirection, String> {
     if dns_ip.is_some_and(|ip| ip.is_ipv6()) && !flags::on(flags.ipv6) {
         return Err("An IPv6 address in -consul-dns-ip requires -ipv6".to_owned());
     }
+
     Ok(Redirection {
         inbound_port: flags.proxy_inbound_port,
         outbound_port,
@@ -132,7 +134,8 @@ fn from_flags(flags: &Flags) -> Result<Redirection, String> {
     })
 }
 
-/// Takes the ports of the proxy's listeners from its registration. Those for metrics and exposed paths are excluded.
+/// Reads the ports of the proxy's listeners from its registration. The ports for metrics and exposed paths are excluded from
+/// redirection.
 fn add_ports(redirection: &mut Redirection, proxy: &Registration) -> Result<(), String> {
     let config = ProxyConfig(&proxy.proxy["Config"]);
     redirection.inbound_port = config.port("bind_port")?.unwrap_or(proxy.port);

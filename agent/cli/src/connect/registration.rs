@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::Failure;
 use agent_client::{Client, escape_path, query};
 
-/// A service as the API shows it.
+/// A service registration as the API returns it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Registration {
@@ -23,7 +23,8 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    /// Reads a proxy, merged with central configuration: from the agent, or with `node` from the catalog.
+    /// Reads a proxy's registration, merged with the central configuration. It comes from the catalog if `node` is given, and
+    /// otherwise from the agent.
     pub(super) async fn read(
         client: &Client,
         id: &str,
@@ -46,7 +47,7 @@ impl Registration {
         }
     }
 
-    /// The service that a sidecar stands for, or the name of a gateway.
+    /// The service that a sidecar proxies, or the name of a gateway.
     pub(super) fn source_service(&self) -> &str {
         let destination = self.proxy["DestinationServiceName"].as_str();
         let destination = destination.filter(|name| !name.is_empty());
@@ -87,7 +88,7 @@ pub(super) async fn sidecar_id(client: &Client, service_id: &str) -> Result<Stri
     )
 }
 
-/// The ID of the agent's only gateway of a kind. Among several, `name` selects.
+/// The ID of the agent's only gateway of this kind. If there are several, `name` selects one.
 pub(super) async fn gateway_id(
     client: &Client,
     kind: &str,

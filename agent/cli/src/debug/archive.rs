@@ -1,4 +1,4 @@
-//! Packs a folder into a `.tar.gz` archive.
+//! Packs a directory into a `.tar.gz` archive.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-/// The path of a folder's archive, which is beside the folder.
+/// The path of a directory's archive, which is next to the directory.
 pub(super) fn path_of(folder: &Path) -> PathBuf {
-    // Without a final slash, which would put the archive into the folder that is deleted.
+    // Drop a trailing slash, which would put the archive inside the directory that is then deleted.
     let mut name = folder.components().as_path().as_os_str().to_owned();
     name.push(".tar.gz");
     name.into()
 }
 
-/// Creates the archive, and deletes the folder when the archive is complete.
+/// Creates the archive, and deletes the directory once the archive is complete.
 pub(super) fn create(folder: &Path) -> io::Result<()> {
     let path = path_of(folder);
     let mut temporary = path.clone().into_os_string();
@@ -23,7 +23,7 @@ pub(super) fn create(folder: &Path) -> io::Result<()> {
     let temporary = PathBuf::from(temporary);
     let encoder = GzEncoder::new(File::create_new(&temporary)?, Compression::default());
     let mut archive = tar::Builder::new(encoder);
-    // The folder contains no links.
+    // The directory contains no symlinks.
     archive.follow_symlinks(false);
     let name = folder.file_name().unwrap_or_default();
     archive.append_dir_all(name, folder)?;

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep_until};
 use super::Plan;
 use agent_client::Error;
 
-/// Time that the response may take beyond the duration of a profile.
+/// Extra time that a response may take beyond the duration of its profile.
 const SLACK: Duration = Duration::from_secs(30);
 
 /// Collects a CPU profile and a trace over the whole duration, and heap and goroutine profiles at each interval.

@@ -1,4 +1,4 @@
-//! Shows changes of keys and config entries, asks for them, and writes them with check-and-set.
+//! Prints changes to keys and config entries, asks for confirmation, and writes them with check-and-set.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, IsTerminal as _};
@@ -18,25 +18,26 @@ use agent_state::KvEntry;
 /// Exit code if the user has not confirmed a change.
 pub(crate) const UNCONFIRMED: u8 = 2;
 
-/// Most rows that are printed, most lines of each, and most characters of a line.
+/// Output limits: the maximum number of rows, of lines per row, and of characters per line.
 const ROWS_MAX: usize = 100;
 const LINES_MAX: usize = 20;
 const LINE_CHARS_MAX: usize = 200;
 
-/// Time after which a difference is approximated.
+/// Time after which the diff algorithm falls back to an approximation.
 const DIFF_TIME_MAX: Duration = Duration::from_millis(100);
 
-/// Writes that are sent at once.
+/// Maximum number of concurrent writes.
 const WRITES_MAX: usize = 16;
 
-/// Most keys in a transaction, and the largest key with its value. Together they stay below `txn_max_req_len`.
+/// Maximum number of keys in a transaction, and maximum size of a key with its value. Together they keep a transaction below
+/// `txn_max_req_len`.
 const BATCH_KEYS_MAX: usize = 128;
 const BATCHED_KEY_BYTES_MAX: usize = 2048;
 
 /// Number of keys between two reports of progress.
 const PROGRESS_KEYS: usize = 10_000;
 
-/// Two versions of a row. `None` stands for its absence.
+/// Two versions of a row. `None` means that the row does not exist in that version.
 #[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Difference {
@@ -76,7 +77,7 @@ impl Version {
 }
 
 impl Difference {
-    /// The index of the version that is replaced; 0 for none.
+    /// The modify index of the version to replace; 0 if the row does not exist.
     pub(super) fn cas(&self) -> u64 {
         match &self.before {
             None => 0,
@@ -88,7 +89,7 @@ impl Difference {
         }
     }
 
-    /// Its operation in a transaction, if it is of a small key.
+    /// The transaction operation for this change; `None` for a config entry or a large key.
     fn operation(&self) -> Option<Value> {
         let (verb, value, flags) = match (&self.before, &self.after) {
             (_, Some(Version::Key(entry))) => ("cas", entry.value(), entry.meta().flags),
@@ -100,7 +101,7 @@ impl Difference {
         })
     }
 
-    /// False if the row is no longer the version `before`.
+    /// Writes the change with check-and-set. Returns false if the row no longer matches `before`.
     async fn write(&self, client: &Client) -> Result<bool, Error> {
         let cas = self.cas();
         match (&self.before, &self.after) {
@@ -123,7 +124,7 @@ impl Difference {
                 let field = |name: &str| {
                     escape_path(fields.get(name).and_then(Value::as_str).unwrap_or_default())
                 };
-                // The history has the name in lower case, and permissions are by the entry's own.
+                // Use the entry's own name, because the history lowercases names and permissions apply to the original spelling.
                 let path = match field("Name").as_str() {
                     "" => escape_path(&self.name),
                     name => format!("{}/{name}", field("Kind")),
@@ -137,7 +138,7 @@ impl Difference {
     }
 }
 
-/// The first of `count` differences, each with the lines that it changes.
+/// Formats the first differences, out of `count` in total, each with its changed lines.
 pub(crate) fn print(differences: &[Difference], count: usize) -> String {
     let mut out = String::new();
     // Writing to a string cannot fail.
@@ -172,7 +173,7 @@ pub(crate) fn print(differences: &[Difference], count: usize) -> String {
     out
 }
 
-/// A line, or of a long one the part in which it begins to differ from the most similar of `others`.
+/// Shortens a long line to the part where it starts to differ from the most similar line in `others`.
 fn excerpt<'a>(line: &str, others: impl Iterator<Item = &'a str>) -> String {
     let line = line.trim_end_matches(['\r', '\n']);
     let common = others.map(|other| {
@@ -194,7 +195,7 @@ fn excerpt<'a>(line: &str, others: impl Iterator<Item = &'a str>) -> String {
     format!("{head}{text}{tail}")
 }
 
-/// Asks in a terminal. Elsewhere it says to run the command again with the flags `again`.
+/// Asks for confirmation on a terminal. Without a terminal, tells the user to rerun the command with the flags `again`.
 pub(crate) fn confirm(again: &str, io: &mut Io<'_>) -> Result<bool, Failure> {
     if !std::io::stdin().is_terminal() {
         writeln!(
@@ -210,8 +211,8 @@ pub(crate) fn confirm(again: &str, io: &mut Io<'_>) -> Result<bool, Failure> {
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
-/// Writes each difference with check-and-set. Config entries depend on each other, so those that are refused are tried
-/// again while others succeed.
+/// Writes each difference with check-and-set. Config entries depend on each other, so failed writes are retried as long as other
+/// writes succeed.
 pub(crate) async fn write(
     client: &Client,
     differences: Vec<Difference>,
@@ -252,7 +253,7 @@ pub(crate) async fn write(
     }
 }
 
-/// Writes in one transaction, or else one by one. Returns the failures.
+/// Writes a batch in one transaction, falling back to individual writes. Returns the failures.
 async fn write_batch<'a>(
     client: &Client,
     batch: &[&'a Difference],
@@ -271,7 +272,7 @@ async fn write_batch<'a>(
     results
 }
 
-/// The refusal after a write that the preview has not shown.
+/// The error for a concurrent write that the preview did not show.
 pub(crate) fn written_meanwhile() -> Failure {
     let text =
         "Nothing was written, because somebody has written meanwhile: look at the difference again";

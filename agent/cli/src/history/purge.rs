@@ -8,7 +8,7 @@ use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, escape};
 use agent_client::{Client, Error};
 
-/// Purges the history, and says where the old values that the user may have meant are still readable.
+/// Purges the history, and tells the user where related old values are still readable.
 pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> CommandResult {
     let failed = "Error purging the history";
     let name = &target.name;
@@ -17,6 +17,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
         .delete_json::<bool>(&target.path("history", &[]))
         .await;
     purged.map_err(Failure::because(failed))?;
+
     let mut omissions = Omissions::default();
     if target.table == Entries::TABLE {
         // Entries are replicated, and each datacenter records their changes itself.
@@ -31,7 +32,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
                 left.push(datacenter);
             }
         }
-        // The request was for one datacenter, and has succeeded: a script may be going through all of them.
+        // Only print a hint: the request for this datacenter has succeeded, and a script may be purging each datacenter in turn.
         if !left.is_empty() {
             writeln!(
                 io.out,
@@ -52,6 +53,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
             ));
         }
     }
+
     write!(io.out, "{omissions}")?;
     let done = if was_there {
         format!("Purged the history of {name:?}")
@@ -61,7 +63,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
     omissions.finish(&done, "Old values may still be readable.", io)
 }
 
-/// False only if the servers say that there is none.
+/// Whether the target may have a history. False only if the servers confirm that it has none.
 async fn may_have_history(client: &Client, target: &Target) -> bool {
     let mut hidden = Omissions::default();
     match hidden

@@ -13,12 +13,12 @@ use crate::help::CONNECTION;
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, escape, flags};
 
-/// Longest time for a request. An undo of many keys is one command.
+/// Timeout of a request. It is long because an undo of many keys is a single request.
 const TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Takes keys or config entries back to an index or a time; without one, to before their last change. Shows the
-/// difference and asks first. Refuses if one of them was written meanwhile. The exit code is 2 if nothing was written
-/// for lack of a confirmation, and 3 if some may not be back.
+/// Restores keys or config entries to their state at an index or a time; by default, to before their last change. Shows the
+/// difference and asks first. Refuses if any of them was modified concurrently. The exit code is 2 if nothing was written because
+/// there was no confirmation, and 3 if the restore may be incomplete.
 #[derive(Args)]
 pub(crate) struct Flags<S: Selection> {
     #[command(flatten)]
@@ -26,16 +26,16 @@ pub(crate) struct Flags<S: Selection> {
     /// Datacenter to query; config entries need the primary one [default: the agent's]
     #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
-    /// Go back to the state at this index
+    /// Restore the state at this index
     #[arg(long)]
     index: Option<u64>,
-    /// Go back to this time: 2026-01-02T15:04:05Z, or 10m for ten minutes ago
+    /// Restore the state at this time: 2026-01-02T15:04:05Z, or 10m for ten minutes ago
     #[arg(long)]
     time: Option<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: Option<bool>,
-    /// Refuse if one of them was written after this index, which an earlier preview has printed
+    /// Refuse if any selected key or entry was modified after this index, which an earlier preview has printed
     #[arg(long)]
     unchanged_since: Option<u64>,
     #[command(flatten)]
@@ -65,6 +65,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
         (None, Some(text)) => vec![("time", parse_time(text)?.to_string())],
         (None, None) => Vec::new(),
     };
+
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let plan = client.get_json(&target.path("undo", &to)).await;
@@ -77,6 +78,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
             S::REMEDY
         )));
     }
+
     writeln!(io.out, "Back to index {}:", plan.index)?;
     write!(
         io.out,
@@ -92,7 +94,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     if plan.is_filtered {
         omissions.add_hidden();
     }
-    // A single row that changes is proven.
+    // For a single row whose change was found, the earlier value is certain even if the history has a gap.
     let has_gap = plan.index < plan.complete_since && (target.is_prefix || plan.count == 0);
     if has_gap {
         omissions.add(format!(
@@ -104,6 +106,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
         omissions.add(S::REMEDY);
     }
     write!(io.out, "{omissions}")?;
+
     let partial = format!("Wrote {} changes, which may not be all.", plan.count);
     let finish = |io: &mut Io<'_>, success: String| omissions.finish(&success, &partial, io);
     if plan.count == 0 {
@@ -117,6 +120,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     if !flags::on(flags.yes) && !difference::confirm(&again, io)? {
         return Ok(difference::UNCONFIRMED);
     }
+
     if S::TABLE == "kv" {
         let params = [
             ("to", plan.index),

@@ -28,7 +28,7 @@ pub(crate) struct Flags {
 struct Entry {
     key: String,
     flags: u64,
-    /// Base64.
+    /// The value in base64.
     value: String,
 }
 

@@ -51,6 +51,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     if key.is_empty() && !on(flags.recurse) && !on(flags.keys) {
         return Err(Failure::Usage("Error! Missing KEY argument".into()));
     }
+
     let client = flags.api.client(io)?;
     let params = flags.server.params();
     let failed = "Error querying Consul agent";
@@ -76,6 +77,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         }
         return Ok(0);
     }
+
     if on(flags.recurse) {
         let pairs = omissions
             .read_list::<KvPair>(&client, &list(&[("recurse", None)]))
@@ -95,6 +97,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         }
         return Ok(0);
     }
+
     let Some(pair) = client
         .kv_get(key, &params)
         .await

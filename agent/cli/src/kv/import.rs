@@ -26,7 +26,7 @@ pub(crate) struct Flags {
     data: Vec<String>,
 }
 
-/// An entry of `kv export`, or with names in CamelCase of the API.
+/// An entry in the format of `kv export`, or of the API, whose field names are in CamelCase.
 #[derive(Deserialize)]
 #[serde(expecting = "an object with key, flags and value")]
 struct Entry {
@@ -34,10 +34,10 @@ struct Entry {
     key: String,
     #[serde(alias = "Flags", default)]
     flags: Option<u64>,
-    /// Base64. The API has `null` for an empty value.
+    /// The value in base64. The API returns `null` for an empty value.
     #[serde(alias = "Value", default)]
     value: Option<String>,
-    /// Only the API has it.
+    /// The session that holds the lock. Only the API's format has this field.
     #[serde(rename = "Session", default)]
     session: Option<String>,
 }
@@ -53,8 +53,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
             return Err(Failure::Usage(text));
         }
     };
-    // Everything is decoded before the first key is written.
-    // An export is no larger than a snapshot, which has all keys.
+
+    // Decode everything before writing the first key. Use the snapshot size limit, since an export is no larger than a snapshot
+    // of all keys.
     let max_bytes = agent_client::archive::ARCHIVE_BYTES_MAX as u64;
     let entries = parse(io.read_data(data, max_bytes)?).map_err(|error| {
         let hint = if std::path::Path::new(data).is_file() {
@@ -64,12 +65,14 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         };
         Failure::Message(format!("Cannot unmarshal data: {error}{hint}"))
     })?;
+
     let held = entries
         .iter()
         .filter(|entry| entry.session.as_ref().is_some_and(|id| !id.is_empty()));
     let mut omissions = Omissions::default();
     omissions.add_copied_locks(held.map(|entry| &entry.key));
     omissions.warn(io);
+
     let mut pairs = Vec::with_capacity(entries.len());
     for entry in entries {
         let failed = format!("Error base 64 decoding value for key {}", entry.key);
@@ -82,6 +85,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
             value,
         ));
     }
+
     let client = flags.api.client(io)?;
     for (key, number, value) in pairs {
         let put = KvPut {

@@ -1,4 +1,4 @@
-//! A lock with its session, for a command of which only one instance may work at a time.
+//! A lock with its session, for a command of which only one instance may be active at a time.
 
 use tokio::time::Instant;
 
@@ -6,10 +6,10 @@ use super::{Lock, Renewal, create_session};
 use agent_client::Client;
 use agent_state::Behavior;
 
-/// Failed queries in a row after which the lock counts as lost.
+/// Number of consecutive failed queries after which the lock counts as lost.
 const MONITOR_RETRIES: u32 = 3;
 
-/// A session that may hold a lock. It is renewed until this is dropped.
+/// A session that may hold a lock. The session is renewed until this value is dropped.
 pub(crate) struct Leadership {
     lock: Lock,
     renewal: Renewal,
@@ -31,13 +31,13 @@ impl Leadership {
         })
     }
 
-    /// Waits until it holds the lock.
+    /// Waits until the session holds the lock.
     pub(crate) async fn acquire(&self) -> Result<(), String> {
         let acquired = self.lock.acquire(None).await;
         acquired.map_err(|error| format!("cannot acquire the lock: {error}"))
     }
 
-    /// Waits until it has lost the lock, and returns the reason.
+    /// Waits until the session has lost the lock, and returns the reason.
     pub(crate) async fn lost(&self) -> String {
         tokio::select! {
             why = self.lock.lost(MONITOR_RETRIES) => why,
@@ -45,7 +45,7 @@ impl Leadership {
         }
     }
 
-    /// Releases the lock, and destroys the session. `client` may have a newer token than the one that created it.
+    /// Releases the lock and destroys the session. `client` may have a newer token than the client that created the session.
     pub(crate) async fn release(&mut self, client: Client) {
         self.lock.client = client;
         self.lock.release().await;

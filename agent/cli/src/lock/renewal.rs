@@ -1,7 +1,7 @@
-//! Renews the session of a lock, and tells when that has failed for too long.
+//! Renews the session of a lock, and signals when renewal has failed for too long.
 //!
-//! The leader ends a session two TTLs after its last renewal. A holder that gives up after one has the other to end its
-//! command.
+//! The leader invalidates a session two TTLs after its last renewal. A holder gives up after one TTL, which leaves it the second
+//! TTL to stop its command.
 
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ impl Renewal {
 mod tests {
     use super::*;
 
-    /// Seconds until the renewal lapses, with an agent that is frozen during this time; `None` if it does not.
+    /// Seconds until the renewal lapses if the agent is frozen during the seconds in `frozen`; `None` if it never lapses.
     async fn lapse(frozen: std::ops::Range<u64>) -> Option<u64> {
         let began = Instant::now();
         let renewal = Renewal::with(began, move || {

@@ -1,4 +1,4 @@
-//! A semaphore with the protocol of Consul's client, so that both exclude each other.
+//! A semaphore that uses the protocol of Consul's client, so that the two interoperate.
 //!
 //! Each contender locks a key under the prefix with its session; the key is deleted with the session. The key `.lock`
 //! contains the holders and is changed with check-and-set. A holder whose contender key is gone does not count.
@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep};
 use super::{AcquireError, MONITOR_PAUSE, WAIT, until};
 use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path, query};
 
-/// Flags value of the keys of a semaphore, which must be the same as in Consul's client.
+/// The `Flags` value of semaphore keys, which must match Consul's client.
 pub(super) const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 /// Name of the key that contains the holders.
 const KEY: &str = ".lock";
 
-/// A semaphore, and the session that holds or wants one of its slots.
+/// A semaphore, and the session that holds or waits for one of its slots.
 pub(super) struct Semaphore {
     pub(super) client: Client,
     pub(super) prefix: String,
@@ -61,7 +61,7 @@ impl Semaphore {
         loop {
             let (pairs, next) = until(deadline.filter(|_| index > 0), self.look(index)).await??;
             index = next;
-            // The others would not count this holder.
+            // Without its contender key, other contenders would not count this session as a holder.
             if !is_contender(&pairs, &self.session) {
                 return Err(AcquireError::SessionEnded);
             }
@@ -105,7 +105,7 @@ impl Semaphore {
         }
     }
 
-    /// A blocking query for all keys under the prefix. Returns them with their index.
+    /// Runs a blocking query for all keys under the prefix. Returns the entries and the response's index.
     async fn look(&self, index: u64) -> Result<(Vec<KvPair>, u64), Error> {
         let number = index.to_string();
         let mut params = vec![("recurse", None), ("consistent", None)];

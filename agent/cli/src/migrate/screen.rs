@@ -1,4 +1,4 @@
-//! Progress, notes and questions on the error stream: a bar on a terminal, lines elsewhere.
+//! Progress, notes and prompts on the error stream. Progress is shown as a bar on a terminal, and as plain lines otherwise.
 
 use std::cell::{Cell, RefCell};
 use std::io::{IsTerminal as _, Read, Write};
@@ -13,9 +13,9 @@ const BAR_WIDTH: usize = 30;
 pub(super) struct Screen<'a> {
     err: RefCell<&'a mut dyn Write>,
     is_terminal: bool,
-    /// What was done with the objects that are counted.
+    /// The verb of progress lines, such as "Compared" or "Copied".
     verb: Cell<&'static str>,
-    /// Kind and width of the bar that the last line shows.
+    /// Kind and width of the progress bar that is currently shown.
     bar: Cell<Option<(Kind, usize)>>,
     is_following: Cell<bool>,
 }
@@ -32,7 +32,7 @@ impl<'a> Screen<'a> {
         }
     }
 
-    /// Begins another part of the work. `verb` describes it once it is done.
+    /// Starts a new phase. `verb` is the past-tense verb for its progress lines.
     pub(super) fn begin(&self, verb: &'static str) {
         self.verb.set(verb);
     }
@@ -44,7 +44,7 @@ impl<'a> Screen<'a> {
         self.note("Copying changes until Ctrl-C");
     }
 
-    /// Prints text, which may have been stored in a cluster.
+    /// Prints text. It is escaped, because it may contain data from a cluster.
     pub(super) fn print(&self, text: &str) {
         if self.bar.take().is_some() {
             self.write("\r\u{1b}[K");
@@ -58,7 +58,8 @@ impl<'a> Screen<'a> {
         let _ = err.write_all(text.as_bytes()).and_then(|()| err.flush());
     }
 
-    /// Asks a person whether objects of the new side may be replaced. Scripts are not asked.
+    /// Asks for confirmation if the plan replaces or deletes objects in the new cluster. Without a terminal, returns true without
+    /// asking.
     pub(super) fn may_replace(&self, plan: &Tallies, input: &mut dyn Read) -> bool {
         let replaced = plan.iter();
         let replaced = replaced.map(|(_, tally)| tally.changed.count + tally.deleted.count);

@@ -1,4 +1,4 @@
-//! Texts about a comparison or a copy. Pure.
+//! Formats the results of a comparison or a copy. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,15 +8,15 @@ use serde_json::{Value, json};
 use crate::{escape, table};
 use agent_migrate::{Kind, Names, Omission, Tallies, Tally};
 
-/// Most names in a line about objects with the same reason.
+/// Maximum number of names in a line that lists objects omitted for the same reason.
 const NAMES_MAX: usize = 5;
 
-/// Whether a comparison found something that the new side lacks.
+/// Whether a comparison found objects that need to be written or cannot be copied.
 pub(super) fn differs(tally: &Tally) -> bool {
     tally.writes() > 0 || !tally.failed.is_empty()
 }
 
-/// What a copy would write; with `has_names` also the names.
+/// Formats what a copy would write. With `has_names`, also lists the objects by name.
 pub(super) fn plan(plan: &Tallies, has_names: bool) -> String {
     let header = [
         "Kind",
@@ -52,7 +52,7 @@ pub(super) fn plan(plan: &Tallies, has_names: bool) -> String {
     text
 }
 
-/// What a copy has written.
+/// Formats what a copy has written.
 pub(super) fn result(result: &Tallies) -> String {
     let header = [
         "Kind", "Created", "Changed", "Deleted", "Same", "Left out", "Failed",
@@ -70,7 +70,7 @@ pub(super) fn result(result: &Tallies) -> String {
     text
 }
 
-/// The number of writes, and the objects that have failed.
+/// Formats the number of writes, and the objects that failed.
 pub(super) fn brief(result: &Tallies) -> String {
     let writes = |(_, tally): &(Kind, Tally)| {
         tally.created.count + tally.changed.count + tally.deleted.count
@@ -87,7 +87,8 @@ pub(super) fn brief(result: &Tallies) -> String {
     text
 }
 
-/// A table with a row for each kind: its writes, what is the same, and two `further` numbers.
+/// Formats a table with a row for each kind: the counts of created, changed, deleted and unchanged objects, and the two counts
+/// from `further`.
 fn counts(tallies: &Tallies, header: [&str; 7], further: fn(&Tally) -> [usize; 2]) -> String {
     let mut rows = vec![table::row(header)];
     for (kind, tally) in tallies {
@@ -111,7 +112,7 @@ fn counts(tallies: &Tallies, header: [&str; 7], further: fn(&Tally) -> [usize; 2
     table::print(&rows)
 }
 
-/// A line for each name.
+/// Appends a line for each name.
 fn list(text: &mut String, kind: Kind, what: &str, names: &Names) {
     for name in &names.first {
         let _ = writeln!(text, "{}: {what}: {}", kind.name(), escape::line(name));
@@ -122,7 +123,7 @@ fn list(text: &mut String, kind: Kind, what: &str, names: &Names) {
     }
 }
 
-/// A line for each reason why objects are not copied.
+/// Appends a line for each reason why objects are not copied.
 fn add_omissions(text: &mut String, tallies: &Tallies) {
     for (kind, tally) in tallies {
         for (what, omissions) in [("Left out", &tally.left_out), ("Failed", &tally.failed)] {
@@ -153,7 +154,7 @@ fn by_reason(omissions: &[Omission]) -> BTreeMap<&str, Vec<&str>> {
     reasons
 }
 
-/// Everything as JSON.
+/// Formats all tallies as JSON.
 pub(super) fn json(tallies: &Tallies) -> String {
     let omissions = |omissions: &[Omission]| -> Vec<Value> {
         let omissions = omissions.iter();

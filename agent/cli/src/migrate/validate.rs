@@ -7,7 +7,7 @@ use agent_acl::login::AuthMethodConfig;
 use agent_migrate::Kind;
 use agent_state::entries;
 
-/// Why an object would be refused, whatever else the new cluster has.
+/// Why the new cluster would reject an object, regardless of its current contents.
 pub(super) fn refusal(kind: Kind, object: &Value) -> Option<String> {
     let text = |field: &str| object[field].as_str().unwrap_or_default();
     match kind {

@@ -1,4 +1,4 @@
-//! `agent operator limit`: the limits of single tokens and addresses, in the `rate-limit` config entry.
+//! `agent operator limit`: rate limits for individual tokens and addresses, stored in the `rate-limit` config entry.
 
 use std::net::IpAddr;
 
@@ -48,6 +48,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         (None, None, false) | (Some(_), Some(_), false) | (Some(_), None, true) => {}
         _ => return usage("Give -accessor-id or -address, and either -rate or -remove"),
     }
+
     let client = flags
         .api
         .client(io)?
@@ -55,6 +56,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     if let (Some(id), Some(_)) = (flags.accessor_id, flags.rate) {
         refuse_secret(&client, id).await?;
     }
+
     let entry = find(&client, &format!("/v1/config/{KIND}/{NAME}")).await;
     let entry = entry.map_err(Failure::because("Error reading the rate-limit entry"))?;
     let mut entry = entry.unwrap_or_else(|| json!({"Kind": KIND, "Name": NAME, "config": {}}));
@@ -84,6 +86,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             ));
         }
     }
+
     if clients.is_empty() {
         writeln!(io.out, "No token and no address is limited.")?;
         return Ok(0);
@@ -101,7 +104,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// Both IDs of a token look alike, and whoever may read the entry would see a secret one.
+/// Fails if `id` is a token's secret ID. Secret and accessor IDs look alike, and anyone who may read the entry would see the
+/// secret.
 async fn refuse_secret(client: &Client, id: Uuid) -> Result<(), Failure> {
     let client = client.with_token(&id.to_string());
     let client = client.map_err(Failure::because("Invalid -accessor-id"))?;

@@ -75,7 +75,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     Ok(0)
 }
 
-/// The server to recover, or why there is none.
+/// The server to recover from, or an error that explains why there is none.
 fn chosen(diagnosis: &Diagnosis) -> Result<&Survivor, Failure> {
     if let Some(survivor) = &diagnosis.survivor {
         return Ok(survivor);
@@ -99,7 +99,7 @@ fn chosen(diagnosis: &Diagnosis) -> Result<&Survivor, Failure> {
     }))
 }
 
-/// Writes the file for the owner of the directory, also if root runs the command.
+/// Writes `peers.json`, owned by the directory's owner even if root runs the command.
 fn write(raft: &Path, survivor: &Survivor, given_up: &[LostServer]) -> std::io::Result<PathBuf> {
     let owner = raft.metadata()?;
     let path = agent_raft::recovery::write_peers(&Env::real(), raft, survivor, given_up)?;

@@ -13,10 +13,10 @@ pub(super) struct ServerDirectory {
     pub(super) path: PathBuf,
 }
 
-/// Asks the agent who it is. `given` replaces the path that it reports.
+/// Queries the agent's node name and data directory. `given` overrides the reported path.
 ///
 /// # Errors
-/// It does not answer, is a client, or its data directory is not on this machine.
+/// When the agent does not respond, is a client, or its data directory is not on this machine.
 pub(super) async fn find(
     client: &Client,
     given: Option<&Path>,

@@ -17,7 +17,7 @@ use agent_data_dir as data_dir;
 use agent_env::Env;
 use agent_types::diagnosis::Kind;
 
-/// Longest wait for the exit of an agent that has left.
+/// Maximum time to wait for an agent to exit after it has left.
 const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Interval of attempts to lock the directory. Shorter than the 100 ms after which systemd restarts a service.
@@ -84,7 +84,7 @@ async fn stop(client: &Client, wanted: &str, flags: &Flags) -> Result<PathBuf, F
         let text = format!("The cluster of {node} {danger}. Run 'agent status', or add -force.");
         return Err(Failure::Message(text));
     }
-    // Before the server stops for nothing.
+    // Check write access first, so that the server is not stopped in vain.
     rustix::fs::access(&path, rustix::fs::Access::WRITE_OK).map_err(|error| {
         let path = path.display();
         Failure::Message(format!(
@@ -98,13 +98,14 @@ async fn stop(client: &Client, wanted: &str, flags: &Flags) -> Result<PathBuf, F
     Ok(path)
 }
 
-/// Why the cluster needs the server, if it does.
+/// Why stopping this server would endanger the cluster; `None` if it is safe.
 fn danger(diagnosis: &Diagnosis) -> Option<&'static str> {
     if !diagnosis.leader.is_empty() {
         let text = "would lose its quorum, because another server is unhealthy";
         return diagnosis.is_essential().then_some(text);
     }
-    // The diagnosis names this server only if the other history has a leader.
+    // After a divergence, the remedy names this server only if the other side has a leader. This server's data is then not
+    // needed.
     let problems = diagnosis.problems.iter();
     let diverged = problems.filter(|problem| problem.kind == Kind::DivergedHistory);
     let mut steps = diverged.flat_map(|problem| &problem.steps);

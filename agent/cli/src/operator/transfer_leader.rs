@@ -34,7 +34,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         .await
         .map_err(Failure::because("Error transferring leadership"))?;
     writeln!(io.out, "Success")?;
-    // Not on stdout, which scripts compare with Consul's.
+    // Print the new leader to stderr, because scripts expect Consul's exact output on stdout.
     let configuration = client.get_json("/v1/operator/raft/configuration").await;
     if let Ok(RaftConfiguration { servers, .. }) = configuration
         && let Some(leader) = servers.iter().find(|server| server.leader)

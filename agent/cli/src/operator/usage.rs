@@ -54,6 +54,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         let text = "Cannot specify both -billable and -connect flags";
         return Err(Failure::Message(text.into()));
     }
+
     let all = flags::on(flags.all_datacenters);
     let mut params = flags.server.params();
     if all {
@@ -84,6 +85,7 @@ fn of_billable(usage: &BTreeMap<String, Counts>, all: bool) -> String {
         let count = counts.billable_service_instances;
         text.push_str(&format!("{name} Billable Service Instances: {count}\n"));
     }
+
     let mut services = Vec::new();
     let mut nodes = vec![table::row(["Datacenter", "Count"])];
     for (name, counts) in usage {
@@ -109,6 +111,7 @@ fn of_billable(usage: &BTreeMap<String, Counts>, all: bool) -> String {
             row.remove(0);
         }
     }
+
     services.insert(0, header);
     text.push_str("\nBillable Services\n");
     text.push_str(&table::print_apart(&services, GAP));

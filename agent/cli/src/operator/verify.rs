@@ -67,7 +67,7 @@ fn rows(comparison: &StateComparison) -> Vec<Vec<String>> {
     rows
 }
 
-/// The results of rereading the files.
+/// The output lines for the results of the file verification.
 fn file_lines(comparison: &StateComparison) -> Vec<String> {
     let servers = &comparison.servers;
     if servers

@@ -48,6 +48,7 @@ pub(super) async fn export(flags: ExportFlags, io: &mut Io<'_>) -> CommandResult
         let text = "Missing the required -consumer-peers or -consumer-partitions flag";
         return Err(Failure::Usage(text.into()));
     }
+
     let client = flags.api.client(io)?;
     let failed = || Failure::because(UNREADABLE);
     let response = client.get(ENTRY).await.map_err(failed())?;
@@ -58,6 +59,7 @@ pub(super) async fn export(flags: ExportFlags, io: &mut Io<'_>) -> CommandResult
             serde_json::from_slice(&response.body).map_err(Failure::because(UNREADABLE))?
         }
     };
+
     // Check-and-set, so that a concurrent change is not lost; 0 means that there is no entry yet.
     let index = present["ModifyIndex"].as_u64().unwrap_or(0).to_string();
     let entry = with_export(present, &flags.name, &peers);
@@ -71,6 +73,7 @@ pub(super) async fn export(flags: ExportFlags, io: &mut Io<'_>) -> CommandResult
             "{failed}: the entry was changed concurrently; run the command again"
         )));
     }
+
     let peers = peers.join(",");
     let name = &flags.name;
     writeln!(

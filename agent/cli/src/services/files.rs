@@ -10,7 +10,7 @@ use agent_config::service_definition::unknown_fields;
 use agent_config::{Error, SourceFile};
 use agent_types::document;
 
-/// All services that files and folders define, as the API takes them.
+/// Reads all services that the files and directories define, in the API's format.
 pub(super) fn read(paths: &[String], io: &mut Io<'_>) -> Result<Vec<Value>, Failure> {
     let failed = |error: Error| Failure::Message(error.to_string());
     let mut services = Vec::new();
@@ -33,7 +33,8 @@ pub(super) fn read(paths: &[String], io: &mut Io<'_>) -> Result<Vec<Value>, Fail
     Ok(services)
 }
 
-/// The format of a file whose name does not tell. A folder contains only files that do.
+/// The format to assume for a file without a known extension. Directories need none, because only files with a known extension
+/// are read from them.
 fn format_of(path: &Path) -> Option<Format> {
     let extension = path.extension().and_then(|extension| extension.to_str());
     let is_known = matches!(extension, Some("hcl" | "json")) || path.is_dir();
@@ -48,7 +49,7 @@ fn services_in(file: &SourceFile) -> Result<Vec<Value>, String> {
         root.locate(path)
     };
     let layer = files::parse_single(file).map_err(|error| match place("name") {
-        // The body of a request to the API.
+        // A top-level `name` indicates the body of an API request, which lacks the `service` block.
         Some(at) => format!(
             "{}:{at}: a file needs a block around each definition: service {{ ... }} or {{\"service\": {{...}}}}",
             file.name
@@ -65,6 +66,7 @@ fn services_in(file: &SourceFile) -> Result<Vec<Value>, String> {
             other => other.to_string(),
         },
     })?;
+
     let mut services = Vec::new();
     for (key, definitions) in [("service", layer.service), ("services", layer.services)] {
         for (number, definition) in definitions.into_iter().enumerate() {
@@ -84,8 +86,8 @@ fn services_in(file: &SourceFile) -> Result<Vec<Value>, String> {
     Ok(services)
 }
 
-/// The path of the key that a message is about: `service.check.intervall` for `service: check: invalid config key
-/// intervall`. The parser knows only where the service begins, whose name in quotes may be part of the message.
+/// Extracts the key path from an error message: `service.check.intervall` for `service: check: invalid config key intervall`. The
+/// parser reports only the position of the service, and may insert the service's quoted name into the message.
 fn path_in(message: &str) -> String {
     let message = message.split("; did you mean").next().unwrap_or(message);
     let message = message.replace("invalid config key ", "");

@@ -1,4 +1,4 @@
-//! `agent snapshot agent`: saves snapshots at an interval. Of several, the one that holds a lock does.
+//! `agent snapshot agent`: saves snapshots at an interval. If several instances run, only the lock holder saves.
 
 mod settings;
 mod storage;
@@ -22,32 +22,32 @@ use agent_types::duration::print;
 pub(super) use settings::Settings;
 use storage::{SaveError, Storage};
 
-/// Longest time for the download of a snapshot, and for other requests.
+/// Timeouts for the download of a snapshot, and for other requests.
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(600);
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Longest time for the release of the lock and the deregistration, when the process stops.
+/// Timeout for releasing the lock and deregistering at shutdown.
 const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The TTL of the check that says that this process runs. It is renewed three times as often.
+/// TTL of the liveness check of this process. The check is renewed three times per TTL.
 const ALIVE_TTL: Duration = Duration::from_secs(30);
 
-/// Longest pause after a failure. It also lets another process take the lock.
+/// Maximum pause after a failure. The pause also gives another process the chance to take the lock.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// A running snapshot agent.
 struct SnapshotAgent {
     settings: Settings,
-    /// Replaced after a failure, because the files of its token and certificates may have new contents.
+    /// The client. It is rebuilt after a failure, because the token and certificate files may have changed.
     client: RefCell<Client>,
-    /// The ID of its service. Several may use one agent, but then they differ in where they save.
+    /// The service ID of this snapshot agent. It depends on the destination, so that several snapshot agents can share one agent.
     id: String,
 }
 
-/// Why it no longer holds the lock.
+/// Why the snapshot agent no longer holds the lock.
 enum End {
     Lost(String),
-    /// After so many failures.
+    /// It gave up the lock after this many consecutive failures.
     GaveUp(u32),
 }
 
@@ -63,6 +63,7 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
         // A pipe can be read only once.
         settings.api.load_token(io)?;
     }
+
     let client = settings.api.client(io)?;
     let mut storage =
         Storage::new(&settings, io).map_err(Failure::because("Error opening the storage"))?;
@@ -76,6 +77,7 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
         settings,
         client: RefCell::new(client),
     };
+
     if agent.settings.interval.0.is_zero() {
         let said = agent
             .save(&mut storage)
@@ -84,6 +86,7 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
         writeln!(io.out, "{said}")?;
         return Ok(0);
     }
+
     let mut signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
     let mut leadership = None;
     tokio::select! {
@@ -91,6 +94,7 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
         () = agent.stay_registered() => {}
         () = agent.campaign(&mut leadership, &mut storage, io) => {}
     }
+
     let stop = async {
         if let Some(leadership) = &mut leadership {
             leadership.release(agent.lock_client()).await;
@@ -98,13 +102,13 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
         let path = format!("/v1/agent/service/deregister/{}", escape_path(&agent.id));
         agent.put(&path, None).await
     };
-    // The session and the checks expire by themselves.
+    // Cleanup is best effort: the session and the checks expire by themselves.
     let _ = timeout(STOP_TIME_MAX, stop).await;
     Ok(0)
 }
 
 impl SnapshotAgent {
-    /// Takes the lock again and again, and saves snapshots while it holds it. Never returns.
+    /// Repeatedly acquires the lock, and saves snapshots while holding it. Never returns.
     async fn campaign(
         &self,
         held: &mut Option<Leadership>,
@@ -120,7 +124,8 @@ impl SnapshotAgent {
                     .insert(Leadership::new(&self.lock_client(), &self.settings.lock_key).await?);
                 log(io, "Waiting for the lock");
                 let withdraw = async {
-                    // Another one holds the lock, and its check replaces a critical one of this process.
+                    // Another process holds the lock and reports the save status, so remove this process's own, possibly
+                    // critical, check.
                     sleep(RETRY_PAUSE).await;
                     self.withdraw_report().await;
                     std::future::pending().await
@@ -135,6 +140,7 @@ impl SnapshotAgent {
                     failures = self.save_at_interval(storage, io) => End::GaveUp(failures),
                 })
             };
+
             let end = lead.await;
             match self.settings.api.client(io) {
                 Ok(client) => *self.client.borrow_mut() = client,
@@ -143,7 +149,7 @@ impl SnapshotAgent {
             match end {
                 Ok(End::Lost(why)) => {
                     log(io, &format!("Error: lost the lock: {why}"));
-                    // Its successor reports from now on.
+                    // The next lock holder reports the save status from now on.
                     self.withdraw_report().await;
                 }
                 Ok(End::GaveUp(failures)) => log(
@@ -152,6 +158,7 @@ impl SnapshotAgent {
                 ),
                 Err(why) => self.report("critical", &format!("Error: {why}"), io).await,
             }
+
             if let Some(leadership) = held {
                 leadership.release(self.lock_client()).await;
             }
@@ -160,7 +167,7 @@ impl SnapshotAgent {
         }
     }
 
-    /// Returns the number of failures in a row, when that is the limit.
+    /// Saves snapshots until the limit of consecutive failures is reached, and returns the number of failures.
     async fn save_at_interval(&self, storage: &mut Storage, io: &mut Io<'_>) -> u32 {
         let interval = self.settings.interval.0;
         let mut failures = 0;
@@ -207,7 +214,7 @@ impl SnapshotAgent {
             .await
     }
 
-    /// Keeps the check passing that says that this process runs. Never returns. Errors show as a critical check.
+    /// Keeps the liveness check passing. Never returns. If an update fails for too long, the check turns critical.
     async fn stay_registered(&self) {
         loop {
             sleep(ALIVE_TTL / 3).await;
@@ -219,7 +226,7 @@ impl SnapshotAgent {
                 .await
                 .is_err()
             {
-                // The agent may have lost its data.
+                // The local agent may have lost the registration, so register again.
                 let _ = self.register().await;
             }
         }
@@ -240,7 +247,7 @@ impl SnapshotAgent {
         self.put("/v1/agent/service/register", Some(service)).await
     }
 
-    /// Logs a result, and shows it in the check for saving.
+    /// Logs a result, and reports it in the "saving" check.
     async fn report(&self, status: &str, output: &str, io: &mut Io<'_>) {
         log(io, output);
         if let Err(error) = self.update_check(status, output).await {
@@ -254,7 +261,7 @@ impl SnapshotAgent {
         if update().await.is_ok() {
             return Ok(());
         }
-        // An output reaches the catalog at once only with a change of the status.
+        // Register the check as passing, then update it: a new output reaches the catalog immediately only if the status changes.
         let check = json!({
             "ID": format!("{}:saving", self.id),
             "ServiceID": self.id,
@@ -266,13 +273,13 @@ impl SnapshotAgent {
         update().await
     }
 
-    /// Removes that check, if there is one.
+    /// Deregisters the "saving" check, if it exists.
     async fn withdraw_report(&self) {
         let path = format!("/v1/agent/check/deregister/{}", self.check("saving"));
         let _ = self.put(&path, None).await;
     }
 
-    /// The ID of a check, for a path.
+    /// The ID of one of this process's checks, escaped for a URL path.
     fn check(&self, name: &str) -> String {
         escape_path(&format!("{}:{name}", self.id))
     }

@@ -53,7 +53,7 @@ impl Sizes {
         *bytes += size;
     }
 
-    /// The largest first.
+    /// The sizes, largest first.
     fn sorted(self) -> Vec<Size> {
         let sizes = self.0.into_iter();
         let mut sizes: Vec<Size> = sizes
@@ -64,11 +64,11 @@ impl Sizes {
     }
 }
 
-/// What is printed of a snapshot.
+/// The information that is printed about a snapshot.
 struct Contents {
     about: About,
     kinds: Vec<Size>,
-    /// With `-kvdetails`.
+    /// Sizes of the key groups; only with `-kvdetails`.
     keys: Option<Vec<Size>>,
     left_out: Vec<LeftOutItem>,
 }
@@ -126,7 +126,7 @@ fn own(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
     })
 }
 
-/// The sizes are those of Consul's records, as its own command prints them.
+/// Inspects a Consul snapshot. The sizes are those of Consul's records, as Consul's own command prints them.
 fn of_consul(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
     let mut kinds = Sizes::default();
     let mut groups = Sizes::default();
@@ -145,7 +145,7 @@ fn of_consul(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
     })
 }
 
-/// The group of a key: the first segments of its path. `None` if keys are not asked for, or not this one.
+/// The group of a key, which is the first segments of its path. `None` without `-kvdetails`, or if `-kvfilter` excludes the key.
 fn group(key: &str, flags: &Flags) -> Option<String> {
     if flags.kvdetails != Some(true) || !key.starts_with(&flags.kvfilter) {
         return None;

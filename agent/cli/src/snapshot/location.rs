@@ -53,7 +53,7 @@ fn parse(text: &str) -> Result<Address, String> {
     }
 }
 
-/// Whether a file is a server's own snapshot. Takes nothing out of a pipe.
+/// Whether a file is a Raft snapshot from a server's data directory. Does not read from a pipe, which would consume its data.
 fn is_of_server(path: &Path) -> bool {
     let mut magic = [0; snapshot::MAGIC.len()];
     path.is_file()
@@ -63,7 +63,7 @@ fn is_of_server(path: &Path) -> bool {
         && magic == snapshot::MAGIC
 }
 
-/// The state in a server's own snapshot, as `snapshot save` would write it.
+/// Converts a Raft snapshot from a server's data directory to the format that `snapshot save` writes.
 fn archive_of(path: &Path) -> std::io::Result<Bytes> {
     let file = SnapshotFile::new(path.to_owned(), Arc::new(fs::File::open(path)?))?;
     let state = file.read().map(|section| section.map(Bytes::from));
@@ -79,7 +79,7 @@ fn archive_of(path: &Path) -> std::io::Result<Bytes> {
 }
 
 impl Location {
-    /// Parses a location and the S3 settings. A job waits longer for the storage than a command. Sends nothing.
+    /// Parses a location and the S3 settings, without sending a request. With `is_job`, S3 requests are retried for longer.
     pub(super) fn new(
         text: &str,
         flags: &S3Flags,
@@ -108,7 +108,7 @@ impl Location {
         }
     }
 
-    /// As [`Location::read`], but also takes a file from a server's data directory.
+    /// Like [`Location::read`], but also accepts a Raft snapshot from a server's data directory.
     pub(super) async fn read_any(&self) -> Result<Bytes, String> {
         match self {
             Location::File(path) if is_of_server(path) => {
@@ -133,8 +133,8 @@ impl Location {
         }
     }
 
-    /// Writes a snapshot and reads it back, so that it can be restored from this location. An older one there is
-    /// replaced only after that.
+    /// Writes a snapshot and reads it back, to verify that it can be restored from this location. An existing snapshot is
+    /// replaced only after the verification.
     pub(super) async fn write_verified(
         &self,
         bytes: Bytes,
@@ -182,11 +182,11 @@ impl Location {
         }
     }
 
-    /// Deletes the snapshot. It is no error if there is none.
+    /// Deletes the snapshot. A missing snapshot is not an error.
     pub(super) async fn delete(&self) -> Result<(), String> {
         match self {
             Location::File(path) => {
-                // Only a command that was killed left one.
+                // Also remove the temporary file, which exists only if a command was killed.
                 let _ = fs::remove_file(UnfinishedFile::name(path));
                 match fs::remove_file(path) {
                     Err(error) if error.kind() != ErrorKind::NotFound => Err(error.to_string()),
@@ -213,9 +213,9 @@ fn check_sum(found: &Bytes, wanted: &str) -> Result<(), String> {
 
 /// Writes an object and reads it back. Returns a temporary object that could not be deleted, and the error.
 ///
-/// S3 replaces an object as a whole, but what replaces a snapshot must be known to be one. So an object that exists
-/// stays until a verified one under another key is copied over it. Only that other key is ever deleted: the object at
-/// `key` may be somebody else's by now.
+/// S3 replaces an object atomically, but the replacement must first be verified. An existing object is therefore kept until a
+/// verified copy under a temporary key is copied over it. Only the temporary key is ever deleted, because another writer may have
+/// replaced the object at `key` in the meantime.
 async fn write_object(
     s3: &S3,
     key: &str,
@@ -228,7 +228,7 @@ async fn write_object(
     let other = format!("{key}.unverified-{}", OsRandom.uuid().simple());
     let written = s3.put_if_allowed(&other, bytes.clone()).await;
     if written == Ok(false) {
-        // The credentials are for this one key.
+        // The credentials only allow writing `key`, so write it directly.
         s3.put(key, bytes).await?;
         return check_in_place(s3, key, wanted).await.map(|()| None);
     }
@@ -240,7 +240,7 @@ async fn write_object(
     let replaced = replaced.await;
     let deleted = s3.delete(&other).await;
     if deleted.is_err() {
-        // Without the right to delete it, at least it takes no room.
+        // If the temporary object cannot be deleted, empty it so that it takes no space.
         let _ = s3.put(&other, Bytes::new()).await;
     }
     // The first error is the one to report.
@@ -248,7 +248,7 @@ async fn write_object(
     Ok(deleted.err().map(|error| (s3.url(&other), error)))
 }
 
-/// Reads an object back that stays, whatever it contains.
+/// Verifies an object that was written directly to its final key. The object is kept even if the verification fails.
 async fn check_in_place(s3: &S3, key: &str, wanted: &str) -> Result<(), String> {
     let found = s3.get(key).await;
     found
@@ -263,7 +263,7 @@ fn write_file(path: &Path, bytes: Bytes, wanted: &str, folders: bool) -> Result<
     if let Some(folder) = folder {
         fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     }
-    // The state contains the private key of the certificate authority.
+    // `UnfinishedFile` is created with restricted permissions, because the state contains the CA's private key.
     let mut unfinished = UnfinishedFile::create(path).map_err(text)?;
     unfinished.write(&bytes).map_err(text)?;
     drop(bytes);
@@ -335,7 +335,7 @@ mod tests {
     fn a_snapshot_that_cannot_be_restored_is_deleted() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("new/x.snap");
-        // An archive that is whole, of a state that is none.
+        // An archive with a valid checksum, whose state cannot be decoded.
         let about = About::new(1, 2, 3, 4);
         let bytes = agent_client::archive::write(&about, vec![Bytes::from("none")]).concat();
         let bytes = Bytes::from(bytes);

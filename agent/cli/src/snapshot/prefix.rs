@@ -1,4 +1,4 @@
-//! `agent snapshot restore -prefix`: takes the keys with a prefix from a snapshot, and changes nothing else.
+//! `agent snapshot restore -prefix`: restores only the keys with a prefix from a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,7 @@ pub(super) async fn restore(
     write!(io.out, "{}", difference::print(&differences, count))?;
     write!(io.out, "{omissions}")?;
     let partial = format!("Restored {count} keys from the snapshot, which may not be all.");
+
     if count == 0 {
         let same = if saved
             .kv_entries()
@@ -36,6 +37,7 @@ pub(super) async fn restore(
         };
         return omissions.finish(&same, &partial, io);
     }
+
     if !is_confirmed {
         if !difference::confirm("-yes", io)? {
             return Ok(difference::UNCONFIRMED);
@@ -44,7 +46,9 @@ pub(super) async fn restore(
             return Err(difference::written_meanwhile());
         }
     }
-    // A restore that the quota refuses must not have deleted anything, unless its deletes make the room that it needs.
+
+    // Write before deleting, so that a restore that the quota refuses has deleted nothing. If the state shrinks overall, keep the
+    // order, because the deletes may free the space that the writes need.
     let sum = |side: fn(&Difference) -> &Option<Version>| -> usize {
         let versions = differences.iter().filter_map(|one| side(one).as_ref());
         versions.map(size).sum()
@@ -68,7 +72,7 @@ fn size(version: &Version) -> usize {
     }
 }
 
-/// The differences from the current keys to the saved ones, and what they leave out.
+/// Computes the differences between the current keys and the saved ones, and the keys that a restore leaves out.
 async fn compare(
     client: &Client,
     saved: &Store,
@@ -84,16 +88,18 @@ async fn compare(
         .read_list::<KvEntry>(client, &path)
         .await
         .map_err(Failure::because(failed))?;
+
     let mut pairs: BTreeMap<String, [Option<KvEntry>; 2]> = BTreeMap::new();
     let sides = current
         .into_iter()
         .map(|one| (0, one))
         .chain(saved.kv_entries().map(|one| (1, one)));
-    // The current keys need the filter, too: a read of `a//` that finds nothing returns those of `a/`.
+    // Filter the current keys too: a read of `a//` that finds nothing returns the keys of `a/`.
     for (side, entry) in sides.filter(|(_, entry)| entry.key().starts_with(prefix)) {
         let pair = pairs.entry(entry.key().to_owned()).or_default();
         pair[side] = Some(entry);
     }
+
     let mut differences = Vec::new();
     let mut locked = Vec::new();
     for (name, pair) in pairs {

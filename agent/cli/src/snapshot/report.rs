@@ -1,8 +1,8 @@
 //! The report of a job. The kubelet passes it on as the termination message of the job's container.
 //!
-//! The kubelet cuts a message at 4,096 bytes, or earlier if the pod has more than three containers, which share 12 KiB.
-//! Half a report is none. So numbers, the checksum and the names of old snapshots are always whole, and other texts are
-//! shortened. What a reader needs most comes first, in case it is cut anyway.
+//! The kubelet truncates a message at 4,096 bytes, or earlier if the pod has more than three containers, which share 12 KiB. A
+//! truncated report cannot be parsed. Numbers, the checksum and the names of old snapshots are therefore always complete, and
+//! other texts are shortened. The most important fields come first, in case the report is truncated anyway.
 
 use std::fs;
 use std::path::Path;
@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 
 use crate::{CommandResult, Failure, escape};
 
-/// Longest report in bytes: the share of a container in a pod with six of them.
+/// Maximum size of a report in bytes, which is one container's share in a pod with six containers.
 const BYTES_MAX: usize = 2048;
-/// Bytes that a text keeps even if there is no room for more.
+/// Minimum length in bytes to which a text is shortened.
 const TEXT_BYTES_MIN: usize = 80;
-/// Stands in a text where it was shortened.
+/// Marks the place where a text was shortened.
 const MARK: &str = " [...] ";
 
 /// The result of a job that saved or restored a snapshot.
@@ -23,7 +23,7 @@ const MARK: &str = " [...] ";
 pub(super) struct Report {
     /// Log index of the last command in the snapshot.
     pub(super) index: u64,
-    /// Term of the leader that took it.
+    /// Term of the leader that took the snapshot.
     pub(super) term: u64,
     /// Size in bytes.
     pub(super) size: usize,
@@ -33,14 +33,14 @@ pub(super) struct Report {
     pub(super) location: String,
     /// Old snapshots that were deleted.
     pub(super) deleted: Vec<String>,
-    /// What could not be deleted, and the errors.
+    /// The locations that could not be deleted, each with its error.
     pub(super) not_deleted: Vec<(String, String)>,
-    /// Number of objects of Consul that were not restored.
+    /// Number of objects in a Consul snapshot that were not restored.
     pub(super) left_out: usize,
 }
 
 impl Report {
-    /// Whether an old snapshot can still be named, whatever happens when it is deleted.
+    /// Whether the report has room to list another old snapshot, even if its deletion fails.
     pub(super) fn has_room_for(&self, location: &str) -> bool {
         let mut longest = self.clone();
         let error = "x".repeat(TEXT_BYTES_MIN);
@@ -48,7 +48,7 @@ impl Report {
         longest.encode(TEXT_BYTES_MIN).len() <= BYTES_MAX
     }
 
-    /// Adds something that could not be deleted.
+    /// Records a location that could not be deleted.
     pub(super) fn add_not_deleted(&mut self, location: &str, error: &str) {
         let location = if self.has_room_for(location) {
             location.to_owned()
@@ -66,7 +66,7 @@ impl Report {
         }
     }
 
-    /// The report with as much of its texts as there is room for.
+    /// Encodes the report, shortening its texts only as much as needed to fit.
     fn json(&self) -> String {
         let lengths = [usize::MAX, 1024, 512, 256, 128];
         let mut reports = lengths.into_iter().map(|bytes| self.encode(bytes));
@@ -75,7 +75,7 @@ impl Report {
             .unwrap_or_else(|| self.encode(TEXT_BYTES_MIN))
     }
 
-    /// The report with texts of at most `text_bytes`.
+    /// Encodes the report with each text shortened to at most `text_bytes`.
     fn encode(&self, text_bytes: usize) -> String {
         let not_deleted = self.not_deleted.iter().map(
             |(location, error)| json!({"Location": location, "Error": shorten(error, text_bytes)}),
@@ -102,18 +102,18 @@ pub(crate) fn write_text(file: &Path, text: &str) -> Result<(), Failure> {
     fs::write(file, text).map_err(Failure::because(&failed))
 }
 
-/// Writes why a job failed, in one line. Without it the kubelet takes the last 2,048 bytes of the log, which may lack the
+/// Writes a job's error as one line. Otherwise the kubelet would use the last 2,048 bytes of the log, which may lack the
 /// beginning of a long message.
 pub(crate) fn write_failure(file: Option<&Path>, result: &CommandResult) {
     let (Some(file), Err(Failure::Message(text) | Failure::Usage(text))) = (file, result) else {
         return;
     };
-    // If this fails, the log is still there.
+    // Ignore errors: the message is also in the log.
     let _ = fs::write(file, shorten(&escape::line(text), BYTES_MAX));
 }
 
-/// Shortens a text so that it takes at most `bytes_max` in a JSON string. The middle goes: an error begins with what was
-/// tried, and ends with what was wrong.
+/// Shortens a text so that it takes at most `bytes_max` in a JSON string. Cuts the middle, because an error starts with the
+/// operation and ends with the cause.
 fn shorten(text: &str, bytes_max: usize) -> String {
     if text.chars().map(json_bytes).sum::<usize>() <= bytes_max {
         return text.to_owned();
@@ -124,7 +124,7 @@ fn shorten(text: &str, bytes_max: usize) -> String {
     format!("{}{MARK}{}", &text[..start], &text[end..])
 }
 
-/// Length of the first characters that take at most `bytes_max` in a JSON string.
+/// The UTF-8 length of the longest prefix of `chars` that takes at most `bytes_max` in a JSON string.
 fn fitting(chars: impl Iterator<Item = char>, bytes_max: usize) -> usize {
     let mut used = 0;
     let fits = |c: &char| {
@@ -147,7 +147,7 @@ fn json_bytes(c: char) -> usize {
 mod tests {
     use super::*;
 
-    /// Texts whose characters take one to six bytes.
+    /// Characters that take one to six bytes in a JSON string.
     const CHARACTERS: [&str; 5] = ["x", "\"", "\u{1}", "ü", "\u{1f600}"];
 
     fn report() -> Report {
@@ -160,7 +160,7 @@ mod tests {
         }
     }
 
-    /// The report as a reader sees it, after the checks that hold for each.
+    /// Encodes and parses a report, and checks the invariants that every report must satisfy.
     fn read(report: &Report) -> Value {
         let text = report.json();
         assert!(text.len() <= BYTES_MAX, "{} bytes: {text}", text.len());
@@ -255,7 +255,7 @@ mod tests {
         assert!(written.ends_with("AccessDenied"), "{written}");
         assert_eq!(written.lines().count(), 1);
 
-        // A job that succeeded has written its report.
+        // On success, `write_failure` leaves the existing report unchanged.
         write_failure(Some(&file), &Ok(0));
         assert_eq!(fs::read_to_string(&file).expect("a report"), written);
     }

@@ -15,7 +15,7 @@ use agent_client::query;
 use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
 use agent_data_dir::consul_snapshot::RestoreReport;
 
-/// Longest time for the restore to be replicated to all servers.
+/// Timeout for the restore, which includes its replication to all servers.
 const TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Restores the cluster state from a snapshot saved by consulcluster or by Consul. The current
@@ -66,6 +66,7 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         None => location.read().await,
     };
     let bytes = bytes.map_err(Failure::because(opening))?;
+
     let failed = "Error restoring snapshot";
     let limit = (io.env)(SERVER_MEMORY_VARIABLE).and_then(|text| text.parse::<u64>().ok());
     if let Some(why) = limit.and_then(|limit| lack_of_memory(bytes.len() as u64, limit)) {
@@ -79,6 +80,7 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         let text = format!("{failed}: {file} has SHA-256 {found}, not {wanted}");
         return Err(Failure::Message(text));
     }
+
     let (about, saved) = decode(&bytes).map_err(Failure::because(failed))?;
     if let Some(prefix) = &flags.prefix {
         let client = flags
@@ -88,9 +90,10 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
         return super::prefix::restore(&client, &saved, prefix, flags::on(flags.yes), io).await;
     }
+
     drop(saved);
     let size = bytes.len();
-    // Agents of release 0.2.0 take every container for a snapshot of Consul.
+    // Unwrap the archive here, because agents of release 0.2.0 treat every such container as a Consul snapshot.
     let bytes =
         agent_consul_snapshot::unwrap_own(&bytes, agent_env::bounded_file::snapshot_bytes_max())
             .map_err(Failure::because(failed))?;
@@ -102,7 +105,8 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         .map_err(Failure::because(failed))?;
     let response = response.success().map_err(Failure::because(failed))?;
     writeln!(io.out, "Restored snapshot")?;
-    // Only a snapshot of Consul is answered with a report.
+
+    // The agent responds with a report only for a Consul snapshot.
     let mut left_out = 0;
     if let Ok(report) = serde_json::from_slice::<RestoreReport>(&response.body) {
         print(&report, io)?;
@@ -113,6 +117,7 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             .map(|item| item.count)
             .sum();
     }
+
     let report = Report {
         index: about.index,
         term: about.term,
@@ -123,7 +128,7 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         ..Report::default()
     };
     report.write(flags.report.as_deref())?;
-    // Operators take any other code for a restore that did not happen.
+    // Jobs always exit with 0, because the operator treats any other code as a restore that did not happen.
     Ok(if left_out > 0 && flags.report.is_none() {
         2
     } else {

@@ -1,7 +1,7 @@
 //! Retries of a request until the agent accepts it.
 //!
-//! A Kubernetes job connects to the Service of the ready servers and may start at the same time as they do. Its node may
-//! learn of the first ready server a moment later than others, and the job has only one attempt.
+//! A Kubernetes job connects to the Service of the ready servers, and may start at the same time as they do. The job's node may
+//! learn about the first ready server slightly later than other nodes, and the job has only one attempt.
 
 use std::time::Duration;
 
@@ -9,14 +9,13 @@ use tokio::time::{Instant, sleep_until};
 
 use agent_client::{Error, Response};
 
-/// Longest time that a job waits until the agent accepts its request.
+/// Maximum time that a job waits for the agent to accept its request.
 const ACCEPT_TIME_MAX: Duration = Duration::from_secs(30);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Sends a request with `send`. For a job (`is_job`) it is repeated for up to 30 s, but only while connecting fails or
-/// the agent says that it did nothing and when to come back: a request that may have been carried out is never sent
-/// twice.
+/// Sends a request with `send`. For a job (`is_job`), retries for up to 30 s, but only if connecting fails or the response has a
+/// `Retry-After` header. A request that may have been executed is never sent twice.
 ///
 /// # Errors
 /// The error of the last attempt.
@@ -57,7 +56,8 @@ mod tests {
         Client::new(&address).expect("an address")
     }
 
-    /// Sends each attempt with the next client, and the rest with the last one. Returns the number of attempts.
+    /// Uses the next client for each attempt, and the last client for all remaining attempts. Returns the result and the number
+    /// of attempts.
     async fn send(is_job: bool, clients: &[Client]) -> (Result<Response, Error>, usize) {
         let mut tries = 0;
         let result = send_until_accepted(is_job, || {

@@ -1,6 +1,6 @@
 //! A minimal S3 client that works on whole objects.
 //!
-//! `rusty-s3` only signs requests.
+//! `rusty-s3` is used only to sign requests.
 
 use std::sync::Arc;
 
@@ -21,15 +21,15 @@ use agent_cloud::retries::after;
 use agent_cloud::transport::{Answer, Headers, NoAnswer, TIME_MAX, Transport};
 use agent_env::RealNet;
 
-/// Longest message of the server that is shown. The report of a Job has 4 KiB.
+/// Maximum length of a server message in an error. A Job's report is limited to 4 KiB.
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// Server-side encryption of an object.
 #[derive(Clone)]
 pub(super) enum Encryption {
-    /// With the keys of S3.
+    /// Encryption with keys that S3 manages.
     Aes256,
-    /// With this KMS key, or the default one.
+    /// Encryption with the given KMS key, or with the default KMS key.
     Kms(Option<String>),
 }
 
@@ -53,7 +53,7 @@ pub(super) struct S3 {
     endpoint: String,
     transport: Transport,
     retries: Retries,
-    /// Requested with every write, because a copy does not inherit the encryption of its source.
+    /// The encryption to request on every write, including copies, which do not inherit it from their source.
     pub(super) encryption: Option<Encryption>,
 }
 
@@ -72,18 +72,20 @@ impl S3 {
         let transport = Transport::new(Arc::new(RealNet), &env);
         let credentials = Provider::new(&env, &region, &transport, Purpose::Snapshots)
             .map_err(|error| error.to_string())?;
+
         let given = flags
             .aws_s3_endpoint
             .clone()
             .or_else(|| env("AWS_ENDPOINT_URL_S3"))
             .or_else(|| env("AWS_ENDPOINT_URL"));
-        // Amazon's certificates do not cover host names with a dot in the bucket's part.
+        // Use path style for a bucket name with a dot, because Amazon's certificates do not cover such host names.
         let in_path = given.is_some() || bucket.contains('.');
         let style = if flags.aws_s3_path_style.unwrap_or(in_path) {
             UrlStyle::Path
         } else {
             UrlStyle::VirtualHost
         };
+
         let endpoint = given.unwrap_or_else(|| amazon("s3", &region));
         let wrong = |why: String| format!("the S3 endpoint {endpoint:?} cannot be used: {why}");
         let url: Url = endpoint
@@ -101,12 +103,12 @@ impl S3 {
         })
     }
 
-    /// Uses the credentials of another client, so that a role issues them once for both.
+    /// Shares another client's credentials, so that an IAM role's credentials are fetched only once.
     pub(super) fn share_credentials(&mut self, other: &S3) {
         self.credentials = Arc::clone(&other.credentials);
     }
 
-    /// Location of an object, for users.
+    /// The `s3://` location of an object, for display.
     pub(super) fn url(&self, key: &str) -> String {
         format!("s3://{}/{key}", self.bucket.name())
     }
@@ -116,7 +118,7 @@ impl S3 {
         self.bucket.object_url(key)
     }
 
-    /// Refuses a key or prefix whose `..` leads out of the bucket when it becomes a URL.
+    /// Rejects a key or prefix in which `..` would escape the bucket once it is part of a URL.
     pub(super) fn check_key(&self, key: &str) -> Result<(), String> {
         if self
             .address(key)
@@ -141,7 +143,7 @@ impl S3 {
         }
     }
 
-    /// The names of the objects in a folder, without its `prefix`. Names with characters that XML escapes stay escaped.
+    /// Lists the names of the objects directly below `prefix`, without the prefix. XML escapes in names are not decoded.
     pub(super) async fn names(&self, prefix: &str) -> Result<Vec<String>, String> {
         let mut names = Vec::new();
         let mut next: Option<String> = None;
@@ -175,7 +177,7 @@ impl S3 {
         }
     }
 
-    /// Whether an object exists. False also if the credentials do not allow to find out.
+    /// Whether an object exists. Also false if the credentials do not permit the request.
     pub(super) async fn exists(&self, key: &str) -> Result<bool, String> {
         let sign = |keys: &Credentials| signed(self.bucket.head_object(Some(keys), key), &[]);
         let answer = self.send(Method::HEAD, sign, &[], Bytes::new()).await?;
@@ -196,7 +198,7 @@ impl S3 {
         self.write(key, &[], body, &[StatusCode::FORBIDDEN]).await
     }
 
-    /// Creates an object. False if there is one already, or if the server does not know this condition.
+    /// Creates an object if it does not exist. False if it exists, or if the server does not support conditional writes.
     pub(super) async fn create(&self, key: &str, body: Bytes) -> Result<bool, String> {
         let headers = [("if-none-match", "*".to_owned())];
         let not_done = [StatusCode::PRECONDITION_FAILED, StatusCode::NOT_IMPLEMENTED];
@@ -218,7 +220,7 @@ impl S3 {
         body: Bytes,
         not_done: &[StatusCode],
     ) -> Result<bool, String> {
-        // Buckets with Object Lock need a checksum. Every server that is compatible with S3 knows this one.
+        // Buckets with Object Lock require a checksum. Every S3-compatible server supports `Content-MD5`.
         let checksum = ("content-md5", STANDARD.encode(Md5::digest(&body)));
         let encryption = self
             .encryption
@@ -234,7 +236,7 @@ impl S3 {
         }
     }
 
-    /// Deletes an object. It is no error if there is none.
+    /// Deletes an object. A missing object is not an error.
     pub(super) async fn delete(&self, key: &str) -> Result<(), String> {
         let sign = |keys: &Credentials| signed(self.bucket.delete_object(Some(keys), key), &[]);
         let answer = self.send(Method::DELETE, sign, &[], Bytes::new()).await?;
@@ -247,7 +249,7 @@ impl S3 {
         }
     }
 
-    /// The message about a refused request, with advice where there is some.
+    /// The error message for a refused request, with advice for known error codes.
     fn refused(&self, verb: &str, key: &str, answer: &Answer) -> String {
         let bucket = self.bucket.name();
         let endpoint = &self.endpoint;
@@ -306,7 +308,7 @@ impl S3 {
         text + &after(answer.attempts)
     }
 
-    /// Further advice for a denied write. S3 reports a bucket's encryption policy like any missing permission.
+    /// Additional advice for a denied write. S3 reports a violation of a bucket's encryption policy like any missing permission.
     fn encryption_advice(&self, verb: &str, code: &str) -> &'static str {
         if (verb, code) != ("write", "AccessDenied") {
             return "";
@@ -322,7 +324,7 @@ impl S3 {
         }
     }
 
-    /// Sends a request until it has a final answer, or until the time for retries is over. `sign` returns its URL.
+    /// Sends a request, and retries until the response is final or the retry time is over. `sign` returns the signed URL.
     async fn send(
         &self,
         method: Method,
@@ -331,7 +333,7 @@ impl S3 {
         body: Bytes,
     ) -> Result<Answer, String> {
         let attempt = || async {
-            // Asked for each attempt, because temporary credentials may expire between two of them.
+            // Fetch the credentials for each attempt, because temporary credentials may expire between attempts.
             let credentials = self.credentials.current(&self.retries).await;
             let url = sign(&credentials.map_err(NoAnswer::without_credentials)?);
             self.transport
@@ -368,7 +370,7 @@ mod tests {
         S3::new("bucket", flags, &find, Retries::COMMAND)
     }
 
-    /// A client of a server that gives these answers, and retries at once.
+    /// A client of a mock server that returns `answers`. The client retries immediately.
     async fn scripted(answers: &[ScriptedAnswer]) -> (S3, ScriptedServer) {
         let server = ScriptedServer::start(answers).await;
         let flags = S3Flags {
@@ -380,7 +382,7 @@ mod tests {
         (s3, server)
     }
 
-    /// The access key of a client with fixed ones.
+    /// The access key of a client with static credentials.
     async fn access_key(s3: &S3) -> String {
         let credentials = s3.credentials.current(&s3.retries).await;
         credentials.expect("fixed keys").key().to_owned()
@@ -427,7 +429,7 @@ mod tests {
         assert_eq!(access_key(&other).await, "a");
         let url = other.bucket.object_url("a/b");
         assert_eq!(url.as_str(), "http://minio:9000/bucket/a/b");
-        // Other programs use this variable of Consul's snapshot agent for other servers.
+        // Ignore `AWS_S3_ENDPOINT` here: Consul's snapshot agent reads it, but other programs use it for other servers.
         let foreign = [KEYS[0], KEYS[1], ("AWS_S3_ENDPOINT", "minio")];
         assert_eq!(
             s3(&S3Flags::default(), &foreign).expect("usable").endpoint,
@@ -476,7 +478,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_attempt_is_signed_with_credentials_that_are_still_valid() {
-        // The first ones have expired when the request is repeated.
+        // The first credentials have expired by the time the request is retried.
         let old = r#"{"AccessKeyId": "OLD", "SecretAccessKey": "a", "Token": "t1", "Expiration": "2001-02-03T04:05:06Z"}"#;
         let new = r#"{"AccessKeyId": "NEW", "SecretAccessKey": "b", "Token": "t2", "Expiration": "2999-02-03T04:05:06Z"}"#;
         let source = ScriptedServer::start(&[(200, old), (200, new)]).await;

@@ -15,7 +15,7 @@ use agent_client::query;
 use agent_data_dir::consul_snapshot;
 use agent_env::bounded_file::snapshot_bytes_max;
 
-/// Longest time for the download of the snapshot.
+/// Timeout for the download of the snapshot.
 const TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Saves a consistent snapshot of the cluster state to a file or to s3://BUCKET/KEY, and verifies it.
@@ -67,6 +67,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let location = |text: &str, is_job: bool, io: &Io<'_>| {
         Location::new(text, &flags.s3, is_job, io).map_err(Failure::because(failed))
     };
+
     // All arguments are checked before the download.
     let mut target = location(file, flags.report.is_some(), io)?;
     let encryption = flags.encryption.read().map_err(Failure::Usage)?;
@@ -77,6 +78,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             "Server-side encryption does not apply to a file: save to s3://BUCKET/KEY".into(),
         ));
     }
+
     let mut older = Vec::new();
     for text in &flags.delete {
         if text == file {
@@ -84,11 +86,12 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
                 format!("-delete names {text}, which is the destination of the new snapshot");
             return Err(Failure::Usage(text));
         }
-        // A job does not wait long for them either: the next one deletes what is left.
+        // Use the short retry time even in a job: the next job deletes whatever is left.
         let mut old = location(text, false, io)?;
         old.share_credentials(&target);
         older.push((text, old));
     }
+
     let client = flags.api.client(io)?;
     let client = client
         .with_timeout(TIME_MAX)
@@ -98,12 +101,13 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         .await
         .map_err(Failure::because(failed))?;
     let response = response.success().map_err(Failure::because(failed))?;
-    // What a server of Consul answers is verified by its conversion, once it is written.
+    // A Consul snapshot is verified later, by converting it after it has been written.
     if !consul_snapshot::is_archive(&response.body) {
         archive::read(&response.body).map_err(Failure::because(
             "Error verifying snapshot file, nothing was saved",
         ))?;
     }
+
     let size = response.body.len();
     let make_folders = flags::on(flags.make_folders);
     let written = target
@@ -115,6 +119,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         "Saved and verified snapshot to index {}",
         written.about.index
     )?;
+
     let mut report = Report {
         index: written.about.index,
         term: written.about.term,
@@ -127,9 +132,10 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         io.fail(format!("Error deleting {text}: {error}"));
         report.add_not_deleted(text, error);
     }
+
     for (text, location) in older {
         if flags.report.is_some() && !report.has_room_for(text) {
-            // Nothing is deleted that the report cannot name. The next job is told to delete it again.
+            // Delete only what the report can list. The next job is asked to delete this snapshot again.
             writeln!(io.out, "Did not delete {text}: the report is full")?;
             continue;
         }

@@ -1,4 +1,4 @@
-//! `agent takeover arm`, and how an armed client swaps itself.
+//! `agent takeover arm`, and the watcher that swaps an armed client automatically.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use agent_data_dir::takeover::{self, plan};
 use agent_env::Env;
 use agent_local::consul_files::Registrations;
 
-/// Time between two connections of an armed client, until the swap begins.
+/// Interval at which an armed client polls the servers before the swap begins.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Records how Consul runs on this host. On a client, also starts the unit that runs [`watch`].
@@ -63,13 +63,13 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
     if !consul.is_server {
         unit.install_watcher(&host.record.agent)?;
     }
-    // Last, because `swap` takes this key as evidence of the steps above.
+    // The key is written last, because `swap` treats it as evidence that the steps above have completed.
     Board(&step.client).arm(&node, &host.record.servers).await?;
     Ok(format!("{node} is armed.\n{next}"))
 }
 
-/// Writes this host's key again if its last `swap` has ended before any server stopped Consul. A failed `prepare` may have
-/// deleted the key since.
+/// Writes this host's `armed/` key again if its last `swap` ended before any server stopped Consul. A failed `prepare` may have
+/// deleted the key in the meantime.
 async fn restore_key(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
     let seen = host.see_servers().await;
     if host.unit.is_switched() || seen.iter().any(|seen| matches!(seen, Seen::Agent(_))) {
@@ -113,7 +113,7 @@ pub(super) fn check(host: &Host<'_>, consul: &Consul) -> Result<(), Failure> {
         },
     )?;
 
-    // A link below /proc/PID/root is resolved outside of the sandbox, so its target needs a check of its own.
+    // A symlink under /proc/PID/root is resolved outside the sandbox, so its target must be checked separately.
     let link = Path::new(&host.record.agent);
     for path in [link, &link.canonicalize().unwrap_or_default()] {
         let path = path.display();
@@ -130,7 +130,7 @@ pub(super) fn check(host: &Host<'_>, consul: &Consul) -> Result<(), Failure> {
     fallback::check_socket(host)
 }
 
-/// Waits until a server of this client's cluster is swapped and serves, and then swaps the client.
+/// Waits until a server of this client's cluster is swapped and serving, and then swaps the client.
 pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Result<String, Failure> {
     let env = Env::real();
     let mut turn = env.random.next_u64() as usize;
@@ -200,7 +200,7 @@ pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<Stri
     switch(host, cluster).await
 }
 
-/// Checks that the new agent can start on a client that still runs Consul. This is quick, because the client is paused.
+/// Checks that the new agent can start on a client that still runs Consul. The check must be quick, because the client is paused.
 fn check_client(host: &Host<'_>) -> Result<(), Failure> {
     let Record {
         node,
@@ -208,7 +208,7 @@ fn check_client(host: &Host<'_>) -> Result<(), Failure> {
         agent,
         ..
     } = &host.record;
-    // A stopped unit has no Consul to protect, and may lack its runtime directory.
+    // If the unit is stopped, there is no running Consul to protect, and its runtime directory may be missing.
     if host.unit.is_switched() || host.unit.is_inactive()? {
         return Ok(());
     }
@@ -235,7 +235,7 @@ async fn switch(host: &mut Host<'_>, cluster: Option<Uuid>) -> Result<String, Fa
     if stays_stopped {
         host.select(Mode::Agent)?;
         unit.reload()?;
-        // During a boot, Consul may have started meanwhile.
+        // If the host is booting, Consul may have started in the meantime.
         stays_stopped = unit.is_inactive()?;
     }
 

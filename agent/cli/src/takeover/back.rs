@@ -1,4 +1,5 @@
-//! `agent takeover cancel` and `back`: return a host to Consul. Only `back` copies data, and blocks other agents meanwhile.
+//! `agent takeover cancel` and `back`, which return a host to Consul. Only `back` copies data, and it blocks other agents during
+//! the copy.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use agent_data_dir::takeover::progress::Seen;
 use agent_data_dir::{self as data_dir, takeover};
 use agent_env::write_atomic;
 
-/// How long a server that may have writes waits for a majority of the others to cancel.
+/// How long a server that may hold writes of the new cluster waits for a majority of the other servers to cancel.
 const MAJORITY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A client that accepts no connection for this long counts as lost.
@@ -49,7 +50,7 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
     if !matches!(phase, Phase::Disarmed | Phase::Armed) {
         fallback::check_command(&host)?;
     }
-    // An interrupted `swap` has not recorded that the new cluster serves.
+    // After an interrupted `swap`, the new cluster may be serving although the record does not say so.
     if phase == Phase::Swapped || (phase == Phase::Swapping && verb == Verb::Back) {
         fallback::check(&host, step).await?;
     }
@@ -59,7 +60,8 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         leave_as_client(&mut host, verb).await?;
     }
     if host.record.phase == Phase::Returning {
-        // Consul deregisters a blocked client, so only a copy justifies the block. An earlier `back` may have begun one.
+        // Consul deregisters a blocked client, so clients are blocked only if data is copied. An earlier `back` may have started
+        // a copy.
         let report = host.record.report.as_ref();
         if verb == Verb::Back || report.is_some_and(|report| report.may_copy) {
             host.block_possible_writers();
@@ -74,7 +76,7 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
     host.unit.remove_watcher()?;
     plan::forget_rehearsal(&host.env, &host.record.directory)?;
 
-    // This write also shows that Consul has a leader.
+    // If this write succeeds, Consul also has a leader.
     let node = &host.record.node;
     let disarmed = retry(host.wait, async || Board(&step.client).disarm(node).await).await;
     disarmed.map_err(with_next(&repeat))?;
@@ -136,7 +138,7 @@ async fn leave_as_client(host: &mut Host<'_>, verb: Verb) -> Result<(), Failure>
     Ok(())
 }
 
-/// Stops the new agent, and records the report of this server. A server that was never swapped has none.
+/// Stops the new agent, and records this server's report. A server that was never swapped has no report.
 async fn leave_as_server(host: &mut Host<'_>, verb: Verb, step: &Step) -> Result<(), Failure> {
     let phase = host.record.phase;
     let directory = host.record.directory.clone();
@@ -165,7 +167,7 @@ async fn leave_as_server(host: &mut Host<'_>, verb: Verb, step: &Step) -> Result
         return host.enter(Phase::Returning);
     }
 
-    // A server that may have writes, and cannot copy them, leaves only after a majority of the servers.
+    // A server that may hold writes and cannot copy them leaves only after a majority of the servers has returned to Consul.
     let may_leave = |seen: &[Seen]| match &obstacle {
         Some(why) => ensure(consul_count(seen) > seen.len() / 2, || why.clone()),
         None => Ok(()),
@@ -192,7 +194,7 @@ async fn leave_as_server(host: &mut Host<'_>, verb: Verb, step: &Step) -> Result
     host.enter(Phase::Returning)
 }
 
-/// Why the writes of the new cluster cannot be copied safely now.
+/// Returns the reason why the writes of the new cluster cannot be copied safely now, if there is one.
 async fn obstacle_to_copy(
     host: &mut Host<'_>,
     step: &Step,
@@ -202,7 +204,8 @@ async fn obstacle_to_copy(
         host.note_swapped_clients(&step.client).await;
         host.note_consul_clients(&step.client).await;
 
-        // Without a response, the reports decide later: the way back must also work if the new cluster is broken.
+        // If the query fails, the servers' reports decide later, because the rollback must also work if the new cluster is
+        // broken.
         if let Ok(raft) = step.client.raft_configuration(true).await {
             let voters: Vec<_> = raft.servers.iter().filter(|peer| peer.voter).collect();
             let servers = host.record.servers.iter();
@@ -217,7 +220,8 @@ async fn obstacle_to_copy(
         }
     }
 
-    // Blocking their servers is not enough: systemd may lack the filter, and a gateway or NAT hides their addresses.
+    // Blocking the servers of other datacenters is not enough: systemd may lack IP filtering, and a gateway or NAT hides their
+    // addresses.
     let datacenters: Vec<_> = host.record.outsiders.datacenters.keys().cloned().collect();
     if !datacenters.is_empty() && !step.ignores_datacenters {
         return Ok(Some(format!(
@@ -250,7 +254,8 @@ fn consul_count(seen: &[Seen]) -> usize {
     seen.iter().filter(|seen| **seen == Seen::Consul).count()
 }
 
-/// Writes a snapshot with the whole log of the stopped agent. `None` if the agent has not replaced Consul's data.
+/// Writes a snapshot that includes the whole log of the stopped agent. Returns `None` if the agent has not replaced Consul's
+/// data.
 async fn save_state(host: &Host<'_>) -> Result<Option<Report>, Failure> {
     let env = &host.env;
     let directory = &host.record.directory;

@@ -1,4 +1,4 @@
-//! The evidence that hosts share through Consul: keys below [`PREFIX`], and a session for each server that runs `swap`.
+//! The state that hosts share through Consul: keys under [`PREFIX`], and a session for each server that runs `swap`.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,17 @@ const PREFIX: &str = "consulcluster-takeover/";
 
 /// A key for each armed host, with the node IDs of the servers that it knows.
 const ARMED: &str = "armed/";
-/// The keys of the way back.
+/// Prefix of the keys that are used during a rollback to Consul.
 const BACK: &str = "back/";
 const REPORTS: &str = "back/reports/";
 /// A key for each client whose Consul is isolated.
 const ISOLATED: &str = "back/isolated/";
 /// The name of the server that copies the data.
 const COPIER: &str = "back/copier";
-/// The ID of the new cluster, from the start of a swap until Consul has all writes again.
+/// Holds the ID of the new cluster, from the start of a swap until Consul has all writes again.
 const SWAP: &str = "swap";
-/// A key for each new cluster whose writes Consul has. Without it, a Consul that has lost its data would seem complete.
+/// A key for each new cluster whose writes were copied to Consul. Without this key, a Consul that has lost its data would appear
+/// to have all writes.
 const RETURNED: &str = "returned/";
 
 const CONSISTENT: &[(&str, Option<&str>)] = &[("consistent", None)];
@@ -46,7 +47,7 @@ impl Board<'_> {
         self.list(ARMED).await
     }
 
-    /// Announces that `node` runs `swap` with this plan, and returns the servers that do not.
+    /// Announces that `node` is running `swap` with this plan, and returns the servers that have not announced this yet.
     pub(super) async fn meet(&self, node: &str, plan: &Plan) -> Result<Vec<String>, Failure> {
         let mut missing = Vec::new();
         for server in plan.servers() {
@@ -56,7 +57,7 @@ impl Board<'_> {
         }
 
         if missing.iter().any(|name| name == node) {
-            // The shortest TTL, so that the announcement of an interrupted command soon ends.
+            // Use Consul's minimum TTL, so that the announcement of an interrupted command expires quickly.
             let session = json!({"Name": session_name(plan), "TTL": "10s"}).to_string();
             let created = self
                 .0
@@ -101,12 +102,12 @@ impl Board<'_> {
         }))
     }
 
-    /// Makes `node` the copier, if the present claim has this index; 0 stands for no claim.
+    /// Makes `node` the server that copies the data, if the current claim has this index. Index 0 means that there is no claim.
     pub(super) async fn claim(&self, node: &str, index: u64) -> Result<(), Failure> {
         self.put(COPIER, &json!(node), Some(index)).await
     }
 
-    /// Records that Consul may lack the writes of this cluster, and forgets an earlier way back.
+    /// Records that Consul may lack the writes of this cluster, and deletes the keys of an earlier rollback.
     pub(super) async fn begin(&self, cluster: Uuid) -> Result<(), Failure> {
         self.delete(BACK).await?;
         self.put(SWAP, &json!(cluster), None).await
@@ -123,7 +124,7 @@ impl Board<'_> {
     }
 
     async fn read_swap(&self, query: &[(&str, Option<&str>)]) -> Result<Option<Uuid>, Failure> {
-        // A single key, because a list hides the keys that the token cannot read.
+        // Read the key directly, because a list silently omits keys that the token cannot read.
         let key = format!("{PREFIX}{SWAP}");
         let pair = self.0.kv_get(&key, query).await.map_err(failed)?;
         Ok(pair.map(|pair| serde_json::from_slice(&pair.value).unwrap_or_default()))
@@ -170,7 +171,7 @@ impl Board<'_> {
     }
 
     async fn sessions(&self, node: &str, plan: &Plan) -> Result<Vec<Value>, Failure> {
-        // Stale, because Consul loses its quorum as soon as the first followers have seen all sessions.
+        // Use a stale read, because Consul loses its quorum as soon as the first followers have seen all sessions.
         let path = format!("/v1/session/node/{}?stale", agent_client::escape_path(node));
         let mut sessions: Vec<Value> = self.0.get_json(&path).await.map_err(failed)?;
         sessions.retain(|session| session["Name"] == session_name(plan));

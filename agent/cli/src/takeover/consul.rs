@@ -1,4 +1,4 @@
-//! What `agent takeover` reads from the API of the local Consul agent. Nothing here needs a quorum.
+//! Queries of `agent takeover` to the API of the local Consul agent. None of them needs a quorum.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -20,10 +20,10 @@ use agent_data_dir::consul_snapshot::{self, ConsulSnapshot};
 use agent_data_dir::takeover::plan::{Plan, Server};
 use agent_data_dir::takeover::{self, FORMER};
 
-/// Longest time for the download of a snapshot.
+/// Timeout for downloading a snapshot.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// A running agent of Consul whose data directory is on this machine.
+/// A running Consul agent whose data directory is on this machine.
 pub(super) struct Consul {
     pub(super) client: Client,
     /// The response of `/v1/agent/self`.
@@ -66,7 +66,7 @@ struct Member {
     tags: Value,
 }
 
-/// The Consul agents besides this datacenter's servers.
+/// The Consul agents other than this datacenter's servers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Outsiders {
     /// The servers of each other datacenter.
@@ -78,7 +78,7 @@ pub(super) struct Outsiders {
 }
 
 impl Consul {
-    /// Asks the agent who it is. `given` replaces the directory that it reports.
+    /// Queries the agent's identity. `given` overrides the data directory that the agent reports.
     pub(super) async fn find(client: Client, given: Option<&Path>) -> Result<Self, Failure> {
         let own: Value = get(&client, "/v1/agent/self").await?;
         let text = |block: &str, key: &str| own[block][key].as_str().unwrap_or_default();
@@ -91,7 +91,7 @@ impl Consul {
         let directory = given.unwrap_or_else(|| Path::new(text("DebugConfig", "DataDir")));
         let is_own = match agent_env::bounded_file::read_to_string(directory.join("node-id")) {
             Ok(stored) => stored.trim().eq_ignore_ascii_case(id),
-            // Consul stores no ID that its configuration sets.
+            // Consul does not write the file if the node ID is set in its configuration.
             Err(error) => {
                 error.kind() == std::io::ErrorKind::NotFound && directory.join("serf").exists()
             }
@@ -115,7 +115,7 @@ impl Consul {
         })
     }
 
-    /// The cluster as this server sees it now.
+    /// Builds the takeover plan from this server's current view of the cluster.
     pub(super) async fn plan(&self) -> Result<Plan, Failure> {
         if takeover::has_former_raft(&self.directory) {
             return Err(Failure::Message(format!(
@@ -167,7 +167,7 @@ impl Consul {
         })
     }
 
-    /// The living servers that the token may see.
+    /// The alive servers that are visible to the token.
     pub(super) async fn servers(&self) -> Result<Vec<Server>, Failure> {
         let server = |member: Member| {
             let tag = |name: &str| member.tags[name].as_str();
@@ -187,7 +187,7 @@ impl Consul {
             .collect())
     }
 
-    /// The gossip addresses of the living clients, by name.
+    /// The gossip addresses of the alive clients, by name.
     pub(super) async fn clients(&self) -> Result<BTreeMap<String, SocketAddr>, Failure> {
         let members = self.living_members().await?.into_iter();
         let clients = members.filter(|member| member.tags["role"] == "node");
@@ -261,7 +261,7 @@ impl Consul {
         })
     }
 
-    /// A snapshot of what this server has applied: the archive, and its conversion.
+    /// Downloads a snapshot of this server's applied state. Returns the archive and the converted snapshot.
     pub(super) async fn snapshot(&self) -> Result<(Bytes, ConsulSnapshot), Failure> {
         let archive = download_snapshot(&self.client).await?;
         let snapshot = consul_snapshot::read(&archive)
@@ -277,13 +277,15 @@ pub(super) async fn swapped_node(client: &Client) -> Result<Option<String>, Fail
     Ok(is_this_agent(client).await.then(|| node.to_owned()))
 }
 
-/// Whether an agent that has responded to `/v1/agent/self` has an endpoint that Consul lacks.
+/// Whether the local agent is this product, detected by an endpoint that Consul lacks. The agent must already have responded to
+/// `/v1/agent/self`.
 async fn is_this_agent(client: &Client) -> bool {
     let ready = client.get("/v1/agent/ready").await;
     ready.is_ok_and(|response| response.status != StatusCode::NOT_FOUND)
 }
 
-/// Whether Consul exits if its first join of the pool `LAN` or `WAN` fails. Versions that retry do not have this field.
+/// Whether Consul exits if its first join of the `LAN` or `WAN` pool fails. Consul versions that retry the join do not report
+/// this field.
 pub(super) fn has_start_join(about: &Value, pool: &str) -> bool {
     about["DebugConfig"][format!("StartJoinAddrs{pool}")][0].is_string()
 }

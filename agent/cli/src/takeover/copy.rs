@@ -1,6 +1,6 @@
-//! The second half of the way back: gives Consul the writes of the new cluster.
+//! The second half of a rollback: copies the writes of the new cluster to Consul.
 //!
-//! Consul first starts isolated, because its data may be outdated. Applications reach it only once it has all writes.
+//! Consul first starts isolated, because its data may be outdated. Applications can reach it only after it has all writes.
 
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -44,14 +44,14 @@ pub(super) async fn complete(
     let board = Board(&client);
     let claimed = retry(host.wait, async || {
         if host.config.server {
-            // First, so that no swap can begin while this server is returning.
+            // Disarm first, so that no swap can begin while this server is returning to Consul.
             board.disarm(node).await?;
         }
         let Some(unfinished) = unfinished_swap(host, step, &board).await? else {
             return Ok(None);
         };
 
-        // A host that was lost during an earlier swap knows nothing about this one.
+        // A host that was lost during an earlier swap has no record of the current swap.
         let is_own = host.record.plan.as_ref().map(Plan::cluster) == Some(unfinished);
         match &host.record.report {
             Some(own) if is_own => {
@@ -113,7 +113,7 @@ async fn unfinished_swap(
     }
 }
 
-/// Acts on the servers' reports. Returns whether this server is to copy, and fails while it has to wait.
+/// Acts on the servers' reports. Returns whether this server must copy the data, or an error if it has to keep waiting.
 async fn take_turn(
     host: &Host<'_>,
     step: &Step,
@@ -138,7 +138,7 @@ async fn take_turn(
 
     match decide::verdict(own, &reports, host.record.servers.len()) {
         Verdict::NothingToCopy => {
-            // With the claim, because a server that has seen fewer reports may want to copy.
+            // Take the claim first, because a server that has seen fewer reports may try to copy.
             board.claim(node, index).await?;
             board.complete(cluster).await.map(|()| false)
         }
@@ -161,7 +161,7 @@ async fn take_turn(
             })?;
 
             board.claim(node, index).await?;
-            // Again, because another server may have finished, and deleted its claim.
+            // Check again, because another server may have finished the copy and deleted its claim.
             Ok(unfinished_swap(host, step, &board).await?.is_some())
         }
         Verdict::Wait => Err(Failure::Message(format!(
@@ -171,7 +171,7 @@ async fn take_turn(
     }
 }
 
-/// Checks that the servers without a report do not respond, and that the user gives up their writes.
+/// Checks that the servers without a report are unreachable, and that the user has agreed to lose their writes.
 async fn check_lost(host: &Host<'_>, step: &Step, returned: &[String]) -> Result<(), Failure> {
     let seen = host.see_servers().await;
     for (server, seen) in host.record.servers.iter().zip(&seen) {
@@ -208,7 +208,7 @@ async fn copy(
     let token = step.token.as_deref().filter(|_| host.config.acl.enabled);
     let scratch = Scratch::start(archive.into(), &host.config.datacenter, token).await?;
 
-    // The copy deletes every key that the source lacks, so the source gets those of the way back.
+    // The copy deletes every key that the source lacks, so the keys that coordinate the rollback are written to the source.
     let source = scratch.client();
     Board(&source).clear().await?;
     Board(&source).begin(cluster).await?;
@@ -228,7 +228,7 @@ async fn copy(
         .await?;
     }
 
-    // The copy overwrites Consul's data, and no step may destroy a copy of data.
+    // Save a snapshot first: the copy overwrites Consul's data, and no step may destroy data irrecoverably.
     let archive = retry(host.wait, async || download_snapshot(consul).await).await?;
     plan::write_snapshot(&host.env, &host.record.directory, &archive)?;
     drop(archive);

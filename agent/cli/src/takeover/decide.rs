@@ -1,4 +1,4 @@
-//! Decides from the servers' reports how Consul gets all acknowledged writes back. Pure.
+//! Decides from the servers' reports how to restore all acknowledged writes to Consul. Performs no I/O.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 use agent_data_dir::takeover::plan::blocks_quorum;
 use agent_raft::RaftId;
 
-/// The state in which a server has left the new cluster. It never votes there again with this Raft ID.
+/// A server's state at the time when it left the new cluster. The server never votes there again with this Raft ID.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Report {
     pub(super) raft_id: RaftId,
     /// Whether the server has evidence that the new cluster has elected a leader.
     pub(super) has_seen_leader: bool,
-    /// Term and index of its last log entry.
+    /// Term and index of the server's last log entry.
     pub(super) last: (u64, u64),
-    /// The voters in its log: two sets during a change, and none if the log is empty.
+    /// The voters according to the server's log: two sets during a membership change, and none if the log is empty.
     pub(super) voters: Vec<BTreeSet<RaftId>>,
     /// Whether this server has verified that no client can write to Consul during a copy.
     pub(super) may_copy: bool,
@@ -25,28 +25,30 @@ pub(super) struct Report {
 pub(super) enum Verdict {
     /// The new cluster has committed nothing, and never can.
     NothingToCopy,
-    /// The new cluster can commit nothing more, and this server has all that it has committed.
+    /// The new cluster can no longer commit, and this server has all committed entries.
     Copy,
-    /// This server has the longest log of a majority of the servers, but the missing voters may have committed more.
+    /// This server has the longest log among a majority of the servers, but the missing voters may have committed more entries.
     TooFewVoters,
     /// More reports are needed, or another server must copy.
     Wait,
 }
 
-/// What the server with the report `own` does. `reports` includes it, and Consul had `servers` servers at the swap.
+/// Decides what the server with the report `own` must do. `reports` includes `own`. `servers` is the number of Consul servers at
+/// the time of the swap.
 pub(super) fn verdict(own: &Report, reports: &[Report], servers: usize) -> Verdict {
     let without_leader = reports.iter().filter(|report| !report.has_seen_leader);
     if blocks_quorum(without_leader.count(), servers) {
         return Verdict::NothingToCopy;
     }
 
-    // As in an election: each committed entry is on one of these servers, and none of them is ahead of this one.
+    // The same rule as in a Raft election: every committed entry is on one of these servers, and none of them is ahead of this
+    // server.
     let covers = |voters: &BTreeSet<RaftId>| {
         let is_covered =
             |report: &&Report| voters.contains(&report.raft_id) && report.last <= own.last;
         blocks_quorum(reports.iter().filter(is_covered).count(), voters.len())
     };
-    // Without a majority of reports, this server could be a late one that joins a Consul cluster which is in use again.
+    // Without a majority of reports, this server could be returning late to a Consul cluster that is already in use again.
     let has_majority = reports.len() > servers / 2;
     if !has_majority || !own.may_copy || !own.has_seen_leader || own.voters.is_empty() {
         Verdict::Wait

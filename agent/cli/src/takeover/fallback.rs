@@ -1,4 +1,4 @@
-//! Checks that Consul could run on this host again, before a step stops an agent that works.
+//! Checks that Consul could run on this host again, before a step stops a working agent.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -18,18 +18,19 @@ use agent_data_dir::takeover::consul_raft::ConsulRaft;
 use agent_data_dir::takeover::{self, FORMER};
 use agent_types::version::PRODUCT;
 
-/// Linux allows 107 bytes in the path of a socket, and that of HTTPS is one byte longer.
+/// Linux allows 107 bytes in a socket path, and the path of the HTTPS socket is one byte longer than that of the HTTP socket.
 const SOCKET_PATH_MAX_BYTES: usize = 106;
 
 /// ID of the policy `global-management`.
 const MANAGEMENT_POLICY: &str = "00000000-0000-0000-0000-000000000001";
 
-/// What worked while Consul was running.
+/// The state of the host while Consul was running, for comparison before a rollback.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Baseline {
     unix_ms: u64,
     token_digest: Vec<u8>,
-    /// `consul validate` does not see the agent's flags, so it can refuse the files of a working agent.
+    /// The error of `consul validate`, if any. That command does not see the agent's flags, so it can reject the files of a
+    /// working agent.
     validation_error: Option<String>,
 }
 
@@ -152,7 +153,7 @@ fn token_digest(step: &Step) -> Vec<u8> {
     Sha256::digest(step.token.as_deref().unwrap_or_default()).to_vec()
 }
 
-/// Why `consul validate` fails.
+/// Runs `consul validate`, and returns its error if it fails.
 fn validation_error(record: &Record) -> Option<String> {
     let paths = record.consul.options().ok()?.paths;
     match consul_command(record).arg("validate").args(paths).output() {
@@ -162,7 +163,7 @@ fn validation_error(record: &Record) -> Option<String> {
     }
 }
 
-/// Runs neither as root nor with root's token, because Consul's user may own the binary.
+/// Builds a command for Consul's binary. It runs neither as root nor with root's token, because Consul's user may own the binary.
 fn consul_command(record: &Record) -> Command {
     let mut command = Command::new(&record.consul.program);
     command

@@ -1,4 +1,4 @@
-//! An armed host: the record of its takeover, and the agent that it runs.
+//! An armed host: its takeover record, and control of the agent that it runs.
 //!
 //! A step writes the record before it acts, so a repeated step continues where the first one stopped.
 
@@ -29,10 +29,10 @@ use agent_env::{Env, FileLock, RealDisk, bounded_file, write_atomic};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a step waits for another one on the same host, such as a client that is swapping itself.
+/// How long a step waits for another step on the same host, such as the automatic swap of a client.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The HTTP API of an isolated Consul, in its data directory.
+/// Name of the Unix socket in the data directory on which an isolated Consul serves its HTTP API.
 pub(super) const SOCKET: &str = "takeover.sock";
 
 /// The last step that has begun on a host.
@@ -42,7 +42,7 @@ pub(super) enum Phase {
     Disarmed,
     Armed,
     Swapping,
-    /// The new cluster has served.
+    /// The new cluster has started serving.
     Swapped,
     /// The host has left the new cluster, and waits until Consul has all writes.
     Returning,
@@ -50,7 +50,7 @@ pub(super) enum Phase {
     Resuming,
 }
 
-/// What a host runs.
+/// The program that a host's unit runs, and in which mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Agent,
@@ -75,20 +75,20 @@ pub(super) struct Record {
     pub(super) plan: Option<Plan>,
     /// Gossip addresses of Consul's clients that this server has not seen in the new cluster.
     pub(super) clients: BTreeMap<String, SocketAddr>,
-    /// Consul's members at the swap, without the swapped clients. Unlike `clients`, this never has the source address of a
-    /// packet, which could be another interface of a server.
+    /// Consul's members at the time of the swap, without the swapped clients. Unlike `clients`, this never contains an address
+    /// taken from a packet's source, which could be another interface of a server.
     pub(super) outsiders: Outsiders,
-    /// The state in which this server has left the new cluster.
+    /// This server's state when it left the new cluster.
     pub(super) report: Option<Report>,
 }
 
-/// A host on which no other step runs.
+/// A host that is locked against other takeover steps.
 pub(super) struct Host<'a> {
     pub(super) env: Env,
     pub(super) unit: &'a Unit,
     pub(super) record: Record,
     pub(super) config: Config,
-    /// Longest wait for each piece of evidence.
+    /// Timeout for each condition that a step waits for.
     pub(super) wait: Duration,
     /// The addresses that systemd blocks while Consul is isolated.
     blocked: BTreeSet<IpAddr>,
@@ -113,7 +113,7 @@ impl Record {
         units.into_iter().map(|unit| unit.name).collect()
     }
 
-    /// Whether `prepare` has failed since `arm`. It cannot change the phase, because it may run as Consul's user.
+    /// Whether `prepare` has failed since `arm`. `prepare` cannot record this in the phase, because it may run as Consul's user.
     pub(super) fn has_failed_prepare(&self) -> bool {
         self.phase == Phase::Armed && !plan::is_rehearsed(&self.directory)
     }
@@ -142,7 +142,7 @@ impl Record {
 }
 
 impl<'a> Host<'a> {
-    /// `None` if the host was never armed.
+    /// Locks the host and reads its record. Returns `None` if the host was never armed.
     pub(super) async fn open(unit: &'a Unit, wait: Duration) -> Result<Option<Self>, Failure> {
         let lock = lock(unit, wait).await?;
         let Some(mut record) = Record::read(unit)? else {
@@ -199,7 +199,7 @@ impl<'a> Host<'a> {
         self.record.write(self.unit)
     }
 
-    /// What runs on each server, in the order of the record.
+    /// Probes which product each server runs, in the order of the servers in the record.
     pub(super) async fn see_servers(&self) -> Vec<Seen> {
         let servers = self.record.servers.iter();
         join_all(servers.map(|server| progress::see(&self.env, &self.config, server))).await
@@ -216,7 +216,7 @@ impl<'a> Host<'a> {
         parts.join("; ")
     }
 
-    /// What the unit runs now.
+    /// The mode in which the unit is running, or `None` if it is not running.
     pub(super) fn mode(&self) -> Result<Option<Mode>, Failure> {
         Ok(self.unit.running()?.map(|running| {
             if running.program == self.record.agent {
@@ -228,7 +228,7 @@ impl<'a> Host<'a> {
         }))
     }
 
-    /// Sets what the unit runs from its next start on.
+    /// Sets the mode that the unit uses from its next start.
     pub(super) fn select(&self, mode: Mode) -> Result<(), Failure> {
         give_to_owner(&self.record.directory)?;
         let program = |path, blocked| Start::Program {
@@ -244,7 +244,7 @@ impl<'a> Host<'a> {
         })
     }
 
-    /// Runs the unit in this mode. A process that has the mode already is not restarted.
+    /// Runs the unit in this mode. A process that is already in this mode is not restarted.
     pub(super) fn run(&self, mode: Mode) -> Result<(), Failure> {
         self.select(mode)?;
         if self.mode()? != Some(mode) {
@@ -267,7 +267,7 @@ impl<'a> Host<'a> {
         Consul::find(client, Some(&self.record.directory)).await
     }
 
-    /// A client of the isolated Consul.
+    /// An HTTP client for the isolated Consul.
     pub(super) fn isolated_client(&self, token: Option<&str>) -> Result<Client, Failure> {
         let client = Client::new(&self.socket_address());
         let client = client.and_then(|client| client.with_token(token.unwrap_or_default()));
@@ -308,7 +308,8 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// Makes [`Mode::Isolated`] block the hosts that may run a Consul agent with an open API, unless this server needs them.
+    /// Makes [`Mode::Isolated`] block the hosts that may run a Consul agent with a reachable API, unless this server depends on
+    /// them.
     pub(super) fn block_possible_writers(&mut self) {
         let Record {
             servers, outsiders, ..
@@ -334,11 +335,11 @@ impl<'a> Host<'a> {
     fn flags(&self, mode: Mode) -> Vec<String> {
         let socket = self.socket_address();
         let isolated = [
-            // The port only enables the socket.
+            // The port is not used, but it must be set to enable the socket.
             "-http-port=8500".to_owned(),
             "-dns-port=-1".to_owned(),
             format!("-hcl=addresses {{ http = \"{socket}\" https = \"{socket}s\" }}"),
-            // The servers start at different times, and their outage lasts until an election.
+            // Retry and elect quickly: the servers start at different times, and the outage lasts until they elect a leader.
             "-retry-interval=1s".to_owned(),
             "-hcl=performance { raft_multiplier = 1 }".to_owned(),
         ];
@@ -393,7 +394,7 @@ async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Failure> {
         FileLock::try_new(open()?).map_err(busy)
     })
     .await?;
-    // The file only serves that message.
+    // The PID file is only used for the message above, so errors are ignored.
     let _ = fs::write(&holder, std::process::id().to_string());
     Ok(lock)
 }

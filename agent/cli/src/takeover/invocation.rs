@@ -33,7 +33,8 @@ impl Invocation {
         })
     }
 
-    /// Loads the configuration. Enters the working directory first, because the configuration may have relative paths.
+    /// Loads the configuration. Changes to the process's working directory first, because the configuration may have relative
+    /// paths.
     pub(super) fn load(&self) -> Result<Loaded, Failure> {
         env::set_current_dir(&self.working_directory)
             .map_err(Failure::because("Cannot enter Consul's working directory"))?;
@@ -65,7 +66,7 @@ pub(super) fn own_binary() -> Result<String, Failure> {
     Ok(path.display().to_string())
 }
 
-/// The absolute path that a shell finds for the command `name`, if it leads to `target`.
+/// The absolute path that a shell finds for the command `name`, if that path resolves to `target`.
 fn find_link(name: &Path, search_path: &OsStr, target: &Path) -> Option<PathBuf> {
     let is_bare = name.parent() == Some(Path::new(""));
     let candidates = if is_bare {
@@ -78,7 +79,7 @@ fn find_link(name: &Path, search_path: &OsStr, target: &Path) -> Option<PathBuf>
     std::path::absolute(candidates.into_iter().find(leads_to_target)?).ok()
 }
 
-/// The process that has Consul's gossip snapshot in this data directory open. A process in another container is not found.
+/// Finds Consul's process by its open gossip snapshot file in this data directory. A process in another container is not found.
 pub(super) fn consul_pid(directory: &Path) -> Option<u32> {
     let snapshot = directory.join("serf/local.snapshot").canonicalize().ok()?;
     let has_snapshot = |pid: &u32| {

@@ -14,7 +14,8 @@ use agent_data_dir::takeover::plan::{self, Fence, Plan};
 use agent_data_dir::takeover::{self, CANCEL, FORMER, probe};
 use agent_env::Env;
 
-/// Most snapshots that are taken until one has everything. Writes may still be on their way at the first.
+/// Maximum number of attempts to take a snapshot that contains all writes. Writes may still be in flight during the first
+/// attempt.
 const ATTEMPTS_MAX: usize = 5;
 
 pub(super) async fn save(env: &Env, consul: &Consul, io: &mut Io<'_>) -> CommandResult {
@@ -39,7 +40,7 @@ pub(super) async fn save(env: &Env, consul: &Consul, io: &mut Io<'_>) -> Command
     Ok(0)
 }
 
-/// Stores a snapshot of Consul's leader. Returns its index, and the proof that it lacks no write.
+/// Stores a snapshot of Consul's leader. Returns its index, and the proof that it contains all writes.
 pub(super) async fn save_snapshot(
     env: &Env,
     consul: &Consul,
@@ -64,7 +65,7 @@ pub(super) async fn save_snapshot(
             )));
         }
 
-        // Before the indexes are read, so that the fingerprint covers no entry that they do not.
+        // Take the fingerprint before reading the indexes, so that every entry in the fingerprint is also covered by the indexes.
         let fence = if peers.iter().any(|peer| peer.voter && peer.id != plan.own) {
             Fence::NoQuorum
         } else {
@@ -135,14 +136,14 @@ pub(super) fn raft_of(directory: &Path) -> Result<ConsulRaft, Failure> {
     })
 }
 
-/// Gives the files that root has written to the agent's user, who owns the gossip data.
+/// Changes the owner of the files that root has written to the agent's user, which is the owner of the gossip data.
 pub(super) fn give_to_owner(directory: &Path) -> Result<(), Failure> {
     fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
         let found = fs::symlink_metadata(path)?;
         if found.is_dir() {
             for entry in fs::read_dir(path)? {
                 match give(&entry?.path(), owner) {
-                    // A running agent removes files.
+                    // A running agent may remove files concurrently.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     given => given?,
                 }

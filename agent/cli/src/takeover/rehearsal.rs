@@ -1,4 +1,4 @@
-//! Rehearses a takeover beside the running Consul agent, which it only reads from.
+//! Rehearses a takeover next to the running Consul agent, with read-only access to that agent.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -23,9 +23,9 @@ mod process;
 /// The result of a rehearsal, as messages for the user.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// What the swap would break.
+    /// Things that the swap would break.
     pub(super) errors: Vec<String>,
-    /// What the swap would leave out, and what could not be checked.
+    /// Things that the swap would omit, and checks that could not be performed.
     pub(super) warnings: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ impl Findings {
     }
 }
 
-/// Checks that `binary` can replace Consul on this host. Enters Consul's working directory.
+/// Checks that `binary` can replace Consul on this host. Changes to Consul's working directory.
 pub(super) async fn check_host(consul: &Consul, binary: &str) -> Result<Findings, Failure> {
     let mut findings = Findings::default();
     findings.errors.extend(separate_raft(&consul.directory));
@@ -50,7 +50,7 @@ pub(super) async fn check_host(consul: &Consul, binary: &str) -> Result<Findings
     Ok(findings)
 }
 
-/// Checks the data and the other datacenters, on the leader.
+/// Checks the data and the other datacenters. Runs on the leader.
 pub(super) async fn check_cluster(consul: &Consul, findings: &mut Findings) -> Result<(), Failure> {
     let warnings = cluster_warnings(&consul.about, consul.primary.as_deref());
     findings.warnings.extend(warnings);
@@ -101,7 +101,7 @@ async fn check_process(
     certificates::check_apis(config, &tls, &process.connected_ports, findings).await
 }
 
-/// Warnings about settings with which an agent works only until its next start.
+/// Warnings about settings that work in a running agent but cause problems after a restart.
 fn restart_warnings(config: &Config, about: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
     let acl = &config.acl;
@@ -131,7 +131,7 @@ async fn servers_have_acls(consul: &Consul) -> bool {
     modes.any(|mode| mode != "0")
 }
 
-/// The error if the swap cannot rename `raft/`.
+/// Returns an error message if `raft/` is on a separate file system, where the swap cannot rename it.
 fn separate_raft(directory: &Path) -> Option<String> {
     let raft = directory.join(agent_data_dir::RAFT);
     let is_separate =
@@ -172,7 +172,7 @@ fn cluster_warnings(about: &Value, primary: Option<&str>) -> Vec<String> {
     warnings
 }
 
-/// A string field, which is empty if it is missing.
+/// Returns a string field, or an empty string if the field is missing.
 fn text<'a>(object: &'a Value, field: &str) -> &'a str {
     object[field].as_str().unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! A temporary single server with the state of a snapshot, which only this process can use.
+//! A temporary single server that is restored from a snapshot and that only this process can use.
 //!
 //! Its API is a socket in a private directory. Its gossip and RPC ports are on the loopback address, and require a key and
 //! a certificate that exist only in that directory.
@@ -22,10 +22,10 @@ use agent_config::Machine;
 use agent_env::{OsRandom, Random as _};
 use agent_types::GossipKey;
 
-/// Maximum number of starts. Another process may take a chosen port before the server binds it.
+/// Maximum number of attempts to start the server. Another process may take a chosen port before the server binds it.
 const STARTS_MAX: usize = 3;
 
-/// Time limits for electing itself, and for restoring the snapshot.
+/// Timeouts for the server to become the leader, and for restoring the snapshot.
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 const RESTORE_TIME_MAX: Duration = Duration::from_secs(600);
 
@@ -68,7 +68,7 @@ impl Scratch {
                 "Cannot restore the snapshot into a temporary server",
             ))?;
 
-        // Again, because the leader has to add a token that the snapshot lacks.
+        // Wait again, because the leader has to add the management token if the snapshot lacks it.
         let ready = scratch.wait_until_ready().await;
         ready.map_err(Failure::because("The temporary server does not respond"))?;
         Ok(scratch)
@@ -111,7 +111,7 @@ impl Scratch {
         Ok(scratch)
     }
 
-    /// Waits until the server leads, knows the token, and has registered itself.
+    /// Waits until the server is the leader, accepts the token, and has registered itself in the catalog.
     async fn wait_until_ready(&mut self) -> io::Result<()> {
         let deadline = Instant::now() + START_TIME_MAX;
         while Instant::now() < deadline {

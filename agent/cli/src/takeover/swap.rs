@@ -1,4 +1,5 @@
-//! `agent takeover swap` on a server. The servers meet, the followers swap, and then the leader saves its data and swaps.
+//! `agent takeover swap` on a server. The servers wait for each other, the followers swap, and then the leader saves its data and
+//! swaps.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use agent_data_dir::takeover::{self, probe};
 use agent_local::consul_files::Registrations;
 use agent_types::escape;
 
-/// How long the command waits for the armed clients, before it names those that are late.
+/// How long the command waits for the armed clients before it lists those that have not joined.
 const CLIENTS_TIME_MAX: Duration = Duration::from_secs(15);
 
 const REPEAT_OR_CANCEL: &str = "repeat 'agent takeover swap' on all servers at once, or run 'agent takeover cancel' on all of them.";
@@ -29,7 +30,7 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
     let mut host = match Host::open(&step.unit, step.wait).await? {
         Some(host) => host,
         None => {
-            // The last step of the guide deletes the record.
+            // The last step of the migration guide deletes the record, so the host may already be swapped.
             if let Ok(Some(node)) = swapped_node(&step.client).await {
                 return Ok(swapped(&node));
             }
@@ -37,7 +38,7 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
         }
     };
     if !Path::new(&host.record.agent).is_file() || host.mode()?.is_none() {
-        // The recorded binary may be gone, or the reason why the unit does not start.
+        // Use this binary: the recorded binary may have been removed, or may be the reason why the unit does not start.
         host.record.agent = binary;
     }
 
@@ -68,7 +69,7 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
     finish(&mut host, step).await
 }
 
-/// Waits until all servers run this command with the same plan, or one of them has begun with it.
+/// Waits until all servers run this command with the same plan, or one of them has started to swap with that plan.
 async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     let begun = async |host: &Host<'_>, plan: &Plan| {
         let has_plan = |seen: &Seen| matches!(seen, Seen::Agent(progress) if progress.cluster == plan.cluster());
@@ -86,7 +87,7 @@ async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     let all_present = retry(host.wait, async || {
         let mut missing = board.meet(node, &plan).await?;
         if missing.is_empty() {
-            // A session outlasts its host by some seconds.
+            // A session remains for a few seconds after its host has failed, so also check that each server responds.
             let seen = host.record.servers.iter().zip(host.see_servers().await);
             let silent = seen.filter(|(_, seen)| *seen != Seen::Consul);
             missing.extend(silent.map(|(server, _)| server.name.clone()));
@@ -110,7 +111,7 @@ async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
         () = others_begun => Ok(()),
     };
     if met.is_err() {
-        // Otherwise the session expires.
+        // If this fails, the session expires by itself.
         let _ = board.leave(node, &plan).await;
     }
     met.map(|()| plan).map_err(with_next(REPEAT_OR_CANCEL))
@@ -140,7 +141,7 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     let armed = board.armed().await.map_err(with_next(REPEAT_OR_CANCEL))?;
     let clients = consul.clients().await?;
     let outsiders = consul.outsiders(&host.config.datacenter).await?;
-    // A client that knows only former servers would never swap.
+    // A client that knows only servers which have since been removed would never swap.
     let is_armed = |name: &String| {
         armed
             .get(name)
@@ -174,7 +175,8 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     Ok(plan)
 }
 
-/// Repeats the checks of `arm` and `prepare`, which may be days old. No server stops Consul before all have passed them.
+/// Repeats the checks of `arm` and `prepare`, which may have run days ago. No server stops Consul before all servers have passed
+/// these checks.
 async fn check_again(host: &Host<'_>, consul: &Consul, plan: &Plan) -> Result<(), Failure> {
     let node = &host.record.node;
     arm::check(host, consul)?;
@@ -194,13 +196,13 @@ async fn check_again(host: &Host<'_>, consul: &Consul, plan: &Plan) -> Result<()
     })?;
 
     if plan.is_leader() {
-        // Only the conversion: the comparison of `prepare` could outlast the wait of the other servers.
+        // Only check the conversion: the comparison that `prepare` runs could take longer than the other servers wait.
         consul.snapshot().await?;
     }
     Ok(())
 }
 
-/// Checks that the new agent can start. On the leader, that needs the last snapshot.
+/// Checks that the new agent can start. On the leader, this includes saving the final snapshot.
 async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
     let env = &host.env;
     let directory = &host.record.directory;
@@ -226,7 +228,7 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
         Ok(probe::waiting_followers(env, plan).await?)
     })
     .await?;
-    // Without this key, clients would not wait for the copy on the way back.
+    // Without this key, clients would not wait for the data copy during a rollback.
     let marked = Board(&step.client).unfinished_stale().await?;
     ensure(marked == Some(plan.cluster()), || {
         "The key consulcluster-takeover/swap was changed, so the swap must be cancelled".to_owned()
@@ -236,7 +238,8 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
         .map(drop)
 }
 
-/// A single server commits without followers, so its log must not change between the snapshot and its stop.
+/// Saves the snapshot of a single-server cluster. Such a server commits without followers, so its log must not change between the
+/// snapshot and the stop.
 async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
     let save = async |client: Client| {
         let consul = host.find_consul(client).await?;
@@ -249,7 +252,7 @@ async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(
         })
     };
 
-    // First without a restart of Consul, which takes seconds and resets its health checks.
+    // Try without restarting Consul first, because a restart takes seconds and resets its health checks.
     if save(step.client.clone()).await.is_ok() {
         return Ok(());
     }
@@ -262,7 +265,7 @@ async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(
     .await
 }
 
-/// Lets a server that has begun to go back join the new cluster again, without data.
+/// Lets a server that has started to return to Consul rejoin the new cluster, without data.
 async fn rejoin(host: &mut Host<'_>) -> Result<(), Failure> {
     let seen = host.see_servers().await;
     let serving = seen.iter().find_map(Seen::serving_cluster);

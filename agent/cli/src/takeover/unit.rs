@@ -27,18 +27,18 @@ const BOUND: &str = "bound";
 
 const HEADER: &str = "# Written by 'agent takeover'.";
 
-/// A graceful leave would end the node's sessions, and remove a server from the Raft configuration. The signal counts as
-/// success, so that systemd does not start the units in `OnFailure=`.
+/// Drop-in that stops the unit with SIGKILL. A graceful leave would end the node's sessions, and remove a server from the Raft
+/// configuration. The signal counts as success, so that systemd does not start the units in `OnFailure=`.
 const KILL: &str = "[Service]\nExecStop=\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n";
 
-/// Without it, systemd would also stop every unit that requires Consul.
+/// Without this flag, systemd would also stop every unit that requires Consul.
 const ONLY_THIS_UNIT: &str = "--job-mode=ignore-requirements";
 
-/// Consul's service.
+/// Consul's systemd service.
 pub(super) struct Unit {
-    /// Without `.service`.
+    /// The unit's name without `.service`.
     pub(super) name: String,
-    /// Precedes the paths of systemd's directories.
+    /// Prefix for the paths of systemd's directories.
     root: PathBuf,
 }
 
@@ -49,12 +49,12 @@ pub(super) enum Start<'a> {
     /// Another command with the same arguments.
     Program {
         path: &'a str,
-        /// These follow the original arguments.
+        /// Flags that are appended to the original arguments.
         flags: Vec<String>,
-        /// Addresses whose packets systemd drops. It ignores this before version 235, and without cgroup v2.
+        /// Addresses whose packets systemd drops. systemd ignores this setting before version 235, and without cgroup v2.
         blocked: BTreeSet<IpAddr>,
     },
-    /// Nothing, also after a reboot.
+    /// The unit does not start, even after a reboot.
     Nothing,
 }
 
@@ -116,7 +116,7 @@ impl Unit {
         })
     }
 
-    /// Sets what the next start runs. It takes effect with [`Self::kill`] or [`Self::reload`].
+    /// Sets the command for the next start. The change takes effect with [`Self::kill`] or [`Self::reload`].
     pub(super) fn select(&self, start: &Start<'_>) -> Result<(), Failure> {
         let path = self.drop_in("etc", COMMAND_FILE);
         match start {
@@ -141,7 +141,7 @@ impl Unit {
         }
     }
 
-    /// Stops the unit with SIGKILL, as every stop does until [`Self::reload`].
+    /// Stops the unit with SIGKILL. Every later stop also uses SIGKILL until [`Self::reload`] is called.
     pub(super) fn kill(&self) -> Result<(), Failure> {
         let bound = self.bound()?;
         if !bound.is_empty() {
@@ -154,9 +154,9 @@ impl Unit {
     }
 
     pub(super) fn start(&self) -> Result<(), Failure> {
-        // This lifts the limit on the rate of starts. It fails for a stopped unit that systemd has unloaded.
+        // Reset systemd's start rate limit. This fails for a stopped unit that systemd has unloaded.
         let _ = systemctl(&["reset-failed", &self.service()]);
-        // With `Type=notify`, Consul is ready only after it has joined other agents.
+        // Do not block: with `Type=notify`, Consul is ready only after it has joined other agents.
         systemctl(&["start", "--no-block", &self.service()]).map(drop)
     }
 
@@ -178,10 +178,10 @@ impl Unit {
         Ok(found)
     }
 
-    /// Starts the units that [`Self::kill`] has stopped besides Consul.
+    /// Starts the other units that [`Self::kill`] has stopped together with Consul.
     pub(super) fn start_bound(&self) -> Result<(), Failure> {
         for unit in self.stopped_bound() {
-            // A unit that was removed or masked meanwhile must not stop the takeover.
+            // Ignore errors, so that a unit that has since been removed or masked does not stop the takeover.
             let _ = systemctl(&["start", "--no-block", "--", &unit]);
         }
         remove(&self.state_file(BOUND))
@@ -213,7 +213,7 @@ impl Unit {
         systemctl(&["restart", &self.watcher()]).map(drop)
     }
 
-    /// Removes that unit. Its process exits by itself.
+    /// Removes the watcher unit. Its process exits by itself.
     pub(super) fn remove_watcher(&self) -> Result<(), Failure> {
         if self.watcher_file().exists() {
             systemctl(&["disable", "--no-reload", &self.watcher()])?;
@@ -260,12 +260,13 @@ fn original_arguments(files: &str) -> Option<String> {
     is_plain.then(|| arguments.trim().to_owned())
 }
 
-/// The settings that block these addresses. `IPAddressAllow=` takes precedence, so they are cut out of the `allowed` networks.
+/// Builds the settings that block these addresses. `IPAddressAllow=` takes precedence, so the addresses are also removed from the
+/// `allowed` networks.
 fn address_filter(allowed: &str, blocked: &BTreeSet<IpAddr>) -> String {
     let mut text = String::new();
     text.extend(blocked.iter().map(|ip| format!("IPAddressDeny={ip}\n")));
 
-    // An old systemd does not print the list, which then stays as it is.
+    // An old systemd does not print the list. In that case the list is left unchanged.
     let networks: Result<Vec<IpNet>, _> = allowed.split_whitespace().map(str::parse).collect();
     let mut networks = networks.unwrap_or_default();
     if !networks.is_empty() {
@@ -282,7 +283,7 @@ fn address_filter(allowed: &str, blocked: &BTreeSet<IpAddr>) -> String {
     text
 }
 
-/// A word of a command line in a unit file (`man systemd.service`).
+/// Quotes a word for a command line in a unit file (`man systemd.service`).
 fn quote(word: &str) -> String {
     let word = word.replace('\\', "\\\\").replace('"', "\\\"");
     let word = word

@@ -34,12 +34,14 @@ fn tokens_are_printed_and_asked_for_as_consul_does() {
             "NodeIdentities": [{"NodeName": "n", "Datacenter": "dc1"}],
         })
     );
+
     let lacking = bad("acl token create", &[]);
     assert!(
         lacking.contains("Cannot create a token without"),
         "{lacking}"
     );
     assert!(bad("acl token read", &[]).contains("-accessor-id"));
+
     let line = format!("acl token delete -accessor-id={ACCESSOR}");
     let (out, sent) = good(&line, &[(200, "true")]);
     assert_eq!(sent, [format!("DELETE /v1/acl/token/{ACCESSOR}")]);

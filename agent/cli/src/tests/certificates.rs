@@ -1,4 +1,4 @@
-//! Dates of certificates.
+//! Certificate expiry dates and certificate creation.
 
 use super::{bad, good};
 use agent_client::tls::{issue, pem};
@@ -12,6 +12,7 @@ fn validate_shows_until_when_certificates_are_valid() {
         ..issue::Authority::default()
     })
     .expect("a certificate");
+
     let folder = dir.path().display();
     std::fs::write(dir.path().join("c.pem"), &made.cert).expect("written");
     std::fs::write(dir.path().join("k.pem"), &made.key).expect("written");
@@ -20,6 +21,7 @@ fn validate_shows_until_when_certificates_are_valid() {
              ca_file = "{folder}/c.pem" cert_file = "{folder}/c.pem" key_file = "{folder}/k.pem" }} }}"#
     );
     std::fs::write(dir.path().join("a.hcl"), text).expect("written");
+
     let ends = pem::validity(&made.cert).expect("a date").ends;
     let shown = good(&format!("validate {folder}/a.hcl"), &[]).0;
     let until = format!("until {}\n", agent_tls::expiry::date(ends));
@@ -29,7 +31,7 @@ fn validate_shows_until_when_certificates_are_valid() {
     );
 }
 
-/// `consul tls ca create` and OpenSSL write keys in the form of SEC 1.
+/// `consul tls ca create` and OpenSSL write keys in SEC 1 format.
 #[test]
 fn authority_that_consul_created_issues_certificates() {
     let authority = issue::Pair {
@@ -60,11 +62,13 @@ fn certificate_that_agents_would_refuse_is_not_created() {
         made.expect("a certificate")
     });
     assert_eq!(issue::has_own_key(&own), Ok(true));
+
     let ca = dir.path().join("ca.pem");
     let key = dir.path().join("key.pem");
     std::fs::write(&ca, &own.cert).expect("written");
     let ca = ca.display();
     let key_name = key.display();
+
     for (signer, wanted) in [
         (
             &other,

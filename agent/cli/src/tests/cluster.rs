@@ -52,6 +52,7 @@ fn an_export_is_added_to_those_that_are_there() {
         ran.bodies[1],
         r#"{"Kind":"exported-services","Name":"default","Services":[{"Name":"web","Consumers":[{"Peer":"a"},{"Peer":"b"}]},{"Name":"db","Consumers":[{"Peer":"a"}]}]}"#
     );
+
     let lost = bad(
         "services export -name new -consumer-peers a",
         &[(404, "Config entry not found"), (200, "false")],
@@ -59,6 +60,7 @@ fn an_export_is_added_to_those_that_are_there() {
     assert!(lost.contains("changed concurrently"), "{lost}");
     let missing = bad("services export -name web", &[]);
     assert!(missing.starts_with("Missing the required -consumer-peers"));
+
     let exported = r#"[{"Service":"web","Consumers":{"Peers":["b","a"]}}]"#;
     let (out, _) = good("services exported-services", &[(200, exported)]);
     assert_eq!(out, "Service  Consumer Peers\nweb      a, b\n");
@@ -119,6 +121,7 @@ fn exec_writes_a_job_and_prints_its_results() {
         )
         .leak() as &str
     };
+
     let ran = ran(
         "exec -wait-repl=0s -wait=50ms -node=n1 uptime -p",
         &[
@@ -132,6 +135,7 @@ fn exec_writes_a_job_and_prints_its_results() {
             (200, keys),
         ],
     );
+
     assert_eq!(ran.code, 2, "{ran:?}");
     assert_eq!(
         ran.out,

@@ -1,4 +1,5 @@
-//! `connect expose`, and the flags of `connect redirect-traffic`. Its rules are tested in a network namespace.
+//! `connect expose`, and the flags of `connect redirect-traffic`. The redirect rules are tested separately, in a network
+//! namespace.
 
 use serde_json::{Value, json};
 

@@ -195,6 +195,7 @@ fn gateways_register_with_their_addresses_and_a_check() {
         let ready = listener["address"]["socket_address"]["port_value"].as_u64();
         (parse(&ran.bodies[0]), ready)
     };
+
     let (ingress, ready) = register("-gateway ingress -service edge");
     assert_eq!(
         [&ingress["ID"], &ingress["Kind"]],
@@ -202,6 +203,7 @@ fn gateways_register_with_their_addresses_and_a_check() {
     );
     assert_eq!(ingress["Check"]["TCP"], "127.0.0.1:8443");
     assert_eq!(ready, Some(8443));
+
     let (api, ready) = register("-gateway api");
     assert_eq!((api.get("Check"), ready), (None, None));
     let (api, ready) = register("-gateway api -address [::1]:7");
@@ -209,6 +211,7 @@ fn gateways_register_with_their_addresses_and_a_check() {
         (api["Check"]["TCP"].as_str(), ready),
         (Some("[::1]:7"), Some(7))
     );
+
     let (mesh, ready) = register("-mesh-gateway -address 127.0.0.2 -wan-address 127.0.0.3:443");
     assert_eq!(
         mesh["TaggedAddresses"]["wan"],
@@ -219,6 +222,7 @@ fn gateways_register_with_their_addresses_and_a_check() {
         true
     );
     assert_eq!(ready, None);
+
     let (bound, _) =
         register("-gateway terminating -address 192.0.2.1:1 -bind-address a=0.0.0.0:2");
     let addresses = &bound["Proxy"]["Config"]["envoy_gateway_bind_addresses"];

@@ -1,4 +1,4 @@
-//! Files, arguments and variables as people have them.
+//! Realistic user input in files, arguments and environment variables.
 
 use super::*;
 
@@ -70,6 +70,7 @@ fn errors_about_config_entries_name_file_line_and_entry() {
         let refused = bad(&format!("config write {}", file.display()), answers);
         refused.replace(&file.display().to_string(), "FILE")
     };
+
     let entry = "Kind = \"service-defaults\"\nName = \"web\"\nupstream_config {\n  defaults { protocl = \"http\" }\n}\n";
     let answer =
         "1 error occurred:\n\t* invalid config key \"UpstreamConfig.Defaults.protocl\"\n\n";
@@ -78,6 +79,7 @@ fn errors_about_config_entries_name_file_line_and_entry() {
     assert!(text.starts_with(wanted), "{text}");
     let text = refused(entry, &[(500, "No cluster leader")]);
     assert!(text.contains("service-defaults/web from FILE: "), "{text}");
+
     let prefix = "Failed to decode config entry input: FILE";
     for (entry, wanted) in [
         ("Kind = \"mesh\"\nx = http\n", ":2:5: expected a value"),
@@ -240,7 +242,7 @@ fn login_needs_a_bearer_token() {
     );
     let missing = bad("login -method=m -token-sink-file=/dev/null", &[]);
     assert!(missing.contains("'-bearer-token-file'"), "{missing}");
-    // In a browser, there is none.
+    // An OIDC login runs in a browser and uses no bearer token.
     let both = bad(&format!("{line} -type=oidc"), &[]);
     assert!(both.contains("Cannot use '-bearer-token-file'"), "{both}");
 }

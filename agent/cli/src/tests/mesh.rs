@@ -28,6 +28,7 @@ fn config_entries_are_written_read_listed_and_removed() {
         (late.code, late.err.as_str()),
         (1, "Config entry not updated: service-defaults/web\n")
     );
+
     let (out, sent) = good(
         "config read -kind service-defaults -name web",
         &[(200, ENTRY)],
@@ -37,11 +38,13 @@ fn config_entries_are_written_read_listed_and_removed() {
         out.starts_with("{\n    \"Kind\": \"service-defaults\",\n    \"Name\": \"web\","),
         "{out}"
     );
+
     let (out, _) = good(
         "config list -kind service-defaults",
         &[(200, &format!("[{ENTRY}]").leak()[..])],
     );
     assert_eq!(out, "web\n");
+
     let (out, sent) = good("config delete -kind mesh -name mesh", &[(200, "{}")]);
     assert_eq!(
         (out.as_str(), sent),
@@ -50,6 +53,7 @@ fn config_entries_are_written_read_listed_and_removed() {
             vec!["DELETE /v1/config/mesh/mesh".to_owned()]
         )
     );
+
     assert_eq!(
         bad(
             "config read -kind a -name b",
@@ -80,6 +84,7 @@ fn intentions_are_made_matched_checked_and_removed() {
             r#"{"SourceName":"web","DestinationName":"db","SourceType":"consul","Action":"deny","Meta":{"a":"b"}}"#
         ]
     );
+
     let denied = ran("intention check web db", &[(200, r#"{"Allowed":false}"#)]);
     assert_eq!((denied.code, denied.out.as_str()), (1, "Denied\n"));
     assert_eq!(
@@ -89,6 +94,7 @@ fn intentions_are_made_matched_checked_and_removed() {
     assert_eq!(ran("intention check web", &[]).code, 2);
     let (out, _) = good("intention check web db", &[(200, r#"{"Allowed":true}"#)]);
     assert_eq!(out, "Allowed\n");
+
     let (out, sent) = good(
         "intention match -source web",
         &[(
@@ -103,6 +109,7 @@ fn intentions_are_made_matched_checked_and_removed() {
             vec!["GET /v1/connect/intentions/match?by=source&name=web".to_owned()]
         )
     );
+
     let (out, _) = good(
         "intention list",
         &[(200, &format!("[{INTENTION}]").leak()[..])],
@@ -116,11 +123,13 @@ fn intentions_are_made_matched_checked_and_removed() {
         (none.code, none.err.as_str()),
         (2, "There are no intentions.\n")
     );
+
     let (out, _) = good("intention get x", &[(200, INTENTION)]);
     assert_eq!(
         out,
         "Source:       web\nDestination:  db\nAction:       allow\nID:           x\n"
     );
+
     let (out, sent) = good("intention delete web db", &[(200, "true")]);
     assert_eq!(out, "Intention deleted.\n");
     assert_eq!(
@@ -158,6 +167,7 @@ fn rtt_is_what_the_coordinates_say() {
         bad("rtt a zz", &[(200, places)]),
         "Could not find a coordinate for node \"zz\"\n"
     );
+
     let datacenters: &str = format!(
         r#"[{{"Datacenter":"dc1","Coordinates":[{}]}},{{"Datacenter":"dc2","Coordinates":[{}]}}]"#,
         place("a", 0.01),
@@ -187,9 +197,10 @@ fn the_certificate_authority_is_shown_and_changed() {
         ),
         "{out}"
     );
+
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("ca.json");
-    // As an editor on Windows saves it.
+    // Add a byte order mark and CRLF, as an editor on Windows does.
     std::fs::write(&file, format!("\u{feff}{config}\r\n")).unwrap();
     let command = format!("connect ca set-config -config-file {}", file.display());
     let set = ran(&command, &[(200, "")]);
@@ -206,6 +217,7 @@ fn the_certificate_authority_is_shown_and_changed() {
         &[(200, "")],
     );
     assert!(forced.bodies[0].contains(r#""ForceWithoutCrossSigning":true"#));
+
     assert_eq!(
         bad(&command, &[(500, "unknown CA provider \"x\"")]),
         "Error setting CA configuration: Unexpected response code: 500 (unknown CA provider \"x\")\n"

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Every command and group at or below a place.
+/// Every command and group at or below a node of the command tree.
 fn all_places(place: Place<'_>) -> Vec<Place<'_>> {
     let mut places: Vec<_> = place.children().flat_map(all_places).collect();
     places.push(place);
@@ -105,7 +105,8 @@ fn help_begins_with_description_and_examples_and_ends_with_connection_flags() {
             );
         }
 
-        // Clap takes the doc comment of a flattened struct for a command that has none. `kv` and `config` share two commands.
+        // If a command has no doc comment, clap uses that of a flattened struct, so check that descriptions are unique. `kv` and
+        // `config` share two commands.
         let namesake = descriptions.insert(parts[0].to_owned(), place.name());
         assert!(namesake.is_none_or(|name| name == place.name()), "{page}");
     }

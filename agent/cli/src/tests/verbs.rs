@@ -1,4 +1,4 @@
-//! Each flag of each command has an effect or a warning.
+//! Checks that every flag of every command either has an effect or causes a warning.
 
 use std::collections::BTreeSet;
 
@@ -6,11 +6,11 @@ use super::*;
 
 const ID: &str = "a1b2c3d4-0000-4000-8000-000000000001";
 
-/// Serves as every kind of object.
+/// A response body that is valid for every kind of object.
 const OBJECT: &str = r#"{"ID":"i","Name":"n","Policies":[{"ID":"p"}],"Roles":[{"ID":"r"}],"NodeIdentities":[{"NodeName":"n"}],
     "ServiceIdentities":[{"ServiceName":"web","Datacenters":["dc1","dc2"]},{"ServiceName":"db"}]}"#;
 
-/// Each group with the flags that its sub-commands need, where they have them.
+/// Each command group, with the flags that its subcommands require if they define them.
 const GROUPS: [(&str, &str); 7] = [
     ("acl auth-method", "-name -type"),
     ("acl binding-rule", "-id -method"),
@@ -61,7 +61,7 @@ fn place_of<'a>(tree: &'a clap::Command, command: &str) -> Place<'a> {
     })
 }
 
-/// A flag with a valid value that ends in `digit`.
+/// Formats a flag with a valid value that ends in `digit`.
 fn given((flag, has_value): &(String, bool), digit: u8) -> String {
     match flag.as_str() {
         _ if !has_value => format!(" {flag}"),
@@ -174,7 +174,7 @@ fn a_narrower_service_identity_replaces_the_wider_one() {
     }
 }
 
-/// The other commands: flags that each needs, its arguments, and the agent's answer to every request.
+/// The remaining commands, each with its required flags, its arguments, and the agent's response to every request.
 #[rustfmt::skip]
 const COMMANDS: &[(&str, &str, &str, &str)] = &[
     ("acl bootstrap", "", "", OBJECT),
@@ -235,7 +235,7 @@ const COMMANDS: &[(&str, &str, &str, &str)] = &[
     ("watch", "-type=nodes", "", "[]"),
 ];
 
-/// Commands and groups whose flags act on files, processes or a dialogue with the agent, which their own tests show.
+/// Commands and groups whose flags affect files, processes or a sequence of requests. They have their own tests.
 const NOT_SCRIPTED: &str = "agent,clone,config undo,connect ca set-config,connect envoy,connect proxy-status,\
     connect redirect-traffic,debug,exec,kv undo,lock,login,migrate,operator raft recover,operator raft set-aside,\
     operator usage state,snapshot,takeover,tls,troubleshoot,validate";
@@ -270,7 +270,7 @@ fn every_flag_of_the_other_commands_has_an_effect_or_is_named() {
         };
         let plain = run("");
         let mut flags = flags_of(command);
-        // Some commands have these without listing them.
+        // Some commands accept these flags without listing them in the help.
         flags.extend([
             ("-datacenter".to_owned(), true),
             ("-stale".to_owned(), false),

@@ -64,6 +64,7 @@ pub(super) fn run(given: Flags, io: &mut Io<'_>) -> CommandResult {
     let ca = ca.unwrap_or_else(|| format!("{domain}-agent-ca.pem"));
     let key = given.key.clone();
     let key = key.unwrap_or_else(|| format!("{domain}-agent-ca-key.pem"));
+
     let read = |what: &str, path: &str| {
         let failed = format!("Error reading {what}");
         agent_env::text_file::read(path).map_err(Failure::because(&failed))
@@ -72,12 +73,14 @@ pub(super) fn run(given: Flags, io: &mut Io<'_>) -> CommandResult {
         cert: read("CA", &ca)?,
         key: read("CA key", &key)?,
     };
+
     let names = names(&given, role, domain)?;
     let failed = "cannot create the certificate";
     if !issue::has_own_key(&authority).map_err(Failure::because(failed))? {
         let text = format!("{failed}: {key} is not the private key of the CA in {ca}");
         return Err(Failure::Message(text));
     }
+
     let made = issue::certificate(&authority, &names, days("days", given.days)?);
     let made = made.map_err(Failure::because(failed))?;
     if pem::check(&authority.cert, &made, &[], ASN1Time::now().timestamp()).is_err() {
@@ -86,6 +89,7 @@ pub(super) fn run(given: Flags, io: &mut Io<'_>) -> CommandResult {
             names.dns.join(", ")
         )));
     }
+
     if role == "server" {
         io.out.write_all(WARNING.as_bytes())?;
     }
@@ -97,7 +101,7 @@ pub(super) fn run(given: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// The kind of certificate, as its names contain it.
+/// The kind of certificate, as it appears in the certificate's names.
 fn role(given: &Flags) -> Result<&'static str, Failure> {
     let asked = [
         (given.server, "server"),

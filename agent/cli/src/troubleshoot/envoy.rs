@@ -1,4 +1,4 @@
-//! What a running Envoy has, from its admin interface.
+//! Reads the configuration and state of a running Envoy from its admin interface.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,40 +13,40 @@ use agent_types::spiffe::{self, Id, ServiceId};
 /// The configuration and the state of an Envoy.
 #[derive(Default)]
 pub(super) struct Envoy {
-    /// Whether it has a stream to its agent.
+    /// Whether Envoy has an xDS stream to its agent.
     pub(super) is_connected: bool,
-    /// Whether it has ever rejected a listener. It lists one only until the next update.
+    /// Whether Envoy has ever rejected a listener. Its config dump shows a rejected listener only until the next update.
     pub(super) has_rejected_listener: bool,
     pub(super) listeners: Vec<Listener>,
-    /// The clusters that each route configuration leads to.
+    /// The clusters that each route configuration routes to.
     pub(super) routes: BTreeMap<String, Vec<String>>,
     pub(super) clusters: BTreeMap<String, Cluster>,
-    /// The service that its certificate is for, and the end of that certificate.
+    /// The service identity in Envoy's certificate, and the expiry time of that certificate.
     pub(super) identity: Option<ServiceId>,
     pub(super) certificate_expires_at: Option<Timestamp>,
 }
 
 #[derive(Default)]
 pub(super) struct Listener {
-    /// Its name without its address.
+    /// The listener's name without the address suffix.
     pub(super) id: String,
     pub(super) address: String,
     pub(super) is_outbound: bool,
-    /// Whether it accepts connections.
+    /// Whether the listener accepts connections.
     pub(super) is_active: bool,
-    /// Why Envoy has rejected its last version.
+    /// The reason why Envoy rejected the latest version of the listener.
     pub(super) error: Option<String>,
     pub(super) chains: Vec<Chain>,
 }
 
 /// A filter chain.
 pub(super) struct Chain {
-    /// The addresses that it takes, with their prefix length unless they are single ones.
+    /// The addresses that the chain matches. A range has a prefix length, and a single address has none.
     pub(super) ranges: Vec<String>,
     pub(super) next: Next,
 }
 
-/// Where a filter chain leads.
+/// The destination of a filter chain.
 pub(super) enum Next {
     /// The name of a route configuration.
     Routes(String),
@@ -55,15 +55,15 @@ pub(super) enum Next {
 
 #[derive(Default)]
 pub(super) struct Cluster {
-    /// Of a failover, in their order.
+    /// The member clusters of a failover cluster, in failover order.
     pub(super) members: Vec<String>,
-    /// The service that its endpoints must be.
+    /// The service identity that the cluster's endpoints must present.
     pub(super) destination: Option<ServiceId>,
-    /// Whether it connects to the address that was dialed, and so has no endpoints.
+    /// Whether the cluster connects to the address that was dialed, and so has no endpoints.
     pub(super) is_passthrough: bool,
     pub(super) endpoints: usize,
     pub(super) healthy: usize,
-    /// Endpoints that Envoy avoids for a while, because requests to them have failed.
+    /// Number of endpoints that Envoy has temporarily ejected, because requests to them have failed.
     pub(super) ejected: usize,
     pub(super) failed_connections: u64,
 }
@@ -73,7 +73,7 @@ impl Listener {
         self.id == "outbound_listener"
     }
 
-    /// Whether both may get the connections to one address.
+    /// Whether both listeners may receive connections to the same address.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let (Ok(own), Ok(other)) = (
             self.address.parse::<SocketAddr>(),
@@ -86,7 +86,7 @@ impl Listener {
                 && (own.ip().is_unspecified() || other.ip().is_unspecified())
     }
 
-    /// An entry of `dynamic_listeners`; `None` if it only drains.
+    /// Parses an entry of `dynamic_listeners`. Returns `None` if the listener is only draining.
     fn parse(entry: &Value) -> Option<Self> {
         let versions = [
             &entry["active_state"]["listener"],
@@ -108,6 +108,7 @@ impl Listener {
                 (format!(":{path}"), path)
             }
         };
+
         let name = text(&entry["name"]);
         Some(Self {
             id: name.strip_suffix(&suffix).unwrap_or(&name).to_owned(),
@@ -177,7 +178,8 @@ impl Cluster {
 }
 
 impl Envoy {
-    /// Whether it has listeners, but none of a sidecar for its application.
+    /// Whether Envoy is a gateway: it has listeners, but lacks the inbound listener and the local application cluster of a
+    /// sidecar.
     pub(super) fn is_gateway(&self) -> bool {
         let is_public = |one: &Listener| one.id == "public_listener";
         !self.listeners.is_empty()
@@ -220,6 +222,7 @@ impl Envoy {
             let hosts = hosts.get(&name).copied().unwrap_or(&Value::Null);
             (name, Cluster::parse(&one["cluster"], hosts))
         });
+
         let leaves = items(&certificates["certificates"]).map(|one| &one["cert_chain"][0]);
         let mut leaves = leaves.filter_map(|leaf| {
             let identity =
@@ -227,6 +230,7 @@ impl Envoy {
             Some((identity, leaf["expiration_time"].as_str()?.parse().ok()?))
         });
         let (identity, certificate_expires_at) = leaves.next().unzip();
+
         Self {
             listeners: section("dynamic_listeners")
                 .filter_map(Listener::parse)
@@ -257,7 +261,7 @@ fn service_of(uri: &Value) -> Option<ServiceId> {
     }
 }
 
-/// The clusters of a route's action, or of a TCP proxy. One with weight 0 gets no traffic.
+/// The clusters of a route's action, or of a TCP proxy. Clusters with weight 0 get no traffic and are skipped.
 fn clusters_of(action: &Value) -> impl Iterator<Item = String> {
     let weighted = items(&action["weighted_clusters"]["clusters"]);
     let weighted = weighted

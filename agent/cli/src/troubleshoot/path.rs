@@ -1,4 +1,4 @@
-//! The checks along the way to an upstream, each with its remedy. Pure.
+//! The checks along the path to an upstream, each with its remedy. Performs no I/O.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -23,24 +23,24 @@ pub(super) struct Check {
     pub(super) stage: &'static str,
     pub(super) outcome: Outcome,
     pub(super) found: String,
-    /// Empty if it has passed.
+    /// Empty if the check has passed.
     pub(super) remedy: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Outcome {
     Passed,
-    /// Requests may pass, or only some.
+    /// Requests may succeed, or only some of them may.
     Uncertain,
     Failed,
 }
 
-/// What the intentions say about a source and a destination.
+/// The result of evaluating the intentions for a source and a destination.
 pub(super) enum Decision {
     Allowed,
     Denied,
     DeniedByDefault,
-    /// The intention has permissions.
+    /// The intention has L7 permissions, so the decision depends on the request.
     ByRequest,
 }
 
@@ -68,7 +68,7 @@ impl Check {
     }
 }
 
-/// The checks that need only Envoy, and the services that requests go to now.
+/// Runs the checks that need only Envoy. Also returns the services that currently receive the requests.
 pub(super) fn follow(
     envoy: &Envoy,
     upstream: &Upstream,
@@ -80,6 +80,7 @@ pub(super) fn follow(
     if chains.is_empty() {
         return (checks, Vec::new());
     }
+
     let names = clusters(envoy, chains.iter().copied());
     if names.is_empty() {
         checks.push(Check::failed(
@@ -89,6 +90,7 @@ pub(super) fn follow(
         ));
         return (checks, Vec::new());
     }
+
     let is_http = chains
         .iter()
         .any(|chain| matches!(chain.next, Next::Routes(_)));
@@ -101,6 +103,7 @@ pub(super) fn follow(
         "route",
         format!("{protocol} go to {}", destinations(envoy, chains)),
     ));
+
     let mut services = Vec::new();
     for name in names {
         let (check, used) = endpoints(envoy, name);
@@ -112,7 +115,7 @@ pub(super) fn follow(
     (checks, services)
 }
 
-/// The targets that filter chains lead to, for people.
+/// The targets of the filter chains, formatted for display.
 pub(super) fn destinations<'a>(
     envoy: &'a Envoy,
     chains: impl IntoIterator<Item = &'a Chain>,
@@ -176,7 +179,7 @@ fn connection(envoy: &Envoy) -> Check {
     )
 }
 
-/// The listener of an upstream, and the filter chains that take its connections; none if the way ends there.
+/// Checks the listener of an upstream. Also returns the filter chains that match its connections, or none if the check fails.
 fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>) {
     let failed =
         |found: String, remedy: &str| (Check::failed("listener", found, remedy), Vec::new());
@@ -185,7 +188,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
         Upstream::Ip(_) => one.is_transparent(),
     };
     let candidates = envoy.listeners.iter().filter(is_meant);
-    // After a change of the port, the rejected listener is the one that the application uses.
+    // Prefer an inactive listener: after a port change, the application uses the port of the rejected listener.
     let Some(listener) = candidates.min_by_key(|one| one.is_active) else {
         return match upstream {
             _ if envoy.listeners.is_empty() => {
@@ -209,6 +212,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             ),
         };
     };
+
     let address = &listener.address;
     match (&listener.error, listener.is_active) {
         (Some(error), false) => {
@@ -224,6 +228,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
         }
         (_, true) => {}
     }
+
     let mut chains: Vec<&Chain> = listener.chains.iter().collect();
     if let Upstream::Ip(ip) = upstream {
         chains.retain(|chain| chain.ranges.iter().any(|range| contains(range, *ip)));
@@ -234,6 +239,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             );
         }
     }
+
     let mut inbound = envoy
         .listeners
         .iter()
@@ -293,7 +299,8 @@ fn short_name(cluster: &str) -> &str {
     end.map_or(cluster, |end| &cluster[..end])
 }
 
-/// Checks the endpoints of a cluster. Also returns the one that gets its traffic: with a failover, one of its members.
+/// Checks the endpoints of a cluster. Also returns the cluster that receives the traffic, which for a failover cluster is one of
+/// its members.
 fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
     let stage = "endpoints";
     let target = short_name(name);
@@ -307,6 +314,7 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
             None,
         );
     };
+
     let members: Vec<&Cluster> = own
         .members
         .iter()
@@ -329,6 +337,7 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
         _ => format!("{service}, the failover of {target},"),
     };
     let found = format!("{target} has {healthy} of {endpoints} healthy");
+
     let check = if cluster.is_passthrough {
         Check::passed(
             stage,
@@ -426,7 +435,7 @@ mod tests {
         }
     }
 
-    /// The stage at which the way ends, and the services whose intentions matter.
+    /// The stage of the first failed check, and the services whose intentions must be checked.
     fn end(envoy: &Envoy, ip: &str, second: i64) -> (&'static str, Vec<String>) {
         let now = Timestamp::from_second(second).unwrap();
         let (checks, services) = follow(envoy, &Upstream::Ip(ip.parse().unwrap()), now);

@@ -14,25 +14,25 @@ use crate::connect::proxy_config::ProxyConfig;
 /// The static cluster of the xDS server. Source: Consul.
 const AGENT_CLUSTER: &str = "local_agent";
 
-/// Limit of the size of a compiled regular expression. Envoy's default of 100 is too small for SPIFFE IDs.
+/// Maximum program size of a compiled regular expression. Envoy's default of 100 is too small for SPIFFE IDs.
 const REGEX_PROGRAM_SIZE_MAX: u32 = 1 << 20;
 
-/// What the bootstrap depends on, besides `Proxy.Config`.
+/// The inputs of the bootstrap other than `Proxy.Config`.
 pub(super) struct Settings {
     pub(super) proxy_id: String,
-    /// The service that a sidecar stands for, or the name of a gateway.
+    /// The service that a sidecar proxies, or the name of a gateway.
     pub(super) service: String,
     pub(super) datacenter: String,
     /// The proxy's node, if it is not the agent's.
     pub(super) node_name: Option<String>,
-    /// May be empty.
+    /// The ACL token; may be empty.
     pub(super) token: String,
     pub(super) xds: XdsServer,
     pub(super) admin: SocketAddr,
     pub(super) admin_access_log_path: Option<String>,
     /// `AccessLogs` of the proxy, or null.
     pub(super) access_logs: Value,
-    /// Where `/ready` is served.
+    /// The address on which `/ready` is served.
     pub(super) ready: Option<SocketAddr>,
     pub(super) prometheus: Prometheus,
     pub(super) has_deprecated_tags: bool,
@@ -41,14 +41,14 @@ pub(super) struct Settings {
 /// The agent's gRPC port.
 pub(super) struct XdsServer {
     pub(super) address: EnvoyAddress,
-    /// The CA certificates that verify it; `None` without TLS.
+    /// The CA certificates that verify the server; `None` without TLS.
     pub(super) ca_pem: Option<String>,
 }
 
-/// The flags about the Prometheus listener.
+/// Settings of the Prometheus listener, from the flags.
 pub(super) struct Prometheus {
     pub(super) scrape_path: String,
-    /// The port that answers instead of the admin interface.
+    /// The port to which scrapes are routed instead of the admin interface.
     pub(super) backend_port: Option<u16>,
     pub(super) tls: Option<PrometheusTls>,
 }
@@ -109,7 +109,7 @@ struct Parts {
     tracing: Option<Value>,
 }
 
-/// The bootstrap. `env` has the variables that URLs of stats sinks may name.
+/// Generates the bootstrap. `env` looks up the environment variables that stats sink URLs may refer to.
 ///
 /// # Errors
 /// A message about the first key with an invalid value.
@@ -183,6 +183,7 @@ fn assemble(settings: &Settings, mut parts: Parts) -> Result<Value, String> {
         },
         "stats_config": parts.stats_config,
     });
+
     let path = settings.admin_access_log_path.as_deref();
     if let Some(log) = agent_xds::admin_log::logger(&settings.access_logs, path)? {
         bootstrap["admin"]["access_log"] = json!([log]);
@@ -208,13 +209,14 @@ fn assemble(settings: &Settings, mut parts: Parts) -> Result<Value, String> {
 fn agent_cluster(xds: &XdsServer) -> Value {
     const OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
     let mut cluster = static_cluster(AGENT_CLUSTER, &xds.address, "1s");
-    // Without pings, Envoy never notices a connection that has died silently, and misses new intentions.
+    // Without keepalive pings, Envoy never notices a dead connection, and misses new intentions.
     let options = json!({"connection_keepalive": {"interval": "30s", "timeout": "20s"}});
     let http2 = json!({"explicit_http_config": {"http2_protocol_options": options}});
     cluster["typed_extension_protocol_options"][OPTIONS] = typed(OPTIONS, http2);
     if let Some(pem) = &xds.ca_pem {
         let context = json!({
-            // Envoy's default is TLS 1.2, in which it accepts no P-384 key, and which the agent may refuse.
+            // Envoy's default maximum is TLS 1.2. With that version, Envoy accepts no P-384 key, and the agent may refuse the
+            // connection.
             "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
             "validation_context": {"trusted_ca": {"inline_string": pem}},
         });
@@ -247,7 +249,7 @@ fn extension(name: &str, message: &str, fields: Value) -> Value {
     json!({"name": name, "typed_config": typed(message, fields)})
 }
 
-/// A message as a protobuf `Any`.
+/// Wraps a message in a protobuf `Any`.
 fn typed(message: &str, fields: Value) -> Value {
     let mut any = json!({"@type": format!("type.googleapis.com/{message}")});
     if let (Value::Object(any), Value::Object(fields)) = (&mut any, fields) {

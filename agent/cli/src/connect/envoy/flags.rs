@@ -1,4 +1,4 @@
-//! The flags of `agent connect envoy`, and which of them go together.
+//! The flags of `agent connect envoy`, and the validation of their combinations.
 
 use clap::Args;
 
@@ -188,7 +188,7 @@ impl Flags {
         }
     }
 
-    /// Takes values from the environment. An empty value is the same as none, which scripts rely on.
+    /// Applies defaults from the environment. An empty value counts as unset, which scripts rely on.
     fn apply_defaults(&mut self, io: &Io<'_>) {
         for (flag, name) in [
             (&mut self.proxy_id, "CONNECT_PROXY_ID"),

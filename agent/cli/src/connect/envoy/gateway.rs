@@ -11,7 +11,7 @@ use crate::connect::host_port;
 use agent_client::{Client, Response};
 use agent_config::sockaddr::{self, Network};
 
-/// The port of a gateway without one. Source: Consul.
+/// Default port of a gateway. Source: Consul.
 const DEFAULT_PORT: u16 = 8443;
 
 /// The value of `-gateway`.
@@ -49,10 +49,10 @@ impl FromStr for GatewayKind {
     }
 }
 
-/// `HOST:PORT`, `:PORT` or `IP`, or a go-sockaddr template that gives one of them.
+/// `HOST:PORT`, `:PORT` or `IP`, or a go-sockaddr template that expands to one of these.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct GatewayAddress {
-    /// May be empty.
+    /// Host name or IP address; may be empty.
     pub(super) host: String,
     pub(super) port: u16,
 }
@@ -62,7 +62,7 @@ impl GatewayAddress {
         json!({"Address": self.host, "Port": self.port})
     }
 
-    /// Whether a process on this machine can listen there.
+    /// Whether a process on this machine can bind to the address.
     fn is_bindable(&self, network: &Network) -> bool {
         let mut own = network.addresses.iter().map(|own| own.address.ip);
         let ip = self.host.parse::<IpAddr>();
@@ -149,6 +149,7 @@ fn definition(
         "Port": lan.port,
         "TaggedAddresses": tagged,
     });
+
     if !flags.bind_address.is_empty() {
         let named = flags.bind_address.iter();
         let named: Map<String, Value> = named
@@ -164,7 +165,8 @@ fn definition(
             lan.host
         )));
     }
-    // Nothing listens on the port of an API gateway unless it serves /ready there.
+
+    // Nothing listens on an API gateway's port unless it serves /ready there, so add a TCP check only in that case.
     let is_ready_there = flags.ready_address() == Some((lan.host.clone(), lan.port));
     if kind != GatewayKind::Api || is_ready_there {
         let (host, port) = match (kind, flags.ready_address()) {

@@ -14,7 +14,7 @@ use agent_xds::discovery::SemanticVersion;
 
 const DISABLE_HOT_RESTART: &str = "--disable-hot-restart";
 
-/// Options with which a user takes charge of hot restarts.
+/// Envoy options that indicate that the user configures hot restarts.
 const HOT_RESTART_OPTIONS: [&str; 5] = [
     DISABLE_HOT_RESTART,
     "--drain-time-s",
@@ -23,7 +23,8 @@ const HOT_RESTART_OPTIONS: [&str; 5] = [
     "--restart-epoch",
 ];
 
-/// Fails unless the binary is a supported version of Envoy, or an older one. For that, it returns a warning.
+/// Checks the version of the Envoy binary. Returns a warning if it is older than the supported versions, and fails for any other
+/// unsupported version.
 pub(super) fn check_version(binary: &str) -> Result<Option<String>, Failure> {
     let mut command = Command::new(binary);
     let output = command.arg("--version").stderr(Stdio::inherit()).output();
@@ -46,7 +47,7 @@ pub(super) fn exec(binary: &str, args: &[String], bootstrap: &str) -> Failure {
     cannot_run(binary, &error)
 }
 
-/// A file that Envoy inherits, and that is on no disk: the bootstrap contains the token.
+/// Creates an in-memory file that Envoy inherits. The bootstrap contains the token, so it must not be written to disk.
 fn in_memory(content: &str) -> io::Result<File> {
     let mut file = File::from(memfd_create("envoy-bootstrap", MemfdFlags::empty())?);
     file.write_all(content.as_bytes())?;
@@ -54,7 +55,7 @@ fn in_memory(content: &str) -> io::Result<File> {
     Ok(file)
 }
 
-/// Envoy's arguments. Hot restart is off by default, because it lets only one Envoy run on a machine.
+/// Envoy's arguments. Hot restart is disabled by default, because with it only one Envoy can run on a machine.
 fn arguments<'a>(bootstrap_path: &'a str, given: &'a [String]) -> Vec<&'a str> {
     let mut names = given.iter().filter_map(|arg| arg.split(['=', ' ']).next());
     let mut all = vec!["--config-path", bootstrap_path];

@@ -1,4 +1,4 @@
-//! Where Envoy finds the agent's gRPC port, and whether it uses TLS.
+//! Determines the address of the agent's gRPC port for Envoy, and whether it uses TLS.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use agent_client::{Address, Client};
 /// The conventional port of gRPC without TLS.
 const DEFAULT_PORT: u16 = 8502;
 
-/// How long the test of the address may delay Envoy's start.
+/// Timeout of the reachability test, which delays Envoy's start.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The xDS server: the one in the flags, or else the one that the agent reports.
+/// Determines the xDS server from the flags, or else by asking the agent.
 pub(super) async fn find(
     flags: &Flags,
     client: &Client,
@@ -41,6 +41,7 @@ pub(super) async fn find(
             ca_pem: own_ca,
         });
     }
+
     let host_and_port = host_port::split(rest.trim_end_matches('/'));
     let ("http" | "https", Some((host, port))) = (scheme.as_str(), host_and_port) else {
         return Err(Failure::Usage(format!(
@@ -49,6 +50,7 @@ pub(super) async fn find(
     };
     let address = host_port::resolve(host, port).await;
     let address = address.map_err(Failure::because("Invalid gRPC address"))?;
+
     let ca_pem = match (scheme.as_str(), own_ca) {
         ("https", Some(ca)) => Some(ca),
         ("https", None) => Some(http_ca(flags, io)?),
@@ -113,8 +115,8 @@ async fn discover(client: &Client, io: &mut Io<'_>) -> Result<String, Failure> {
     }
 }
 
-/// The URL of the gRPC port in `/v1/agent/self`, TLS first. Its host is that of the HTTP API, unless gRPC listens only
-/// elsewhere.
+/// Extracts the URL of the gRPC port from `/v1/agent/self`, preferring TLS. The URL uses the host of the HTTP API, unless gRPC
+/// does not listen on that host.
 fn reported_url(agent: &Value, http_host: &str) -> Option<String> {
     let listeners = [
         ("https", "TLS", "GRPCTLSAddrs"),

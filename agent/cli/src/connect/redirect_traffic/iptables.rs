@@ -10,11 +10,11 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::rules::{self, Family, Redirection};
 
-/// Waits up to 30 s for another program that changes the tables.
+/// Arguments that make iptables wait up to 30 s for the lock on the tables.
 const WAIT: [&str; 2] = ["-w", "30"];
 
-/// Applies the rules in a network namespace, or in that of this process. The rules of a family change all at once or
-/// not at all.
+/// Applies the rules in a network namespace, by default that of this process. The rules of each address family are applied
+/// atomically.
 pub(super) fn apply(
     redirection: &Redirection,
     families: &[Family],
@@ -44,7 +44,7 @@ pub(super) fn apply(
         }
         Ok(())
     };
-    // Only this thread enters the namespace, and its children inherit that.
+    // Use a separate thread, so that only that thread and the processes that it starts enter the namespace.
     let result = std::thread::scope(|scope| scope.spawn(work).join());
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
@@ -82,7 +82,7 @@ fn run(program: &str, args: &[&str], input: &str) -> Result<String, String> {
         .take()
         .map(|mut stdin| stdin.write_all(input.as_bytes()));
     let output = child.wait_with_output().map_err(cannot_run)?;
-    // If it ended early, its message says more than the broken pipe.
+    // Check the exit status first: if the program exited early, its message is more useful than a broken pipe error.
     if !output.status.success() {
         let message = String::from_utf8_lossy(&output.stderr);
         return Err(format!("{program} failed: {}", message.trim()));

@@ -1,6 +1,6 @@
 //! The rules of the NAT table, as input for `iptables-restore`. Pure.
 //!
-//! The names of the chains are Consul's, so that these rules replace those that its command has made.
+//! The chains have Consul's names, so that these rules replace those created by Consul's own command.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
@@ -12,7 +12,7 @@ const OUTBOUND_REDIRECT: &str = "CONSUL_PROXY_REDIRECT";
 const DNS: &str = "CONSUL_DNS_REDIRECT";
 const CHAINS: [&str; 5] = [INBOUND, INBOUND_REDIRECT, OUTBOUND, OUTBOUND_REDIRECT, DNS];
 
-/// Which traffic goes to the proxy.
+/// Describes which traffic is redirected to the proxy.
 pub(super) struct Redirection {
     pub(super) inbound_port: u16,
     pub(super) outbound_port: u16,
@@ -22,11 +22,11 @@ pub(super) struct Redirection {
     pub(super) excluded_inbound_ports: Vec<Ports>,
     pub(super) excluded_outbound_ports: Vec<Ports>,
     pub(super) excluded_networks: Vec<Cidr>,
-    /// Among them is the proxy's.
+    /// Users whose traffic is not redirected, including the proxy's own user.
     pub(super) excluded_users: Vec<User>,
 }
 
-/// A version of IP. Each has its own tables.
+/// An IP address family. Each has its own tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Family {
     V4,
@@ -87,7 +87,7 @@ impl FromStr for Cidr {
     }
 }
 
-/// A user's ID or name, or a range of IDs. It is one word of a rule.
+/// A user's ID or name, or a range of IDs. It is validated to be a single word, because it becomes part of a rule.
 #[derive(Debug, Clone)]
 pub(super) struct User(String);
 
@@ -104,11 +104,11 @@ impl FromStr for User {
     }
 }
 
-/// One transaction that replaces earlier rules of this command, and leaves all others. `current` is the NAT table as
+/// Builds one transaction that replaces this command's earlier rules and keeps all other rules. `current` is the NAT table as
 /// `iptables -S` prints it.
 pub(super) fn plan(redirection: &Redirection, family: Family, current: &str) -> String {
     let mut lines = vec!["*nat".to_owned()];
-    // This creates a chain, or empties it.
+    // Declaring a chain creates it, or flushes it if it exists.
     lines.extend(CHAINS.map(|chain| format!(":{chain} - [0:0]")));
     let jumps = current.lines().filter_map(jump_to_our_chains);
     lines.extend(jumps.map(|rule| format!("-D {rule}")));
@@ -120,7 +120,7 @@ pub(super) fn plan(redirection: &Redirection, family: Family, current: &str) -> 
     lines.join("\n")
 }
 
-/// The rule in a line of `iptables -S`, if it leads from a built-in chain to one of ours.
+/// Extracts the rule from a line of `iptables -S`, if it jumps from a built-in chain to one of our chains.
 fn jump_to_our_chains(line: &str) -> Option<&str> {
     let rule = line.trim_end().strip_prefix("-A ")?;
     let (chain, _) = rule.split_once(' ')?;

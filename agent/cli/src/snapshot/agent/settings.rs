@@ -1,4 +1,4 @@
-//! The flags and configuration files of `agent snapshot agent`, with the names of Consul's.
+//! The flags and configuration files of `agent snapshot agent`, which use the same names as Consul's snapshot agent.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::snapshot::{EncryptionFlags, S3_HELP, S3Flags};
 use crate::{Failure, Io, flags};
 use agent_types::duration::GoDuration;
 
-/// Each key of the block `snapshot_agent`, and the flag that it stands for.
+/// Each key of the block `snapshot_agent`, and the equivalent flag.
 const KEYS: [(&str, &str); 27] = [
     ("http_addr", "http-addr"),
     ("token", "token"),
@@ -45,7 +45,7 @@ const KEYS: [(&str, &str); 27] = [
     ("aws_storage.s3_kms_key", "aws-s3-kms-key"),
 ];
 
-/// How keys begin that are meant for the snapshot agent, also if they are misplaced.
+/// Key prefixes that belong to the snapshot agent, used to detect keys outside the block `snapshot_agent`.
 const BLOCKS: [&str; 4] = [
     "snapshot",
     "local_storage",
@@ -56,11 +56,11 @@ const BLOCKS: [&str; 4] = [
 /// The keys that name a destination.
 const DESTINATIONS: [&str; 2] = ["local_storage.path", "aws_storage.s3_bucket"];
 
-/// Keys of Consul's that have no effect here, and make nothing less safe.
+/// Consul keys that have no effect here and are safe to ignore.
 const IGNORED: [&str; 3] = ["log.", "license_path", "snapshot.local_scratch_path"];
 
-/// Saves a snapshot at an interval, to a directory or to S3, and deletes old ones. An unchanged state is not saved again.
-/// Of several such processes, the one that holds a lock works. A failure shows as a critical check of the service
+/// Saves a snapshot at an interval, to a directory or to S3, and deletes old ones. An unchanged state is not saved again. If
+/// several such processes run, only the one that holds a lock saves. A failure shows as a critical check of the service
 /// consul-snapshot.
 #[derive(Args)]
 #[command(after_help = S3_HELP.split_once(". ").map(|(_, credentials)| credentials))]
@@ -99,7 +99,7 @@ pub(crate) struct Settings {
     /// Bucket for the snapshots, instead of a directory
     #[arg(long)]
     pub(super) aws_s3_bucket: Option<String>,
-    /// Prefix of their keys
+    /// Prefix of the snapshots' keys in the bucket
     #[arg(long, default_value = "consul-snapshot")]
     pub(super) aws_s3_key_prefix: String,
     /// Same as -aws-s3-path-style
@@ -108,7 +108,7 @@ pub(crate) struct Settings {
     /// Access key [environment: AWS_ACCESS_KEY_ID]
     #[arg(long)]
     pub(super) aws_access_key_id: Option<String>,
-    /// Its secret [environment: AWS_SECRET_ACCESS_KEY]
+    /// Secret access key [environment: AWS_SECRET_ACCESS_KEY]
     #[arg(long)]
     pub(super) aws_secret_access_key: Option<String>,
     #[command(flatten)]
@@ -132,6 +132,7 @@ impl Settings {
             paths.sort();
             files.extend(paths);
         }
+
         let mut all = Vec::new();
         let mut has_block = false;
         let mut other_file = None;
@@ -187,6 +188,7 @@ impl Settings {
                 }
             }
         }
+
         if let Some(path) = other_file {
             let text = format!(
                 "{}: settings outside the block snapshot_agent have no effect here",
@@ -199,6 +201,7 @@ impl Settings {
             }
             io.warn(text);
         }
+
         all.retain(|flag| !flag.ends_with('=') || flag.matches('=').count() > 1);
         let mut settings: Self = flags::parse(&[&all, args].concat())?;
         if settings.aws_s3_bucket.is_some()
@@ -208,13 +211,14 @@ impl Settings {
                 "Give -local-path or -aws-s3-bucket, not both".into(),
             ));
         }
+
         let for_s3 = [
             &settings.s3.aws_s3_endpoint,
             &settings.s3.aws_s3_region,
             &settings.aws_access_key_id,
         ];
         match settings.aws_s3_bucket.as_deref() {
-            // The key prefix would take the place of the bucket in URLs.
+            // With an empty bucket name, the key prefix would be read as the bucket in URLs.
             Some("") => {
                 return Err(Failure::Usage(
                     "-aws-s3-bucket is empty: name a bucket".into(),
@@ -225,6 +229,7 @@ impl Settings {
             }
             _ => {}
         }
+
         let forced = settings
             .aws_s3_force_path_style
             .filter(|is_forced| *is_forced);
@@ -233,7 +238,7 @@ impl Settings {
     }
 }
 
-/// Lists the values below `path`, each with its key. A block of HCL is a list of one object.
+/// Flattens the values below `path` into pairs of key path and value. An HCL block is a list of one object.
 fn flatten(path: &str, value: &Value, into: &mut Vec<(String, String)>) {
     match value {
         Value::Object(fields) => {

@@ -1,7 +1,7 @@
 //! The snapshots of a snapshot agent in a directory or a bucket.
 //!
-//! No failure may make rotation delete a good snapshot early. So a snapshot counts, and is deleted, only if it was read
-//! and is of this cluster; and those that restarts have added within one interval count as one.
+//! No failure may cause rotation to delete a good snapshot early. A snapshot is therefore counted and deleted only if it could be
+//! read and belongs to this cluster. Snapshots that restarts have added within one interval count as one.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,9 +24,9 @@ pub(super) struct Storage {
     place: Place,
     retain: usize,
     interval: Duration,
-    /// The cluster of each snapshot that was read, by its number; `None` if it is damaged.
+    /// The cluster ID of each snapshot that was read, by snapshot number; `None` if the snapshot is damaged.
     clusters: BTreeMap<u64, Option<Uuid>>,
-    /// The lock and the service of snapshot agents, which are no reason for a snapshot.
+    /// The lock key and service name of the snapshot agents. Changes to these do not justify a new snapshot.
     own: (String, String),
     /// The number in the name of the newest snapshot, and the digest of its contents.
     newest: Option<(u64, Vec<u8>)>,
@@ -35,7 +35,7 @@ pub(super) struct Storage {
 /// Why a save has failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SaveError {
-    /// Nothing was stored, so another attempt is due soon.
+    /// Nothing was stored, so the save should be retried soon.
     #[error("{0}")]
     NotStored(String),
     /// The snapshot is stored, but cannot be read back. Early retries would only fill the storage.
@@ -48,12 +48,12 @@ pub(super) enum SaveError {
 
 enum Place {
     Directory(PathBuf),
-    /// The prefix is empty, or ends in a slash.
+    /// A bucket and a key prefix, which is empty or ends in a slash.
     Bucket(Box<S3>, String),
 }
 
 impl Storage {
-    /// Sends nothing.
+    /// Creates the storage from the settings, without sending a request.
     pub(super) fn new(settings: &Settings, io: &Io<'_>) -> Result<Self, String> {
         let env = |name: &str| match name {
             "AWS_ACCESS_KEY_ID" => settings
@@ -64,7 +64,7 @@ impl Storage {
                 .aws_secret_access_key
                 .clone()
                 .or_else(|| (io.env)(name)),
-            // The name in Consul's snapshot agent.
+            // `AWS_S3_ENDPOINT` is the name that Consul's snapshot agent uses.
             "AWS_ENDPOINT_URL_S3" => [name, "AWS_ENDPOINT_URL", "AWS_S3_ENDPOINT"]
                 .into_iter()
                 .find_map(|name| agent_cloud::variable(io.env, name)),
@@ -98,7 +98,7 @@ impl Storage {
         })
     }
 
-    /// The directory or the prefix, for people.
+    /// The directory or S3 prefix, for display.
     pub(super) fn place(&self) -> String {
         match &self.place {
             Place::Directory(path) => path.display().to_string(),
@@ -106,7 +106,8 @@ impl Storage {
         }
     }
 
-    /// Saves a snapshot unless the newest one has the same contents, and deletes old ones. Says what it did.
+    /// Saves a snapshot unless the newest one has the same contents, and deletes old snapshots. Returns a description of what it
+    /// did.
     pub(super) async fn save(&mut self, bytes: Bytes) -> Result<String, SaveError> {
         let (cluster, digest) = self
             .digest(bytes.clone())
@@ -114,7 +115,8 @@ impl Storage {
             .map_err(SaveError::NotStored)?;
         let mut numbers = self.list().await.map_err(SaveError::NotStored)?;
         let last = numbers.last().copied();
-        // Only a snapshot that is still intact is a reason to save none, so it is read unless it is known to differ.
+
+        // Skip the save only if the newest snapshot is still intact, so reread it unless it is already known to differ.
         let differs = |last: &u64| {
             self.newest
                 .as_ref()
@@ -127,12 +129,14 @@ impl Storage {
                 self.clusters.remove(&last);
             }
         }
+
         let said = match last.filter(|last| self.newest == Some((*last, digest.clone()))) {
             Some(last) => format!("The state has not changed since {}", name(last)),
             None => {
-                // The newest one has the highest number, whatever the clocks of other machines say.
+                // The new snapshot must get the highest number, even if another machine's clock is ahead.
                 let now = u64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(0);
-                // Behind a number from the future, each must still count for the rotation.
+                // After a number that lies in the future, advance by a whole interval, so that each snapshot still counts for
+                // rotation.
                 let step = u64::try_from(self.interval.as_nanos()).unwrap_or(0).max(1);
                 let number = last
                     .filter(|last| *last >= now)
@@ -155,6 +159,7 @@ impl Storage {
                 )
             }
         };
+
         match self.rotate(cluster, &numbers).await {
             Ok(0) => Ok(said),
             Ok(others) => Ok(format!(
@@ -164,7 +169,7 @@ impl Storage {
         }
     }
 
-    /// Deletes the old snapshots of a cluster. Returns the number of snapshots that are not its own.
+    /// Deletes the old snapshots of a cluster. Returns the number of snapshots that are damaged or belong to another cluster.
     async fn rotate(&mut self, cluster: Uuid, numbers: &[u64]) -> Result<usize, String> {
         self.clusters
             .retain(|number, _| numbers.binary_search(number).is_ok());
@@ -217,7 +222,7 @@ impl Storage {
         };
         let number = |text: &String| {
             let digits = text.strip_prefix("consul-")?.strip_suffix(".snap")?;
-            // People name their own snapshots by dates, which have fewer digits.
+            // Require at least 19 digits, to skip snapshots that users have named by date.
             digits
                 .parse()
                 .ok()
@@ -238,7 +243,7 @@ impl Storage {
         }
     }
 
-    /// The cluster, and a digest of the rows that are worth a snapshot.
+    /// The snapshot's cluster ID, and a digest of the rows whose changes justify a new snapshot.
     async fn digest(&self, bytes: Bytes) -> Result<(Uuid, Vec<u8>), String> {
         let (lock_key, service) = self.own.clone();
         blocking(move || {
@@ -265,7 +270,8 @@ impl Storage {
     }
 }
 
-/// Of ascending numbers, those before the newest `retain` that are at least `interval` apart. None if `retain` is 0.
+/// The snapshots to delete: those older than the newest `retain` snapshots that are at least `interval` apart. `numbers` must be
+/// ascending. Empty if `retain` is 0.
 fn expired(numbers: &[u64], retain: usize, interval: Duration) -> &[u64] {
     let mut count = 0;
     let mut counted = None;
@@ -280,7 +286,7 @@ fn expired(numbers: &[u64], retain: usize, interval: Duration) -> &[u64] {
     &[]
 }
 
-/// Consul's name of a snapshot: the number is its time in nanoseconds.
+/// The file name of a snapshot in Consul's format. The number is the snapshot's time in nanoseconds.
 fn name(number: u64) -> String {
     format!("consul-{number}.snap")
 }

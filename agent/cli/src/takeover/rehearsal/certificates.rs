@@ -1,4 +1,4 @@
-//! Tries certificates in real handshakes, because Go accepts some that rustls refuses.
+//! Tests certificates in real TLS handshakes, because Go accepts some certificates that rustls rejects.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,7 +22,7 @@ use agent_tls::{Https, Peer, Tls};
 
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Holds a whole handshake, so that neither side of a connection in memory waits to write.
+/// Large enough for a whole handshake, so that neither side of an in-memory connection blocks on a write.
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// First bytes on Consul's server port that select TLS: for agents, and for requests of `auto_encrypt`.
@@ -32,7 +32,7 @@ const RPC_TLS_INSECURE: u8 = 7;
 const REMEDY: &str =
     "Replace it with a certificate like those of 'agent tls cert create', and reload Consul.";
 
-/// Tries the certificates of the other servers, and the one that this agent presents to them.
+/// Tests the certificates of the other servers, and the certificate that this agent presents to them.
 pub(super) async fn check_rpc(
     consul: &Consul,
     config: &Config,
@@ -63,7 +63,8 @@ pub(super) async fn check_rpc(
     if let Some(file) = &config.tls.rpc.cert_file
         && let Err(error) = limited(accept_own_certificate(config, tls)).await
     {
-        // A single server connects to nobody, and a client may have a CA that only the servers trust.
+        // The failure may be harmless: a single server makes no outgoing connections, and a client's certificate may come from a
+        // CA that only the servers trust.
         let is_certain = if config.server {
             !servers.is_empty()
         } else {
@@ -81,7 +82,7 @@ pub(super) async fn check_rpc(
     Ok(())
 }
 
-/// Tries the TLS listeners of HTTPS and gRPC, on a free port of the loopback address.
+/// Tests the TLS listeners of HTTPS and gRPC on a free port of the loopback address.
 pub(super) async fn check_apis(
     config: &Config,
     tls: &Arc<Tls>,
@@ -158,7 +159,7 @@ async fn accept_own_certificate(config: &Config, tls: &Tls) -> io::Result<()> {
     Ok(())
 }
 
-/// Succeeds if the listener proves that it has a certificate. With TLS 1.3, it does so before it verifies its client.
+/// Succeeds if the listener presents a working certificate. With TLS 1.3, this happens before the listener verifies the client.
 async fn serve_handshake(
     secure: fn(Box<dyn Listener>, Arc<Tls>, Threads) -> Https,
     tls: &Arc<Tls>,
@@ -172,7 +173,7 @@ async fn serve_handshake(
     }
 }
 
-/// The client's side of a handshake within this process, which does not verify the server.
+/// Performs the client side of an in-process handshake, without verifying the server.
 async fn connect(stream: BoxStream, identity: Option<&TlsInterface>) -> io::Result<BoxStream> {
     let settings = ClientTls {
         cert_file: identity.and_then(|files| files.cert_file.clone()),

@@ -1,6 +1,6 @@
-//! Compares Consul's responses with those of a server that has Consul's snapshot. Pure.
+//! Compares Consul's responses with those of a server restored from Consul's snapshot. Performs no I/O.
 //!
-//! Consul accepts writes meanwhile. So only the objects that it still has, unchanged since the snapshot, are compared.
+//! Consul keeps accepting writes, so only objects that still exist in Consul and are unchanged since the snapshot are compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +16,10 @@ const MESSAGES_MAX: usize = 20;
 const NAMES_MAX: usize = 5;
 const NAME_CHARS_MAX: usize = 200;
 
-/// Fields of all kinds that the swap changes by design.
+/// Fields that the swap changes by design in every kind of object.
 const IGNORED: [&str; 3] = ["CreateIndex", "ModifyIndex", "Hash"];
 
-/// References that Consul resolves in any letter case, and that the conversion may spell differently.
+/// Fields with references that Consul resolves case-insensitively. The conversion may change their case.
 const CASELESS: [&str; 5] = ["Node", "ID", "ServiceID", "Checks", "NodeChecks"];
 
 /// A kind of object.
@@ -58,7 +58,7 @@ impl Kind {
         parts.collect::<Vec<_>>().join("/")
     }
 
-    /// Consul's objects that were last written at or before `index`, and that differ in `ours`.
+    /// Returns Consul's objects that were last written at or before `index`, and that differ in `ours`.
     pub(super) fn compare<'a>(
         &self,
         index: u64,
@@ -88,7 +88,8 @@ impl Kind {
     }
 }
 
-/// The most serious difference at or below `path`. Versions differ in the empty fields and defaults that they show.
+/// The most serious difference at or below `path`. Empty values are ignored, because versions differ in which empty fields and
+/// defaults they return.
 fn difference(path: &str, consul: &Value, ours: Option<&Value>) -> Option<Difference> {
     if is_empty(consul) || ours == Some(consul) {
         return None;
@@ -103,7 +104,7 @@ fn difference(path: &str, consul: &Value, ours: Option<&Value>) -> Option<Differ
             });
             return differences.min();
         }
-        // Renaming or deleting a policy or role changes the links to it, but not their owner's index.
+        // Renaming or deleting a policy or role changes the links to it, but not the index of the object that holds the links.
         (Value::Array(links), Value::Array(ours)) if matches!(path, "Policies" | "Roles") => links
             .iter()
             .all(|link| ours.iter().any(|own| own["ID"] == link["ID"])),
@@ -142,7 +143,7 @@ fn is_same_text(path: &str, consul: &str, ours: &str) -> bool {
         || (length(consul).is_some() && length(consul) == length(ours))
 }
 
-/// Whether a value is the JSON of a zero value of Go.
+/// Whether a value is the JSON encoding of a Go zero value.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -162,7 +163,8 @@ impl Differences {
             .insert(kind.name_of(object));
     }
 
-    /// A changed value is an error. So is a missing object, unless the conversion has announced such a loss.
+    /// Adds the differences to `findings`. A changed value is an error. A missing object is also an error, unless the conversion
+    /// has reported that it omits such objects.
     pub(super) fn report(&self, left_out: &[LeftOutItem], findings: &mut Findings) {
         for ((difference, kind), names) in self.0.iter().take(MESSAGES_MAX) {
             let is_announced = left_out
@@ -198,7 +200,7 @@ impl Differences {
     }
 }
 
-/// The first names, and the number of the others.
+/// Formats the first few names, followed by the number of remaining names.
 pub(super) fn list(names: &BTreeSet<String>) -> String {
     let quoted = |name: &String| {
         format!(

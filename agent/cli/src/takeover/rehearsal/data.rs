@@ -1,4 +1,4 @@
-//! Converts a snapshot of Consul, and sends the same queries to Consul and to a temporary server with the result.
+//! Converts a Consul snapshot, and sends the same queries to Consul and to a temporary server that has the converted state.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,20 +17,20 @@ use agent_data_dir::takeover::{awaited, first_state};
 use agent_env::Env;
 use agent_state::Store;
 
-/// Time limit of all queries, which are sent one at a time.
+/// Total timeout for all queries, which are sent one at a time.
 const TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Maximum size of a response. Parsed JSON takes about ten times as much memory.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
-/// Size of the largest snapshot whose keys are listed at once. Those of a larger one are sampled.
+/// Maximum snapshot size for which all keys are listed in one request. For a larger snapshot, the keys are sampled.
 const LISTED_BYTES_MAX: u64 = 8 << 20;
 
 /// Maximum number of objects of a kind that are read individually.
 const SAMPLE_MAX: usize = 1000;
 
-/// Size of the largest snapshot that is compared, and the memory that the host needs as a multiple of the size. The
-/// comparison holds several copies of the state beside Consul's own.
+/// Maximum size of a snapshot that is compared, and the memory that the host needs as a multiple of that size. The comparison
+/// holds several copies of the state in addition to Consul's.
 const COMPARED_BYTES_MAX: u64 = 256 << 20;
 const MEMORY_FACTOR: u64 = 32;
 
@@ -169,7 +169,7 @@ pub(super) async fn check(consul: &Consul, findings: &mut Findings) -> Result<()
 
 impl Comparison<'_> {
     async fn all(&mut self, consul: &Consul) {
-        // Sessions and their keys come first, because nobody renews sessions on the temporary server.
+        // Compare sessions and their keys first, because sessions are not renewed on the temporary server and would expire.
         self.compare(&SESSIONS, SESSION_LIST).await;
         self.keys().await;
         self.queries().await;
@@ -210,7 +210,7 @@ impl Comparison<'_> {
             if text(&query["Template"], "Type").is_empty() {
                 continue;
             }
-            // With a suffix, because the template that matches all names has an empty name.
+            // Append a suffix, because the catch-all template has an empty name.
             let name = text(&query, "Name");
             let path = format!("/v1/query/{}~/explain", escape_path(name));
             let explained = self.ours.get(&path).await;
@@ -266,7 +266,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// The distance between the objects of a sample. Warns if the sample is incomplete.
+    /// Returns the step size for sampling `count` objects. Warns if the sample does not include all objects.
     fn sample_step(&mut self, kind: &Kind, count: usize) -> usize {
         let step = count.div_ceil(SAMPLE_MAX).max(1);
         if step > 1 {
@@ -327,7 +327,7 @@ impl Comparison<'_> {
     }
 }
 
-/// Whether the servers maintain or remove this object themselves, so that a difference is no fault of the conversion.
+/// Whether the servers maintain or remove this object themselves, so that a difference is not caused by the conversion.
 fn is_exempt(kind: &Kind, object: &Value, failed_nodes: &BTreeSet<String>, now: Timestamp) -> bool {
     failed_nodes.contains(&text(object, "Node").to_lowercase())
         || text(object, "ExpirationTime")
@@ -369,7 +369,7 @@ fn is_absent(status: StatusCode, body: &str) -> bool {
     status == StatusCode::NOT_FOUND || status.is_redirection() || body.contains("ACL not found")
 }
 
-/// Whether a template could not be rendered. One that was created after the snapshot is not found.
+/// Whether a template could not be rendered. A 404 does not count: it means that the template was created after the snapshot.
 fn is_invalid(status: StatusCode) -> bool {
     !status.is_success() && status != StatusCode::NOT_FOUND
 }

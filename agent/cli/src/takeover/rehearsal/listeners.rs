@@ -1,4 +1,4 @@
-//! Compares Consul's listeners with those that the same configuration gives this agent. Pure.
+//! Compares Consul's listeners with those that this agent would open with the same configuration. Performs no I/O.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use agent_config::{Config, HttpAddress};
 
 /// This agent's addresses for one protocol.
 pub(super) struct Listener {
-    /// Key in the block `ports`.
+    /// Key in the `ports` block.
     key: &'static str,
     /// Field of `DebugConfig` with Consul's addresses.
     field: &'static str,
@@ -57,12 +57,12 @@ pub(super) fn lowest_port(listeners: &[Listener]) -> Option<u16> {
     addresses.filter_map(port).min()
 }
 
-/// Whether an address may have a client. The clients of a Unix socket are unknown.
+/// Whether a client may be connected to an address. Always true for a Unix socket, whose clients are unknown.
 pub(super) fn is_in_use(address: &HttpAddress, connected_ports: &BTreeSet<u16>) -> bool {
     port(address).is_none_or(|port| connected_ports.contains(&port))
 }
 
-/// Reports the addresses in Consul's `/v1/agent/self` that `ours` lack.
+/// Reports the addresses in Consul's `/v1/agent/self` that are missing from `ours`.
 pub(super) fn compare(
     about: &Value,
     ours: &[Listener],
@@ -83,7 +83,8 @@ pub(super) fn compare(
             if addresses.iter().any(|own| covers(own, &address)) {
                 continue;
             }
-            // Consul often has these ports open without a use. Clients of gRPC stay connected.
+            // Consul often has these ports open although they are unused. gRPC clients stay connected, so an unused gRPC port can
+            // be detected.
             let is_needed = match *key {
                 "grpc" | "grpc_tls" => is_in_use(&address, connected_ports),
                 "serf_wan" => about["Stats"]["consul"]["known_datacenters"] != "1",
@@ -102,7 +103,7 @@ pub(super) fn compare(
     }
 }
 
-/// Skips UDP addresses, which repeat the TCP addresses of DNS.
+/// Parses a listener address. Skips UDP addresses, which duplicate the TCP addresses of DNS.
 fn parse(address: &Value) -> Option<HttpAddress> {
     match address.as_str()?.split_once("://")? {
         ("tcp", address) => address.parse().ok().map(HttpAddress::Tcp),

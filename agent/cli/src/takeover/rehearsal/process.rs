@@ -51,7 +51,7 @@ impl Process {
 
     /// Runs `binary` as Consul's user, and returns the error if that fails.
     pub(super) fn execution_error(&self, binary: &Path) -> Option<String> {
-        // `Command` cannot set supplementary groups, so each is tried as the primary group.
+        // `Command` cannot set supplementary groups, so each group is tried as the primary group.
         let runs_with = |group: &u32| {
             let mut command = Command::new(binary);
             // Consul's user must not see the token in the environment.
@@ -73,7 +73,7 @@ impl Process {
         })
     }
 
-    /// The error if `binary` would not be allowed to bind this port.
+    /// Returns an error message if `binary` would not be allowed to bind this port.
     pub(super) fn capability_error(&self, binary: &Path, port: u16) -> Option<String> {
         let setting = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start");
         let first_unprivileged = setting.unwrap_or_default().trim().parse().unwrap_or(1024);

@@ -1,4 +1,4 @@
-//! Listeners that offer one path of the admin interface each: Prometheus metrics, `/stats` and `/ready`.
+//! Listeners that each expose one path of Envoy's admin interface: Prometheus metrics, `/stats` and `/ready`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -36,6 +36,7 @@ pub(super) fn add(
         parts.listeners.push(listener);
         backends.push(backend);
     }
+
     let stats = config.bind_address("envoy_stats_bind_addr")?;
     for (name, address, matcher, path) in [
         ("envoy_metrics", stats, "prefix", "/stats"),
@@ -47,6 +48,7 @@ pub(super) fn add(
             backends.push(admin);
         }
     }
+
     for (name, port) in backends {
         if parts.clusters.iter().any(|cluster| cluster["name"] == name) {
             continue;
@@ -60,7 +62,7 @@ pub(super) fn add(
     Ok(())
 }
 
-/// The address at which a listener on `ip` is reached.
+/// The address for connecting to a listener that is bound to `ip`: loopback if `ip` is a wildcard.
 fn reachable(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
@@ -73,7 +75,7 @@ fn route(matcher: Value, cluster: &str, path: &str) -> Value {
     json!({"match": matcher, "route": {"cluster": cluster, "prefix_rewrite": path}})
 }
 
-/// A listener with one route, which answers 404 otherwise.
+/// A listener with one route. It answers all other requests with 404.
 fn listener(name: &str, address: SocketAddr, route: Value) -> Value {
     let not_found = json!({"match": {"prefix": "/"}, "direct_response": {"status": 404}});
     let router = extension(
@@ -87,7 +89,7 @@ fn listener(name: &str, address: SocketAddr, route: Value) -> Value {
         json!({
             "stat_prefix": name,
             "codec_type": "HTTP1",
-            // So that /stats/.. is not a way to the rest of the admin interface.
+            // Normalize paths, so that `/stats/..` cannot reach the rest of the admin interface.
             "normalize_path": true,
             "route_config": {
                 "name": "self_admin_route",
@@ -118,7 +120,7 @@ fn transport_socket(tls: &PrometheusTls) -> Value {
         "validation_context": {"trusted_ca": ca},
     });
     let mut socket = tls_socket("DownstreamTlsContext", context);
-    // As in Consul. Envoy has deprecated leaving it out.
+    // Set explicitly, as in Consul: Envoy has deprecated omitting this field.
     socket["typed_config"]["require_client_certificate"] = false.into();
     socket
 }

@@ -35,7 +35,7 @@ const LISTENER_LABELS: [(&str, &str, &str); 4] = [
     ("datacenter", r"\.", ""),
 ];
 
-/// `stats_sinks`.
+/// Builds `stats_sinks`.
 pub(super) fn sinks(
     config: ProxyConfig<'_>,
     env: &dyn Fn(&str) -> Option<String>,
@@ -61,7 +61,7 @@ pub(super) fn sinks(
     Ok(sinks)
 }
 
-/// `stats_config`.
+/// Builds `stats_config`.
 pub(super) fn config(settings: &Settings, config: ProxyConfig<'_>) -> Result<Value, String> {
     if let Some(whole) = config.object("envoy_stats_config_json")? {
         return Ok(whole);
@@ -86,12 +86,14 @@ pub(super) fn config(settings: &Settings, config: ProxyConfig<'_>) -> Result<Val
             fixed.push((name.to_owned(), value));
         }
     }
+
     let mut extracted = cluster_tags("consul.destination", "(?:passthrough~)?");
     extracted.extend(listener_tags());
     if settings.has_deprecated_tags {
         let deprecated = cluster_tags("consul", "").into_iter();
         extracted.extend(deprecated.filter(|(name, _)| name != "consul.partition"));
     }
+
     let fixed = fixed.into_iter();
     let fixed = fixed.map(|(name, value)| json!({"tag_name": name, "fixed_value": value}));
     let extracted = extracted.into_iter();
@@ -100,7 +102,7 @@ pub(super) fn config(settings: &Settings, config: ProxyConfig<'_>) -> Result<Val
     Ok(json!({"stats_tags": tags, "use_all_default_tags": true}))
 }
 
-/// `stats_flush_interval`, in seconds as protobuf writes durations.
+/// Builds `stats_flush_interval` as a protobuf duration, in seconds.
 pub(super) fn flush_interval(config: ProxyConfig<'_>) -> Result<Option<String>, String> {
     const KEY: &str = "envoy_stats_flush_interval";
     let Some(text) = config.text(KEY)? else {
@@ -117,7 +119,7 @@ pub(super) fn flush_interval(config: ProxyConfig<'_>) -> Result<Option<String>, 
     }
 }
 
-/// The address in a sink's URL. `$NAME` stands for a whole URL; inside of one, only `HOST_IP` is expanded.
+/// Parses the address in a sink's URL. `$NAME` expands to a whole URL; inside a URL, only `HOST_IP` is expanded.
 fn sink_address(url: &str, env: &dyn Fn(&str) -> Option<String>) -> Option<EnvoyAddress> {
     let url = match url.strip_prefix('$') {
         Some(name) => env(name.trim_start_matches('{').trim_end_matches('}'))?,
@@ -136,8 +138,8 @@ fn sink_address(url: &str, env: &dyn Fn(&str) -> Option<String>) -> Option<Envoy
     }
 }
 
-/// Names and patterns of the tags from a cluster's name. Envoy removes the first group from the name of the metric,
-/// and takes the second as the value.
+/// Names and regular expressions of the tags that are extracted from a cluster's name. Envoy removes the first capture group from
+/// the metric name, and uses the second as the tag's value.
 fn cluster_tags(prefix: &str, skipped: &str) -> Vec<(String, String)> {
     let tag = |name: &str, cluster: String| {
         let regex = format!(r"^cluster\.{skipped}({cluster}\.consul\.)");
@@ -147,7 +149,7 @@ fn cluster_tags(prefix: &str, skipped: &str) -> Vec<(String, String)> {
     let mut tags = Vec::new();
     for (name, ..) in CLUSTER_LABELS {
         let cluster = match name {
-            // In other routing types, these labels are something else.
+            // These positions hold the partition and datacenter only in the `internal` routing type.
             "partition" | "datacenter" => {
                 format!(r"{}\.internal[^.]*\.{LABEL}", pattern(target, name))
             }

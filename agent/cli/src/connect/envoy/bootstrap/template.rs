@@ -1,4 +1,4 @@
-//! `envoy_bootstrap_json_tpl`: a user's own bootstrap. Of Go's templates, only `{{ .Field }}` is supported.
+//! `envoy_bootstrap_json_tpl`: a user-supplied bootstrap template. Only the `{{ .Field }}` form of Go templates is supported.
 
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ pub(super) fn render(template: &str, settings: &Settings, parts: &Parts) -> Resu
     while let Some((before, after)) = rest.split_once("{{") {
         let unclosed = || invalid(KEY, "{{ is not closed");
         let (action, after) = after.split_once("}}").ok_or_else(unclosed)?;
-        // The dashes of Go trim white space.
+        // As in Go, `{{-` and `-}}` trim the adjacent whitespace.
         let trims_before = action.starts_with('-');
         let trims_after = action.ends_with('-');
         let action = action.trim_matches('-').trim();
@@ -44,7 +44,7 @@ pub(super) fn render(template: &str, settings: &Settings, parts: &Parts) -> Resu
         .map_err(|error| invalid(KEY, &format!("the result is not valid JSON: {error}")))
 }
 
-/// The value of a field: JSON if its name ends in that, and otherwise text that is escaped for a JSON string.
+/// The value of a field: raw JSON if the field's name ends in `JSON`, and otherwise text that is escaped for a JSON string.
 fn field(name: &str, settings: &Settings, parts: &Parts) -> Option<String> {
     let list = |items: &[Value]| {
         let items: Vec<String> = items.iter().map(Value::to_string).collect();
@@ -53,7 +53,7 @@ fn field(name: &str, settings: &Settings, parts: &Parts) -> Option<String> {
     Some(match name {
         "StaticClustersJSON" => list(&parts.clusters),
         "StaticListenersJSON" => list(&parts.listeners),
-        // Certificates are part of their listener.
+        // Always empty, because certificates are configured inside their listener.
         "StaticSecretsJSON" => String::new(),
         "StatsSinksJSON" => list(&parts.stats_sinks),
         "StatsConfigJSON" => parts.stats_config.to_string(),
