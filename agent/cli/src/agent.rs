@@ -469,7 +469,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_manuals_command_line_is_understood() {
+    fn command_line_from_the_manual_is_parsed() {
         let config = config(
             "-server -bootstrap -node A -bind 127.0.0.1 -client 127.0.0.2 -data-dir /d --http-port=81 \
              -node-meta rack:r:1 -retry-join a -retry-join=b -retry-interval 100ms -log-level warn",
@@ -573,7 +573,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn wrong_command_lines_are_refused_with_a_sentence() {
+    fn invalid_command_lines_are_refused_with_a_usage_error() {
         for (line, wanted) in [
             ("-zz", "flag provided but not defined: -zz"),
             (
@@ -614,7 +614,7 @@ pub(crate) mod tests {
         ui-dir default-intention-policy";
 
     #[test]
-    fn every_flag_of_consul_is_known() {
+    fn every_consul_flag_is_known() {
         let command = definition();
         for flag in FLAGS.split_whitespace() {
             assert!(flags::find(&command, flag).is_some(), "-{flag}");

@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn every_variable_about_tls_has_an_effect() {
+    fn every_tls_environment_variable_has_an_effect() {
         let env = |name: &str| match name {
             "CONSUL_HTTP_SSL_VERIFY" => Some("false".to_owned()),
             name => Some(name.to_owned()),
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn server_name_has_no_port() {
+    fn port_is_stripped_from_the_server_name() {
         for (given, wanted) in [
             ("server.dc1.consul", "server.dc1.consul"),
             ("server.dc1.consul:8501", "server.dc1.consul"),

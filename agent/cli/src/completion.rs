@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn every_shell_in_use_gets_its_lines_once_and_loses_them_again() {
+    fn install_and_uninstall_are_idempotent_for_every_shell() {
         let home = tempfile::tempdir().unwrap();
         let exists = |path: &Path| path.exists();
         let program = Path::new("/opt/bin/agent");

@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_are_known_ones_and_all_by_default() {
+    fn capture_targets_are_validated_and_default_to_all() {
         assert_eq!(chosen(&[]).unwrap(), TARGETS);
         let names = ["cluster", "host"].map(str::to_owned);
         assert_eq!(chosen(&names).unwrap(), ["members", "host"]);

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_are_read_as_go_reads_them() {
+    fn flags_are_parsed_as_in_go() {
         for (line, flags, arguments) in [
             ("-server", "server=true", ""),
             ("--server", "server=true", ""),
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_flags_are_named_as_go_names_them() {
+    fn flag_errors_match_go() {
         for (line, wanted) in [
             ("-zz", "flag provided but not defined: -zz"),
             ("--zz=1", "flag provided but not defined: -zz"),

@@ -193,7 +193,7 @@ pub(super) async fn run<S: Selection>(
         let hint = target.recurse_hint();
         writeln!(
             io.out,
-            "The history has no change of \"{}\".{hint}",
+            "The history has no changes for \"{}\".{hint}",
             escape::line(&target.name)
         )?;
     }

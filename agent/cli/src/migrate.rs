@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_about_the_new_cluster() {
+    fn environment_variables_apply_only_to_the_new_cluster() {
         let env = |name: &str| match name {
             "CONSUL_HTTP_ADDR" => Some("new:1".to_owned()),
             "CONSUL_HTTP_TOKEN_FILE" => Some("/does/not/exist".to_owned()),

@@ -377,7 +377,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_voter_that_lags_is_alive_and_a_silent_one_is_not() {
+    fn lagging_voter_counts_as_alive_and_an_unresponsive_one_does_not() {
         let response = r#"{"Leader": "s1", "Voters": 3, "Quorum": 2, "Servers": [
             {"Status": "leader", "Healthy": true},
             {"Status": "voter", "Healthy": false, "LastContact": "12ms"},

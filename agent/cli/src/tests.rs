@@ -166,7 +166,7 @@ fn members_are_listed_servers_first_then_by_name() {
 }
 
 #[test]
-fn join_counts_and_names_what_failed() {
+fn join_counts_successes_and_reports_failed_addresses() {
     let (out, sent) = good("join 127.0.0.2 127.0.0.3:8301", &[(200, ""), (200, "")]);
     assert_eq!(out, "Successfully joined cluster by contacting 2 nodes.\n");
     assert_eq!(
@@ -203,7 +203,7 @@ fn join_counts_and_names_what_failed() {
 }
 
 #[test]
-fn leave_force_leave_and_reload_say_what_consul_says() {
+fn leave_force_leave_and_reload_print_the_same_output_as_consul() {
     assert_eq!(
         good("leave", &[(200, "")]),
         (
@@ -247,7 +247,7 @@ fn info_prints_sorted_blocks() {
 }
 
 #[test]
-fn raft_peers_are_listed_removed_and_led() {
+fn raft_commands_list_peers_remove_a_peer_and_transfer_leadership() {
     let configuration = r#"{"Index":4,"Servers":[
         {"ID":"i1","Node":"a","Address":"127.0.0.1:8300","Leader":true,"ProtocolVersion":"3","Voter":true,"LastIndex":12},
         {"ID":"i2","Node":"","Address":"127.0.0.2:8300","Leader":false,"ProtocolVersion":"3","Voter":false,"LastIndex":10}]}"#;
@@ -331,7 +331,7 @@ fn kv_get_prints_values_keys_and_details() {
 }
 
 #[test]
-fn kv_put_writes_values_from_everywhere() {
+fn kv_put_reads_the_value_from_an_argument_stdin_or_a_file() {
     let put = ran("kv put -flags=42 a/b -5", &[(200, "true")]);
     assert_eq!(
         (put.code, put.out.as_str()),
@@ -378,7 +378,7 @@ fn kv_put_writes_values_from_everywhere() {
 }
 
 #[test]
-fn kv_delete_says_what_is_gone() {
+fn kv_delete_prints_the_deleted_key_or_prefix() {
     let (out, sent) = good("kv delete a", &[(200, "true")]);
     assert_eq!(
         (out.as_str(), &sent[0][..]),
@@ -413,7 +413,7 @@ fn a_snapshot_that_is_too_large_for_the_servers_is_not_sent() {
 }
 
 #[test]
-fn the_key_of_a_semaphores_contender_ends_with_its_session() {
+fn lock_session_behavior_is_delete_for_a_semaphore_and_release_for_a_lock() {
     for (limit, behavior) in [(1, "release"), (2, "delete")] {
         let ran = ran(&format!("lock -n={limit} job true"), &[(403, "")]);
         assert!(ran.bodies[0].contains(behavior), "{ran:?}");
@@ -421,7 +421,7 @@ fn the_key_of_a_semaphores_contender_ends_with_its_session() {
 }
 
 #[test]
-fn monitor_prints_until_the_agent_goes() {
+fn monitor_prints_logs_until_the_agent_closes_the_stream() {
     let followed = ran("monitor -log-level=debug -log-json", &[(200, "one\ntwo\n")]);
     assert_eq!((followed.code, followed.out.as_str()), (1, "one\ntwo\n"));
     assert_eq!(
@@ -435,7 +435,7 @@ fn monitor_prints_until_the_agent_goes() {
 }
 
 #[test]
-fn the_agent_is_named_by_flag_then_environment() {
+fn agent_address_comes_from_the_flag_and_then_the_environment() {
     let nobody = [("CONSUL_HTTP_ADDR", "127.0.0.1:1")];
     let ran = run_with("members", "", &nobody, &[]);
     assert_eq!(
@@ -508,7 +508,7 @@ fn the_first_word_selects_the_command() {
 }
 
 #[test]
-fn completion_scripts_ask_this_program() {
+fn completion_scripts_call_this_program() {
     for (shell, wanted) in [
         ("bash", "\ncomplete -o default -C agent agent\n"),
         ("fish", "\ncomplete --command agent "),
@@ -521,7 +521,7 @@ fn completion_scripts_ask_this_program() {
 }
 
 #[test]
-fn version_is_what_programs_look_for() {
+fn version_output_has_the_format_that_consul_tools_parse() {
     let (out, _) = good("version", &[]);
     assert!(out.starts_with("Consul v1.19.0\nconsulcluster "), "{out}");
     assert!(
@@ -541,7 +541,7 @@ fn version_is_what_programs_look_for() {
 }
 
 #[test]
-fn keygen_makes_keys_of_32_bytes_each_another() {
+fn keygen_prints_distinct_32_byte_keys() {
     use base64::Engine as _;
     let key = || good("keygen", &[]).0;
     let decoded = base64::engine::general_purpose::STANDARD
@@ -552,7 +552,7 @@ fn keygen_makes_keys_of_32_bytes_each_another() {
 }
 
 #[test]
-fn validate_names_file_line_and_column() {
+fn validate_reports_file_line_and_column() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("a.hcl");
     let shown = path.display().to_string();
@@ -587,7 +587,7 @@ impl Write for Closed {
 }
 
 #[test]
-fn a_closed_pipe_is_an_end_and_a_full_disk_a_failure() {
+fn broken_pipe_exits_with_0_and_full_disk_exits_with_1() {
     for (kind, wanted) in [
         (io::ErrorKind::BrokenPipe, 0),
         (io::ErrorKind::StorageFull, 1),

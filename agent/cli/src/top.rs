@@ -129,7 +129,7 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
     }
     let _ = write!(
         text,
-        "{}\nTo limit one: agent operator limit -rate=PER_SECOND -accessor-id=TOKEN, or -address=ADDRESS\n",
+        "{}\nTo limit a caller: agent operator limit -rate=PER_SECOND -accessor-id=TOKEN, or -address=ADDRESS\n",
         table::print(&rows)
     );
     if flags::on(flags.local) {

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_start_would_refuse_is_refused() {
+    fn configuration_that_would_fail_at_startup_is_rejected() {
         for (text, wanted) in [
             (
                 r#"tls { defaults { ca_file = "/proc/self/status" verify_outgoing = true } }"#,

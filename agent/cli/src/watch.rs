@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn every_type_has_its_path() {
+    fn every_watch_type_maps_to_its_api_path() {
         for (args, wanted) in [
             (&["-type=key", "-key=a/b"][..], "/v1/kv/a/b"),
             (&["-type", "keyprefix", "-prefix=a/"], "/v1/kv/a/?recurse"),

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn built_in_resources_have_names_and_whole_ids_need_no_request() {
+    fn built_in_names_and_full_ids_resolve_without_a_request() {
         let id = |number| format!("00000000-0000-0000-0000-00000000000{number}");
         let whole = id(7);
         for (kind, given, wanted) in [

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_requests_with_the_state_of_the_login_end_it() {
+    fn only_a_callback_with_the_matching_state_ends_the_login() {
         let code = |target: &str| code_of(target, "a b");
         assert_eq!(
             code("/oidc/callback?code=x%2Fy&state=a+b"),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_is_read_from_the_address_of_the_login_page() {
+    fn state_is_read_from_the_login_url() {
         let page = "https://login.example/?client_id=c&state=a%20b&nonce=n";
         assert_eq!(state_of(page).as_deref(), Some("a b"));
         assert_eq!(state_of("https://login.example/"), None);

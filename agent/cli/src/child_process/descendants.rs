@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stat_files_are_parsed_whatever_the_name_of_the_program() {
+    fn stat_files_are_parsed_for_any_process_name() {
         let process = Process {
             id: 42,
             parent: 7,

@@ -63,7 +63,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         let name = flags.service.as_deref().unwrap_or(&proxy.service);
         if proxy.kind != kind.name() || !proxy.service.eq_ignore_ascii_case(name) {
             io.warn(format!(
-                "Envoy gets the configuration of the {} {:?}, which -gateway and -service do not describe: correct them, or add -register.",
+                "Envoy gets the configuration of the {} {:?}, which does not match -gateway and -service: correct these flags, or add -register.",
                 proxy.kind, proxy.service
             ));
         }
@@ -74,7 +74,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     if let Some(problem) =
         problem.or_else(|| missing_log_directory(&access_logs).filter(|_| starts_envoy))
     {
-        io.warn(format!("{problem}. The admin interface gets no such log."));
+        io.warn(format!(
+            "{problem}. This access log is disabled for the admin interface."
+        ));
         access_logs = Value::Null;
     }
 

@@ -154,7 +154,7 @@ mod tests {
     use agent_rpc::ProxyRejection;
 
     #[test]
-    fn causes_follow_the_table_and_stay_text() {
+    fn reasons_are_printed_below_the_table_and_escaped() {
         let at = |seconds: i64| Timestamp::from_second(1_000_000 + seconds).unwrap();
         let waiting = ProxyStatus {
             id: "edge".into(),

@@ -43,12 +43,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_archive_is_outside_its_folder() {
+    fn archive_is_created_outside_its_directory() {
         assert_eq!(path_of(Path::new("a/b/")), Path::new("a/b.tar.gz"));
     }
 
     #[test]
-    fn an_archive_contains_the_folder_and_replaces_it() {
+    fn archive_contains_the_directory_and_replaces_it() {
         let home = tempfile::tempdir().unwrap();
         let folder = home.path().join("out");
         fs::create_dir_all(folder.join("a")).unwrap();

@@ -239,8 +239,8 @@ pub(crate) async fn write(
         if failed.len() == attempted {
             let why = result.as_ref().map_or_else(Error::to_string, |_| {
                 match first.before {
-                    Some(Version::Entry(_)) => "somebody has written it meanwhile, or this is not the primary datacenter, which -datacenter must name",
-                    _ => "somebody has written it meanwhile",
+                    Some(Version::Entry(_)) => "it was modified concurrently, or this is not the primary datacenter (select it with -datacenter)",
+                    _ => "it was modified concurrently",
                 }.to_owned()
             });
             return Err(Failure::Message(format!(
@@ -274,7 +274,6 @@ async fn write_batch<'a>(
 
 /// The error for a concurrent write that the preview did not show.
 pub(crate) fn written_meanwhile() -> Failure {
-    let text =
-        "Nothing was written, because somebody has written meanwhile: look at the difference again";
+    let text = "Nothing was written, because the data was modified concurrently: review the difference again";
     Failure::Message(text.into())
 }

@@ -58,7 +58,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
     let done = if was_there {
         format!("Purged the history of {name:?}")
     } else {
-        format!("The history has no change of {name:?}")
+        format!("The history has no changes for {name:?}")
     };
     omissions.finish(&done, "Old values may still be readable.", io)
 }

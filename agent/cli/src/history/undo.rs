@@ -74,7 +74,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     if to.is_empty() && plan.index == plan.read_at {
         let name = escape::line(&target.name);
         return Err(Failure::Message(format!(
-            "The history has no change of \"{name}\", or no longer.{hint} {}",
+            "The history has no changes for \"{name}\", or they have expired.{hint} {}",
             S::REMEDY
         )));
     }

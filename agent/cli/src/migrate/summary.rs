@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_counts_and_verification_names() {
+    fn plan_shows_counts_and_optionally_names() {
         let counts = "Kind  To create  To change  To delete  Same  Only new  Left out\n\
                       keys  1001       0          0          3     1         7\n";
         let reasons = "Left out: keys 1, 2, 3, 4, 5 and 2 more: why\n";

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn definitions_become_what_the_api_takes() {
+    fn definitions_are_converted_to_the_api_format() {
         let hcl = r#"
             data_dir = "/d"
             service {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn misspelt_keys_are_refused_with_their_place() {
+    fn misspelt_keys_are_refused_with_their_position() {
         for (text, wanted) in [
             ("servce {}", "a:1:1: invalid config key servce"),
             (

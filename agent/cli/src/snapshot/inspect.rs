@@ -221,7 +221,7 @@ fn as_json(contents: &Contents) -> String {
     if !contents.left_out.is_empty() {
         value["LeftOut"] = json!(contents.left_out);
     }
-    serde_json::to_string_pretty(&value).expect("names and numbers have a JSON form")
+    serde_json::to_string_pretty(&value).expect("strings and numbers always serialize to JSON")
 }
 
 #[cfg(test)]
@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_printed_for_people() {
+    fn sizes_are_formatted_with_units() {
         for (bytes, wanted) in [
             (0, "0"),
             (1023, "1023B"),
@@ -286,7 +286,7 @@ mod tests {
 ";
 
     #[test]
-    fn a_snapshot_of_consul_is_printed_as_consul_does_it() {
+    fn consul_snapshot_is_printed_as_by_consul() {
         let file = include_bytes!("../../../../tests/consul-snapshots/without-acls.snap");
         let args = ["-kvdetails".to_owned()];
         let flags: Flags = crate::flags::parse(&args).expect("flags");

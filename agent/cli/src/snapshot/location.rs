@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_is_deleted_with_what_a_killed_command_left() {
+    async fn delete_also_removes_the_temporary_file_of_a_killed_command() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("x.snap");
         for name in ["x.snap", "x.snap.unverified", "y.snap"] {

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_fits_whatever_its_texts_are() {
+    fn report_fits_the_size_limit_with_any_texts() {
         for character in CHARACTERS {
             let long = character.repeat(5000);
             let mut report = report();
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn old_snapshots_are_named_whole_or_not_deleted() {
+    fn names_of_old_snapshots_are_never_shortened() {
         for character in CHARACTERS {
             for length in [1, 50, 250] {
                 for is_deleted in [true, false] {
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_text_is_whole_and_a_long_one_keeps_both_ends() {
+    fn shortening_keeps_short_texts_and_both_ends_of_long_ones() {
         assert_eq!(shorten("ünder \"80\"", 80), "ünder \"80\"");
         let text = format!("Error saving: {}: AccessDenied", "\n".repeat(100));
         let short = shorten(&text, 80);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_one_line_that_fits() {
+    fn failure_report_is_one_line_within_the_size_limit() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("report");
         let text = format!("Error saving snapshot: {}\nAccessDenied", "x".repeat(5000));

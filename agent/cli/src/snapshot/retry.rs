@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_comes_back_when_a_busy_agent_says_so() {
+    async fn a_job_retries_after_a_response_with_retry_after() {
         let script = ScriptedServer::start(&[(503, "busy"), (200, "")]).await;
         let busy = Client::new(&script.address).expect("an address");
         let (result, tries) = send(true, &[busy]).await;
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_job_the_first_error_is_final() {
+    async fn outside_a_job_the_first_error_is_not_retried() {
         let (result, tries) = send(false, &[unreachable().await]).await;
         assert!(matches!(result, Err(Error::Connect { .. })), "{result:?}");
         assert_eq!(tries, 1);

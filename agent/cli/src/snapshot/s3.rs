@@ -392,7 +392,7 @@ mod tests {
     const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
 
     #[test]
-    fn what_is_missing_or_wrong_is_named() {
+    fn errors_name_the_missing_or_invalid_setting() {
         let flags = S3Flags::default();
         let said = s3(&flags, &[]).err().expect("no key");
         assert!(said.starts_with("AWS_ACCESS_KEY_ID is not set"), "{said}");
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn amazon_has_the_bucket_in_its_name_and_others_in_the_path() {
+    async fn amazon_uses_virtual_host_urls_and_other_endpoints_use_path_style() {
         let amazon = s3(&S3Flags::default(), &KEYS).expect("usable");
         let url = amazon.bucket.object_url("a/b");
         assert_eq!(
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_key_stays_in_its_bucket() {
+    async fn a_key_cannot_escape_its_bucket() {
         let (s3, _server) = scripted(&[]).await;
         for key in ["../o/x", "a/../../bucket2/x", "../"] {
             assert!(s3.check_key(key).is_err(), "{key}");
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_bucket_with_dots_is_in_the_path_of_the_url() {
+    async fn bucket_name_with_dots_uses_path_style() {
         let find = |name: &str| {
             let found = KEYS.iter().find(|(known, _)| *known == name);
             found.map(|(_, value)| format!("\u{feff}{value}\r\n"))
@@ -463,7 +463,7 @@ mod tests {
         };
         let usual = client(&S3Flags::default());
         let key = access_key(&usual).await;
-        assert_eq!(key, "a", "saved by an editor of Windows");
+        assert_eq!(key, "a", "the byte order mark and CRLF are stripped");
         assert_eq!(
             usual.bucket.object_url("a").as_str(),
             "https://s3.us-east-1.amazonaws.com/backups.example.org/a"
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_is_repeated_until_the_server_can_answer() {
+    async fn transient_errors_are_retried() {
         let slow = "<Error><Code>SlowDown</Code></Error>";
         let (s3, server) = scripted(&[(503, slow), (0, ""), (500, ""), (200, "state")]).await;
         assert_eq!(s3.get("k").await.as_deref(), Ok(b"state".as_slice()));
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_error_in_a_successful_answer_to_a_copy_is_an_error() {
+    async fn error_body_in_a_200_response_to_a_copy_is_retried() {
         let failed = "<?xml version=\"1.0\"?>\n<Error><Code>InternalError</Code></Error>";
         let copied = "<CopyObjectResult><ETag>x</ETag></CopyObjectResult>";
         let (s3, server) = scripted(&[(200, failed), (200, copied)]).await;
@@ -554,7 +554,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_denied_write_names_encryption() {
+    async fn denied_write_suggests_checking_encryption() {
         for (encryption, advice) in [
             (None, "demands server-side encryption"),
             (Some(Encryption::Kms(None)), "kms:GenerateDataKey"),
@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_say_what_to_do() {
+    fn s3_errors_suggest_a_fix() {
         let s3 = s3(&S3Flags::default(), &KEYS).expect("usable");
         let refused = |status: u16, body: &str| {
             let answer = Answer {

@@ -145,7 +145,7 @@ async fn leave_as_server(host: &mut Host<'_>, verb: Verb, step: &Step) -> Result
     match phase {
         Phase::Disarmed | Phase::Armed | Phase::Resuming => {
             return ensure(!takeover::has_former_raft(&directory), || {
-                "This server was swapped by hand: see docs/start/migration.md for the way back."
+                "This server was swapped by hand: see docs/start/migration.md for how to return to Consul."
                     .to_owned()
             });
         }

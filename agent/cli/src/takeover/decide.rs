@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn no_verdict_loses_a_committed_entry_and_any_majority_reaches_one() {
+    fn verdicts_keep_committed_entries_and_any_majority_reaches_a_verdict() {
         for count in 1..=5_u32 {
             let ids: Vec<RaftId> = (0..count.into()).collect();
             let majority = ids.len() / 2 + 1;
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_voters_in_the_log_count_and_not_those_of_the_swap() {
+    fn verdict_uses_the_voters_in_the_log_instead_of_the_voters_at_the_swap() {
         for (voters, expected) in [
             (&[&[1, 3][..]][..], Verdict::Copy),
             (&[&[1, 4, 5]], Verdict::TooFewVoters),

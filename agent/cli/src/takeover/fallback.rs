@@ -53,14 +53,14 @@ pub(super) fn check_socket(host: &Host<'_>) -> Result<(), Failure> {
     let is_valid = socket.len() <= SOCKET_PATH_MAX_BYTES && !socket.contains([' ', '"', '\\', '{']);
     ensure(is_valid, || {
         format!(
-            "Consul on {node} cannot listen on {socket}, which the way back needs. Use a short data_dir without spaces, such as a symbolic link."
+            "Consul on {node} cannot listen on {socket}, which is needed to return to Consul. Use a short data_dir without spaces, such as a symbolic link."
         )
     })?;
     ensure(
         !host.config.server || host.config.http_config.allow_write_http_from.is_empty(),
         || {
             format!(
-                "With allow_write_http_from, Consul on {node} refuses writes on a Unix socket, which the way back needs. Remove that setting until this move is complete."
+                "With allow_write_http_from, Consul on {node} refuses writes on a Unix socket, which is needed to return to Consul. Remove that setting until this move is complete."
             )
         },
     )

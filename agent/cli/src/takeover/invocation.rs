@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn own_path_is_the_link_that_leads_to_this_binary() {
+    fn own_path_is_the_symlink_that_resolves_to_this_binary() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().canonicalize().unwrap();
         let target = directory.join("agent-1");

@@ -94,7 +94,7 @@ pub(super) async fn save_snapshot(
         return Ok((index, fence));
     }
     Err(Failure::Message(
-        "Consul still accepts writes: stop what writes to it".to_owned(),
+        "Consul still accepts writes: stop the applications that write to it".to_owned(),
     ))
 }
 

@@ -79,7 +79,7 @@ async fn rehearse(
             .map(|server| server.gossip)
             .collect();
         if servers.is_empty() {
-            io.warn(format!("{node} shows no server to this token: it needs retry_join to find them after the swap."));
+            io.warn(format!("No server is visible to this token on {node}: the agent needs retry_join to find the servers after the swap."));
         }
         plan::write_servers(env, directory, &servers)?;
         "a client".to_owned()

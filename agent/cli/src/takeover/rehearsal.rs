@@ -119,7 +119,7 @@ fn restart_warnings(config: &Config, about: &Value) -> Vec<String> {
 
     if config.server && config.join_before_bootstrap && has_start_join(about, "LAN") {
         warnings.push(
-            "This Consul version exits if start_join or -join reaches no other agent, so a cancel or the way back could fail. Use retry_join instead.".to_owned(),
+            "This Consul version exits if start_join or -join reaches no other agent, so 'agent takeover cancel' or 'agent takeover back' could fail. Use retry_join instead.".to_owned(),
         );
     }
     warnings

@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_come_from_the_last_command_before_our_own() {
+    fn arguments_come_from_the_last_exec_start_before_the_takeover_drop_in() {
         let files = format!(
             "[Service]\nExecStart=/a agent -old\n# override.conf\nExecStart=\r\n\
              ExecStart = /b agent \\\r\n# comment\n  -node=%H $FLAGS\nExecStartPost=/c\n{HEADER}\nExecStart=/d agent\n"
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn blocked_addresses_are_cut_out_of_the_allowed_networks() {
+    fn blocked_addresses_are_removed_from_the_allowed_networks() {
         let blocked = BTreeSet::from([IpAddr::from([10, 0, 0, 2])]);
         for unchanged in ["", "[unprintable]"] {
             assert_eq!(

@@ -8,7 +8,7 @@ const TOKEN: &str = r#"{"AccessorID":"aa","SecretID":"ss","Description":"of web"
     "Policies":[{"ID":"p1","Name":"team"}],"ServiceIdentities":[{"ServiceName":"web"}],"NodeIdentities":[{"NodeName":"n","Datacenter":"dc1"}]}"#;
 
 #[test]
-fn tokens_are_printed_and_asked_for_as_consul_does() {
+fn token_commands_match_consuls_requests_and_output() {
     let made = ran(
         "acl token create -policy-name=team -service-identity=web:dc1,dc2 -node-identity=n:dc1 -expires-ttl=24h -description=x",
         &[(200, TOKEN)],
@@ -57,7 +57,7 @@ fn tokens_are_printed_and_asked_for_as_consul_does() {
 }
 
 #[test]
-fn a_token_is_changed_by_what_is_given_and_keeps_the_rest() {
+fn token_update_changes_only_the_given_fields() {
     let body = |flag: &str| {
         let line = format!("acl token update -accessor-id={ACCESSOR} {flag}");
         let ran = ran(&line, &[(200, TOKEN), (200, TOKEN)]);
@@ -106,7 +106,7 @@ fn ids_can_be_shortened_to_a_unique_prefix() {
 }
 
 #[test]
-fn policies_are_found_by_name_and_listed_under_it() {
+fn policies_are_read_by_name_and_listed_by_name() {
     let policy = r#"{"ID":"p1","Name":"team","Description":"d","Rules":"acl = \"read\"","Hash":"h","CreateIndex":1,"ModifyIndex":2}"#;
     let (out, sent) = good(
         "acl policy read -name=team",
@@ -131,7 +131,7 @@ fn policies_are_found_by_name_and_listed_under_it() {
 }
 
 #[test]
-fn keys_are_listed_by_pool_and_one_thing_is_done_at_a_time() {
+fn keyring_lists_keys_by_pool_and_accepts_only_one_action() {
     let pools = r#"[{"WAN":true,"Datacenter":"dc1","Segment":"","Keys":{"a=":1,"b=":1},"PrimaryKeys":{"b=":1},"NumNodes":1},
         {"WAN":false,"Datacenter":"dc1","Segment":"","Keys":{"a=":3},"PrimaryKeys":{"a=":3},"NumNodes":3}]"#;
     let (out, sent) = good("keyring -list", &[(200, pools)]);

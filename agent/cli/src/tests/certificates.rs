@@ -4,7 +4,7 @@ use super::{bad, good};
 use agent_client::tls::{issue, pem};
 
 #[test]
-fn validate_shows_until_when_certificates_are_valid() {
+fn validate_shows_certificate_expiry_dates() {
     let dir = tempfile::tempdir().expect("a folder");
     let made = issue::authority(&issue::Authority {
         common_name: "CA".into(),
@@ -33,7 +33,7 @@ fn validate_shows_until_when_certificates_are_valid() {
 
 /// `consul tls ca create` and OpenSSL write keys in SEC 1 format.
 #[test]
-fn authority_that_consul_created_issues_certificates() {
+fn ca_created_by_consul_can_issue_certificates() {
     let authority = issue::Pair {
         cert: include_str!("../../../ca/src/tests/own-ca.pem").into(),
         key: include_str!("../../../ca/src/tests/own-ca.key").into(),

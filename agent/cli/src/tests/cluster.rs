@@ -30,7 +30,7 @@ fn usage_is_printed_in_consuls_tables() {
 }
 
 #[test]
-fn an_export_is_added_to_those_that_are_there() {
+fn services_export_adds_to_the_existing_exports() {
     let entry = r#"{"Kind":"exported-services","Name":"default","Services":[
         {"Name":"web","Consumers":[{"Peer":"a"}]},{"Name":"db","Consumers":[{"Peer":"a"}]}],"ModifyIndex":7}"#;
     let ran = ran(
@@ -71,7 +71,7 @@ fn an_export_is_added_to_those_that_are_there() {
 }
 
 #[test]
-fn peerings_are_asked_for() {
+fn peering_commands_call_the_peering_api() {
     let (out, sent) = good("peering list", &[(200, "[]")]);
     assert_eq!(out, "There are no peering connections.\n");
     assert_eq!(sent, ["GET /v1/peerings"]);
@@ -95,7 +95,7 @@ fn peerings_are_asked_for() {
 }
 
 #[test]
-fn unsupported_commands_say_so() {
+fn unsupported_commands_report_that_they_are_unsupported() {
     for (line, wanted) in [
         ("resource list", "resource API"),
         ("operator utilization", "Consul Enterprise"),
@@ -155,7 +155,7 @@ fn exec_writes_a_job_and_prints_its_results() {
 }
 
 #[test]
-fn exec_in_another_datacenter_has_the_session_of_a_server_there() {
+fn exec_in_another_datacenter_creates_its_session_on_a_server_there() {
     let answers = [
         (500, "Missing node registration"),
         (200, r#"[{"Node":{"Node":"s2"}}]"#),
@@ -170,7 +170,7 @@ fn exec_in_another_datacenter_has_the_session_of_a_server_there() {
 }
 
 #[test]
-fn debug_checks_its_flags_before_it_creates_a_folder() {
+fn debug_validates_its_flags_before_it_creates_a_directory() {
     for (line, wanted) in [
         ("debug -duration=1s", "duration must be longer than 10s"),
         (
@@ -193,7 +193,7 @@ fn debug_checks_its_flags_before_it_creates_a_folder() {
 }
 
 #[test]
-fn a_shell_gets_completions() {
+fn shell_completion_request_prints_matching_commands() {
     let env = [("COMP_LINE", "agent kv ge zz"), ("COMP_POINT", "11")];
     let ran = run_with("", "", &env, &[]);
     assert_eq!((ran.code, ran.out.as_str()), (0, "get\n"));

@@ -140,7 +140,7 @@ fn tls_to_the_agent_needs_a_ca_and_copies_no_private_key() {
 }
 
 #[test]
-fn template_gets_fields_as_text_and_refuses_other_actions() {
+fn bootstrap_template_substitutes_fields_as_text_and_rejects_other_actions() {
     let with = |template: &str| {
         let mut proxy = sidecar(json!({"envoy_bootstrap_json_tpl": template}));
         proxy["Proxy"]["DestinationServiceName"] = json!("a\",\"b");
@@ -162,7 +162,7 @@ fn template_gets_fields_as_text_and_refuses_other_actions() {
 }
 
 #[test]
-fn invalid_keys_are_named() {
+fn error_for_an_invalid_bootstrap_key_includes_the_key() {
     for (key, value) in [
         ("envoy_prometheus_bind_addr", json!("9102")),
         ("envoy_stats_bind_addr", json!(9102)),
@@ -230,7 +230,7 @@ fn gateways_register_with_their_addresses_and_a_check() {
 }
 
 #[test]
-fn mistakes_are_refused_before_anything_is_registered() {
+fn invalid_flags_are_rejected_before_anything_is_registered() {
     for (flags, wanted) in [
         ("", "No proxy ID specified"),
         ("-node-name n", "'-node-name' requires '-proxy-id'"),
@@ -265,7 +265,7 @@ fn mistakes_are_refused_before_anything_is_registered() {
 }
 
 #[test]
-fn what_the_agent_lacks_is_explained() {
+fn missing_sidecar_grpc_port_or_token_is_explained() {
     let line = format!("connect envoy -bootstrap {GRPC} -sidecar-for web-1");
     assert!(bad(&line, &[(200, "{}")]).starts_with("No sidecar proxy registered for web-1"));
     let two = json!({"a": sidecar(Value::Null), "b": sidecar(Value::Null)});
@@ -287,7 +287,7 @@ fn what_the_agent_lacks_is_explained() {
 }
 
 #[test]
-fn a_gateway_of_another_name_or_kind_is_warned_about() {
+fn gateway_with_a_different_name_or_kind_causes_a_warning() {
     let warnings = |flags: &str| {
         let gateway = answer(json!({"Kind": "ingress-gateway", "Service": "inner"}));
         ran(&format!("{SIDECAR} {GRPC} -gateway {flags}"), &[gateway]).err

@@ -19,7 +19,7 @@ fn wrong_flag_points_to_the_help_of_the_subcommand() {
 }
 
 #[test]
-fn names_add_no_lines_and_send_no_codes_to_the_terminal() {
+fn newlines_and_terminal_control_codes_in_names_are_escaped() {
     for (line, answer) in [
         ("catalog services", r#"{"a\nb\u001b[2J":["t"]}"#),
         ("catalog services -tags", r#"{"a\nb\u001b[2J":["t"]}"#),
@@ -62,7 +62,7 @@ fn services_of_a_file_are_registered_and_deregistered() {
 }
 
 #[test]
-fn errors_about_config_entries_name_file_line_and_entry() {
+fn config_entry_errors_include_file_line_and_entry() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("web.hcl");
     let refused = |text: &str, answers: &[ScriptedAnswer]| {
@@ -94,7 +94,7 @@ fn errors_about_config_entries_name_file_line_and_entry() {
 }
 
 #[test]
-fn keys_are_imported_from_an_export_and_from_an_answer_of_the_agent() {
+fn kv_import_accepts_an_export_and_a_kv_api_response() {
     let exported = r#"[{"key":"p/a","flags":7,"value":"aGk="},{"key":"p/b","value":""}]"#;
     // PowerShell saves the output of a command in UTF-16.
     let utf16 = format!("\u{feff}{exported}\r\n");
@@ -120,7 +120,7 @@ fn keys_are_imported_from_an_export_and_from_an_answer_of_the_agent() {
 }
 
 #[test]
-fn wrong_environment_variables_are_named() {
+fn errors_for_invalid_environment_variables_identify_the_variable() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("token");
     std::fs::write(&file, "AccessorID: a\r\nSecretID: s\r\n").expect("written");
@@ -248,7 +248,7 @@ fn login_needs_a_bearer_token() {
 }
 
 #[test]
-fn flags_mean_what_they_mean_in_consul() {
+fn flags_have_the_same_meaning_as_in_consul() {
     for (line, input, answer, wanted) in [
         (
             "kv get -keys -recurse a",
@@ -298,7 +298,7 @@ fn deny_never_creates_an_intention_that_allows() {
 }
 
 #[test]
-fn a_check_beside_its_service_is_named() {
+fn check_defined_outside_a_service_causes_a_warning() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = r#"service { name = "a" } check { name = "c" service_id = "a" ttl = "1m" }"#;
     std::fs::write(&file, text).unwrap();
@@ -319,7 +319,7 @@ fn a_given_separator_also_applies_with_recurse() {
 }
 
 #[test]
-fn kv_put_reads_no_more_than_a_value_can_have() {
+fn kv_put_stops_reading_at_the_maximum_value_size() {
     let input = "y".repeat(crate::kv::VALUE_BYTES_MAX as usize + 1);
     let ran = run_with("kv put k -", &input, &[], &[]);
     assert!(ran.err.contains("larger than 32 MiB"), "{}", ran.err);

@@ -68,7 +68,7 @@ fn config_entries_are_written_read_listed_and_removed() {
 }
 
 #[test]
-fn intentions_are_made_matched_checked_and_removed() {
+fn intentions_are_created_matched_checked_and_deleted() {
     let made = ran(
         "intention create -deny -meta a=b web db",
         &[(200, r#"{"ID":"x"}"#)],
@@ -143,7 +143,7 @@ fn intentions_are_made_matched_checked_and_removed() {
 }
 
 #[test]
-fn an_intention_is_created_without_the_default_namespace() {
+fn intention_create_strips_the_default_namespace() {
     let create = |names: &str| ran(&format!("intention create -deny {names}"), &[(200, "{}")]);
     let plain = create("* db");
     assert_eq!(create("default/* default/default/db").bodies, plain.bodies);
@@ -151,7 +151,7 @@ fn an_intention_is_created_without_the_default_namespace() {
 }
 
 #[test]
-fn rtt_is_what_the_coordinates_say() {
+fn rtt_is_estimated_from_network_coordinates() {
     let place = |node: &str, x: f64| {
         format!(
             r#"{{"Node":"{node}","Coord":{{"Vec":[{x},0,0,0,0,0,0,0],"Error":1,"Adjustment":0,"Height":0.001}}}}"#

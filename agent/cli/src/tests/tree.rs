@@ -125,7 +125,7 @@ fn help_shows_flags_with_one_dash_and_switches_without_a_value() {
 }
 
 #[test]
-fn every_way_to_ask_for_help_works_under_both_names() {
+fn every_form_of_help_request_works_under_both_program_names() {
     for (line, command) in [
         ("-h", "COMMAND"),
         ("help", "COMMAND"),
@@ -168,7 +168,7 @@ fn every_way_to_ask_for_help_works_under_both_names() {
 }
 
 #[test]
-fn a_flag_for_help_is_data_where_a_release_took_it_as_data() {
+fn help_flag_stays_an_argument_where_earlier_releases_treated_it_as_one() {
     for line in [
         "kv put key -h",
         "kv get -- -h",
@@ -184,7 +184,7 @@ fn a_flag_for_help_is_data_where_a_release_took_it_as_data() {
 }
 
 #[test]
-fn mistakes_get_the_sentence_that_helps() {
+fn usage_errors_include_a_specific_hint() {
     for (line, code, wanted) in [
         (
             "kv get app -recurse",
@@ -235,7 +235,7 @@ fn mistakes_get_the_sentence_that_helps() {
 }
 
 #[test]
-fn correct_lines_get_no_hint_about_the_place_of_flags() {
+fn valid_command_lines_get_no_hint_about_flag_position() {
     for line in [
         "kv put a -5",
         "kv put -- a -cas",
@@ -249,7 +249,7 @@ fn correct_lines_get_no_hint_about_the_place_of_flags() {
 }
 
 #[test]
-fn peering_is_not_offered() {
+fn peering_is_not_listed_in_the_help() {
     assert!(!run_as("agent", "-help").1.contains("peering"));
     assert!(
         run_as("agent", "peering -help")

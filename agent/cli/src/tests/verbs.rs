@@ -72,7 +72,7 @@ fn given((flag, has_value): &(String, bool), digit: u8) -> String {
 }
 
 #[test]
-fn every_flag_has_an_effect_or_is_named_and_only_those_with_an_effect_are_in_the_help() {
+fn every_flag_has_an_effect_or_a_warning_and_help_lists_only_effective_flags() {
     let of_all_commands = flags_of("catalog datacenters");
     for (group, needed) in GROUPS {
         let commands = commands_of(group);
@@ -257,7 +257,7 @@ fn every_command_with_flags_is_in_a_table() {
 }
 
 #[test]
-fn every_flag_of_the_other_commands_has_an_effect_or_is_named() {
+fn every_flag_of_the_other_commands_has_an_effect_or_a_warning() {
     let of_all_commands = flags_of("info");
     for &(command, needed, arguments, answer) in COMMANDS {
         let run = |flag: &str| {
@@ -312,7 +312,7 @@ fn every_flag_of_the_other_commands_has_an_effect_or_is_named() {
 }
 
 #[test]
-fn commands_without_a_script_name_their_ignored_flags() {
+fn unscripted_commands_warn_about_ignored_flags() {
     for line in [
         "connect ca set-config -stale",
         "connect envoy -envoy-version=1",

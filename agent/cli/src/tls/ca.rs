@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_flag_is_the_same_as_none() {
+    fn empty_flag_is_the_same_as_an_absent_flag() {
         let of = |line: &str| {
             let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
             authority(&flags::parse(&args).expect("valid flags"), "consul").ok()

@@ -10,7 +10,8 @@ use agent_types::cidr::Cidr;
 use agent_types::diagnosis::quote;
 use agent_types::spiffe::ServiceId;
 
-const SEE_STATUS: &str = "'agent connect proxy-status' shows what it has rejected, or lacks.";
+const SEE_STATUS: &str =
+    "'agent connect proxy-status' shows which resources Envoy has rejected or is missing.";
 
 /// How the user names an upstream.
 pub(super) enum Upstream {
@@ -174,8 +175,8 @@ fn connection(envoy: &Envoy) -> Check {
     Check::new(
         "agent",
         Outcome::Uncertain,
-        "Envoy is not connected, so it gets no changes",
-        "Envoy's log says why. If the agent refuses its token, so does 'agent connect proxy-status'.",
+        "Envoy is not connected, so it receives no configuration updates",
+        "See Envoy's log for the reason. If the agent refuses Envoy's token, 'agent connect proxy-status' also reports that.",
     )
 }
 
@@ -199,11 +200,11 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
                 "Pass an ID that 'agent troubleshoot upstreams' lists. If a listener or service is missing there, check the gateway's config entry, and 'agent connect proxy-status'.",
             ),
             Upstream::Id(id) if envoy.has_rejected_listener => failed(
-                format!("there is none for {id}, and Envoy has rejected a listener"),
+                format!("there is no listener for {id}, and Envoy has rejected a listener"),
                 "If the upstream is registered, its port may be in use: 'agent connect proxy-status' shows the rejection.",
             ),
             Upstream::Id(id) => failed(
-                format!("there is none for {id}"),
+                format!("there is no listener for {id}"),
                 "Add the upstream to the registration of the sidecar, with a LocalBindPort. If it is there, the agent's log says why it is left out. 'agent troubleshoot upstreams' lists the others.",
             ),
             Upstream::Ip(_) => failed(
@@ -216,8 +217,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
     let address = &listener.address;
     match (&listener.error, listener.is_active) {
         (Some(error), false) => {
-            let remedy =
-                "Correct what Envoy names. If the port is in use, choose another one, or free it.";
+            let remedy = "Correct the error that Envoy reports. If the port is in use, choose another one, or free it.";
             return failed(format!("Envoy has rejected it: {}", error.trim()), remedy);
         }
         (None, false) => {
@@ -260,7 +260,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             format!(
                 "{address} accepts connections, but Envoy has rejected a listener since its start"
             ),
-            "'agent connect proxy-status' shows whether it still does.",
+            "'agent connect proxy-status' shows whether Envoy still rejects that listener.",
         ),
         (None, None) => Check::passed("listener", format!("{address} accepts connections")),
         (Some(error), _) => {
@@ -269,7 +269,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
                 "listener",
                 Outcome::Uncertain,
                 found,
-                "Correct what Envoy names.",
+                "Correct the error that Envoy reports.",
             )
         }
     };
@@ -347,7 +347,7 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
         let remedy = format!(
             "Register an instance of {service} with a sidecar, or link it to a terminating gateway. If there is one, check the Filter of a subset, which the Meta or tags of such a gateway must match, too, and 'agent connect proxy-status' for a missing permission."
         );
-        Check::failed(stage, format!("{target} has none"), remedy)
+        Check::failed(stage, format!("{target} has no endpoints"), remedy)
     } else if *healthy == 0 && cluster.ejected > 0 {
         let remedy = format!(
             "Requests to them have failed, so Envoy avoids them for a while. Repair the instances of {service}."
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_follows_addresses_and_failovers() {
+    fn checks_follow_address_ranges_and_failovers() {
         let mut envoy = envoy();
         for ip in ["240.0.0.1", "10.1.2.3"] {
             assert_eq!(end(&envoy, ip, 0), ("", vec!["backup".to_owned()]));
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn the_listener_check_knows_gateways_rejections_and_shared_ports() {
+    fn listener_check_detects_gateways_rejections_and_shared_ports() {
         let check = |envoy: &Envoy, id: &str| listener(envoy, &Upstream::Id(id.into())).0;
         let mut envoy = envoy();
         (envoy.listeners[0].id, envoy.listeners[0].is_outbound) = ("api".into(), true);

@@ -240,14 +240,14 @@ COMMIT
     }
 
     #[test]
-    fn rules_of_ipv6_have_only_its_addresses() {
+    fn ipv6_rules_contain_only_ipv6_addresses() {
         let rules = plan(&sample(), Family::V6, "");
         assert!(rules.contains("-d ::1/128 ") && rules.contains("-d fd00::1/128 "));
         assert!(!rules.contains('.'), "{rules}");
     }
 
     #[test]
-    fn values_cannot_add_words_to_a_rule() {
+    fn flag_values_cannot_inject_arguments_into_a_rule() {
         for text in ["", "1 -j ACCEPT", "1\n-F", "-F"] {
             assert!(text.parse::<User>().is_err(), "{text}");
             assert!(text.parse::<Ports>().is_err(), "{text}");

@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn snapshots_within_one_interval_push_out_no_older_ones() {
+    fn snapshots_within_one_interval_count_as_one_for_retention() {
         let interval = Duration::from_nanos(10);
         assert_eq!(expired(&[0, 10, 20, 30], 3, interval), [0]);
         assert_eq!(expired(&[0, 10, 20, 30, 31, 32, 33], 3, interval), [0]);

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_after_the_snapshot_are_no_differences() {
+    fn writes_after_the_snapshot_are_not_differences() {
         let consul = [
             key("changed", "b", 11),
             key("new", "a", 12),
@@ -263,14 +263,14 @@ mod tests {
     }
 
     #[test]
-    fn changed_value_is_an_error_that_hides_the_value() {
+    fn changed_value_is_an_error_that_does_not_show_the_value() {
         let errors = findings(&[key("a", "secret", 10)], &[key("a", "Secret", 10)], &[]).errors;
         assert!(errors[0].contains("different value in Value: \"a\""));
         assert!(!errors[0].contains("ecret"));
     }
 
     #[test]
-    fn missing_objects_are_an_error_unless_announced() {
+    fn missing_objects_are_an_error_unless_the_conversion_reports_them() {
         let consul: Vec<_> = (0..8)
             .map(|number| key(&number.to_string(), "a", 1))
             .collect();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn renamed_and_deleted_policies_are_no_differences() {
+    fn renamed_and_deleted_policies_are_not_differences() {
         let before = json!([{"ID": "1", "Name": "a"}, {"ID": "2", "Name": "b"}]);
         let after = json!([{"ID": "2", "Name": "c"}]);
         assert_eq!(difference("Policies", &after, Some(&before)), None);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn only_fields_with_content_count_as_omitted() {
+    fn only_non_empty_fields_count_as_omitted() {
         let consul = json!({"Empty": {"Mode": ""}, "Limit": "60s", "New": 1});
         let found = difference("Proxy", &consul, Some(&json!({"Limit": "1m0s"})));
         assert_eq!(found, Some(Difference::Omitted("Proxy.New".to_owned())));
