@@ -208,23 +208,23 @@ impl Lines {
         };
         self.section("Policies", links("Policies"));
         self.section("Roles", links("Roles"));
-        let services = list("ServiceIdentities").into_iter().map(|one| {
-            let name = text(&one, "ServiceName").to_owned();
-            format!("{name} (Datacenters: {})", datacenters(&one))
+        let services = list("ServiceIdentities").into_iter().map(|identity| {
+            let name = text(&identity, "ServiceName").to_owned();
+            format!("{name} (Datacenters: {})", datacenters(&identity))
         });
         self.section("Service Identities", services);
-        let nodes = list("NodeIdentities").into_iter().map(|one| {
-            let name = text(&one, "NodeName").to_owned();
-            format!("{name} (Datacenter: {})", text(&one, "Datacenter"))
+        let nodes = list("NodeIdentities").into_iter().map(|identity| {
+            let name = text(&identity, "NodeName").to_owned();
+            format!("{name} (Datacenter: {})", text(&identity, "Datacenter"))
         });
         self.section("Node Identities", nodes);
-        let templated = list("TemplatedPolicies").into_iter().map(|one| {
-            let mut line = text(&one, "TemplateName").to_owned();
-            let name = variable(&one["TemplateVariables"]);
+        let templated = list("TemplatedPolicies").into_iter().map(|policy| {
+            let mut line = text(&policy, "TemplateName").to_owned();
+            let name = variable(&policy["TemplateVariables"]);
             if !name.is_empty() {
                 line.push_str(&format!(" (Name: {name})"));
             }
-            line.push_str(&format!(" (Datacenters: {})", datacenters(&one)));
+            line.push_str(&format!(" (Datacenters: {})", datacenters(&policy)));
             line
         });
         self.section("Templated Policies", templated);
@@ -300,8 +300,8 @@ impl GrantFlags {
                     "-node-identity {text:?} must be NODE:DATACENTER"
                 )));
             };
-            let one = json!({ "NodeName": name, "Datacenter": datacenter });
-            append(row, "NodeIdentities", [one]);
+            let identity = json!({ "NodeName": name, "Datacenter": datacenter });
+            append(row, "NodeIdentities", [identity]);
         }
         append(row, "TemplatedPolicies", self.templated(io)?);
         Ok(())
@@ -315,14 +315,14 @@ impl GrantFlags {
             ("", "") if self.var.is_empty() => Ok(Vec::new()),
             ("", "") => Err(Failure::Usage("-var requires -templated-policy".into())),
             (name, "") => {
-                let mut one = json!({ "TemplateName": name });
+                let mut policy = json!({ "TemplateName": name });
                 for pair in &self.var {
                     let Some(("name", value)) = pair.split_once(':') else {
                         return Err(Failure::Usage(format!("-var {pair:?} must be name:VALUE")));
                     };
-                    one["TemplateVariables"] = json!({ "Name": value });
+                    policy["TemplateVariables"] = json!({ "Name": value });
                 }
-                Ok(vec![one])
+                Ok(vec![policy])
             }
             ("", file) => templated_policy::from_file(file, io),
             _ => Err(Failure::Usage(
@@ -339,19 +339,26 @@ fn narrow_identities(row: &mut Map<String, Value>, new: &[Value], io: &mut Io<'_
         return;
     };
     // An empty list stands for all datacenters.
-    let scope = |one: &Value| one["Datacenters"].as_array().cloned().unwrap_or_default();
+    let scope = |identity: &Value| {
+        identity["Datacenters"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default()
+    };
     let covers = |wide: &Value, narrow: &Value| {
         let wide = scope(wide);
         let narrow = scope(narrow);
-        wide.is_empty() || (!narrow.is_empty() && narrow.iter().all(|one| wide.contains(one)))
+        wide.is_empty() || (!narrow.is_empty() && narrow.iter().all(|dc| wide.contains(dc)))
     };
     identities.retain(|old| {
         let name = text(old, "ServiceName");
         let same: Vec<_> = new
             .iter()
-            .filter(|one| text(one, "ServiceName") == name)
+            .filter(|identity| text(identity, "ServiceName") == name)
             .collect();
-        let is_replaced = same.iter().any(|one| covers(old, one) || covers(one, old));
+        let is_replaced = same
+            .iter()
+            .any(|added| covers(old, added) || covers(added, old));
         if !is_replaced && !same.is_empty() {
             io.warn(format!(
                 "Warning: the service identity {name} also stays valid in: {}",
@@ -367,9 +374,9 @@ fn append(row: &mut Map<String, Value>, key: &str, more: impl IntoIterator<Item 
         Some(Value::Array(list)) => list,
         _ => Vec::new(),
     };
-    for one in more {
-        if !list.contains(&one) {
-            list.push(one);
+    for item in more {
+        if !list.contains(&item) {
+            list.push(item);
         }
     }
     if !list.is_empty() {

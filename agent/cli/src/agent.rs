@@ -598,7 +598,8 @@ pub(crate) mod tests {
                 other => panic!("{line}: {other:?}"),
             }
         }
-        let parsed = parse("-segment abc -read-replica").expect("judged later");
+        let parsed =
+            parse("-segment abc -read-replica").expect("unsupported flags are checked later");
         assert_eq!(parsed.settings.findings.len(), 2);
     }
 

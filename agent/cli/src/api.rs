@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn token_file_wins_over_a_token_and_flags_over_the_environment() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let file = |name: &str, content: &str| {
             let path = folder.path().join(name);
             std::fs::write(&path, content).expect("written");

@@ -116,9 +116,10 @@ async fn nodes(flags: NodesFlags, io: &mut Io<'_>) -> CommandResult {
     }
 
     let detailed = flags.detailed == Some(true);
-    let mut rows = vec![match detailed {
-        true => table::row(["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"]),
-        false => table::row(["Node", "ID", "Address", "DC"]),
+    let mut rows = vec![if detailed {
+        table::row(["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"])
+    } else {
+        table::row(["Node", "ID", "Address", "DC"])
     }];
     for node in nodes {
         rows.push(if detailed {

@@ -409,13 +409,13 @@ async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
         return Ok(NEGATIVE);
     }
     let mut rows = vec![row(["ID", "Source", "Action", "Destination", "Precedence"])];
-    rows.extend(found.iter().map(|one| {
+    rows.extend(found.iter().map(|intention| {
         row([
-            &one.id,
-            &one.source_name,
-            &one.action,
-            &one.destination_name,
-            &one.precedence.to_string(),
+            &intention.id,
+            &intention.source_name,
+            &intention.action,
+            &intention.destination_name,
+            &intention.precedence.to_string(),
         ])
     }));
     io.out.write_all(table::print(&rows).as_bytes())?;
@@ -461,8 +461,8 @@ async fn matching(flags: MatchFlags, io: &mut Io<'_>) -> CommandResult {
     let found = client.get_json(&path).await;
     let found: BTreeMap<String, Vec<Intention>> =
         found.map_err(Failure::because("Error matching the connection"))?;
-    for one in found.values().flatten() {
-        writeln!(io.out, "{}", one.summary())?;
+    for intention in found.values().flatten() {
+        writeln!(io.out, "{}", intention.summary())?;
     }
     Ok(0)
 }

@@ -40,10 +40,12 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             io.fail(format!("Error joining: {why}"));
             continue;
         }
-        let done = match flags::on(flags.wan) {
-            true if flags::on(flags.accept_primary) => client.join_new_primary(address).await,
-            true => client.join_wan(address).await,
-            false => client.join(address).await,
+        let done = if !flags::on(flags.wan) {
+            client.join(address).await
+        } else if flags::on(flags.accept_primary) {
+            client.join_new_primary(address).await
+        } else {
+            client.join_wan(address).await
         };
         match done {
             Ok(()) => joined += 1,

@@ -353,7 +353,9 @@ impl Lock {
         };
         let mut index = 0;
         loop {
-            let (pair, next) = until(deadline.filter(|_| index > 0), self.look(index)).await??;
+            // The first query does not block, so the deadline does not apply to it.
+            let query_deadline = if index > 0 { deadline } else { None };
+            let (pair, next) = until(query_deadline, self.fetch(index)).await??;
             index = next;
             if pair
                 .as_ref()
@@ -389,7 +391,7 @@ impl Lock {
         let mut index = 0;
         let mut failures = 0;
         loop {
-            match self.look(index).await {
+            match self.fetch(index).await {
                 Ok((Some(pair), next)) if pair.session.as_deref() == Some(&self.session) => {
                     (index, failures) = (next, 0);
                 }
@@ -404,7 +406,7 @@ impl Lock {
     }
 
     /// Runs a blocking query for the lock key. Returns the entry, if any, and the response's index.
-    async fn look(&self, index: u64) -> Result<(Option<KvPair>, u64), Error> {
+    async fn fetch(&self, index: u64) -> Result<(Option<KvPair>, u64), Error> {
         let wait = match index {
             0 => String::new(),
             index => format!("&index={index}&wait={WAIT}"),
@@ -430,7 +432,7 @@ impl Lock {
         };
         let released = self.client.kv_put(&self.key, Vec::new(), &put).await;
         if matches!(released, Ok(true))
-            && let Ok((Some(pair), _)) = self.look(0).await
+            && let Ok((Some(pair), _)) = self.fetch(0).await
             && pair.session.is_none()
         {
             let _ = self

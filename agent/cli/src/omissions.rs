@@ -96,7 +96,9 @@ impl Omissions {
 
     /// Prints the omissions to the error stream, for a command whose standard output and exit code must not change.
     pub(super) fn warn(&self, io: &mut Io<'_>) {
-        self.0.iter().for_each(|one| io.warn(escape::line(one)));
+        self.0
+            .iter()
+            .for_each(|sentence| io.warn(escape::line(sentence)));
     }
 }
 
@@ -104,6 +106,6 @@ impl fmt::Display for Omissions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0
             .iter()
-            .try_for_each(|one| writeln!(f, "{}", escape::line(one)))
+            .try_for_each(|sentence| writeln!(f, "{}", escape::line(sentence)))
     }
 }

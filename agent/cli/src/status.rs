@@ -112,10 +112,12 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let is_remote = flags.datacenter.is_some() && diagnosis.node.is_empty();
     let node = &diagnosis.node;
     let given = flags.api.given();
-    for problem in diagnosis.problems.iter_mut().filter(|_| !is_remote) {
-        problem.connect("agent", &given, |step| {
-            step.node.is_empty() || step.node == *node
-        });
+    if !is_remote {
+        for problem in &mut diagnosis.problems {
+            problem.connect("agent", &given, |step| {
+                step.node.is_empty() || step.node == *node
+            });
+        }
     }
 
     match flags.format {
@@ -154,7 +156,12 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     }
 
     Ok(
-        match diagnosis.problems.iter().map(|one| one.severity).min() {
+        match diagnosis
+            .problems
+            .iter()
+            .map(|problem| problem.severity)
+            .min()
+        {
             None => 0,
             Some(Severity::Critical) => CRITICAL,
             Some(Severity::Warning) => WARNING,

@@ -436,8 +436,8 @@ fn monitor_prints_logs_until_the_agent_closes_the_stream() {
 
 #[test]
 fn agent_address_comes_from_the_flag_and_then_the_environment() {
-    let nobody = [("CONSUL_HTTP_ADDR", "127.0.0.1:1")];
-    let ran = run_with("members", "", &nobody, &[]);
+    let unreachable = [("CONSUL_HTTP_ADDR", "127.0.0.1:1")];
+    let ran = run_with("members", "", &unreachable, &[]);
     assert_eq!(
         ran.err,
         "Error retrieving members: Get \"http://127.0.0.1:1/v1/agent/members\": dial tcp 127.0.0.1:1: connect: connection refused\n"

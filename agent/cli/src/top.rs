@@ -103,7 +103,7 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
     let mut rows = Vec::new();
     for (title, list) in titles.into_iter().zip(report.lists_mut()) {
         if !list.is_empty() {
-            list.sort_by_key(|one| std::cmp::Reverse(key(&one.counts)));
+            list.sort_by_key(|entry| std::cmp::Reverse(key(&entry.counts)));
             rows.push(Vec::new());
             rows.push(row([
                 title, "Requests", "Writes", "Refused", "Bytes", "Time", "Waiting",
@@ -138,20 +138,20 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
     text
 }
 
-fn cells(one: &TrafficRow) -> Vec<String> {
-    let description: String = one.description.chars().take(30).collect();
-    let name = if one.name.is_empty() {
+fn cells(entry: &TrafficRow) -> Vec<String> {
+    let description: String = entry.description.chars().take(30).collect();
+    let name = if entry.name.is_empty() {
         "(all keys)"
     } else {
-        &one.name
+        &entry.name
     };
     vec![
         format!("{name} {description}").trim_end().to_owned(),
-        one.counts.requests.to_string(),
-        one.counts.writes.to_string(),
-        one.counts.refused.to_string(),
-        size::print(one.counts.bytes),
-        format!("{:.2} s", one.counts.microseconds as f64 / 1e6),
-        one.counts.waiting.to_string(),
+        entry.counts.requests.to_string(),
+        entry.counts.writes.to_string(),
+        entry.counts.refused.to_string(),
+        size::print(entry.counts.bytes),
+        format!("{:.2} s", entry.counts.microseconds as f64 / 1e6),
+        entry.counts.waiting.to_string(),
     ]
 }

@@ -241,9 +241,10 @@ async fn decide(
     let matching: std::collections::BTreeMap<String, Vec<Intention>> =
         client.get_json(&matching).await?;
     let mut by_precedence = matching.into_values().flatten();
-    let deciding = by_precedence.find(|one| one.source_name == from || one.source_name == "*");
+    let deciding = by_precedence
+        .find(|intention| intention.source_name == from || intention.source_name == "*");
     Ok(
-        match deciding.map(|one| one.permissions.unwrap_or_default().len()) {
+        match deciding.map(|intention| intention.permissions.unwrap_or_default().len()) {
             None => Decision::DeniedByDefault,
             Some(0) => Decision::Denied,
             Some(_) => Decision::ByRequest,

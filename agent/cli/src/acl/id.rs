@@ -70,8 +70,8 @@ impl Kind {
         match (found.next(), found.next()) {
             (Some(id), None) => Ok(id.to_owned()),
             (None, _) => Err(format!("No such {} ID with prefix: {prefix}", self.name())),
-            (Some(one), Some(other)) => Err(format!(
-                "Partial {} ID is not unique: {prefix} can be {one} or {other}",
+            (Some(first), Some(second)) => Err(format!(
+                "Partial {} ID is not unique: {prefix} can be {first} or {second}",
                 self.name()
             )),
         }

@@ -97,14 +97,14 @@ async fn preview(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResu
         var: flags.var.clone(),
         ..GrantFlags::default()
     };
-    let Some(one) = given.templated(io)?.into_iter().next() else {
+    let Some(policy) = given.templated(io)?.into_iter().next() else {
         return Err(Failure::Usage(
             "Must specify either the -name or -file parameters".into(),
         ));
     };
-    let name = text(&one, "TemplateName");
+    let name = text(&policy, "TemplateName");
     let path = format!("/v1/acl/templated-policy/preview/{}", escape_path(name));
-    let body = match &one["TemplateVariables"] {
+    let body = match &policy["TemplateVariables"] {
         Value::Null => json!({}),
         variables => variables.clone(),
     };
@@ -162,11 +162,11 @@ pub(super) fn from_file(file: &str, io: &mut Io<'_>) -> Result<Vec<Value>, Failu
         };
         for variables in uses {
             let mut given = variables.as_object().into_iter().flatten();
-            let mut one = json!({ "TemplateName": name });
+            let mut policy = json!({ "TemplateName": name });
             if let Some((_, value)) = given.find(|(key, _)| key.eq_ignore_ascii_case("name")) {
-                one["TemplateVariables"] = json!({ "Name": value });
+                policy["TemplateVariables"] = json!({ "Name": value });
             }
-            all.push(one);
+            all.push(policy);
         }
     }
     Ok(all)

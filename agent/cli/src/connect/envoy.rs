@@ -47,7 +47,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 
     let id = proxy_id(&flags, &client).await?;
     flags.log(io, &format!("proxy ID: {id}"));
-    if let Some(kind) = flags.gateway.filter(|_| on(flags.register)) {
+    if let Some(kind) = flags.gateway
+        && on(flags.register)
+    {
         let name = gateway::register(&flags, kind, &id, &client).await?;
         if starts_envoy {
             writeln!(io.out, "Registered service: {name}")?;
@@ -59,7 +61,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 
     let proxy = Registration::read(&client, &id, flags.node_name.as_deref()).await?;
     flags.log(io, &format!("service: {}", proxy.source_service()));
-    if let Some(kind) = flags.gateway.filter(|_| !on(flags.register)) {
+    if let Some(kind) = flags.gateway
+        && !on(flags.register)
+    {
         let name = flags.service.as_deref().unwrap_or(&proxy.service);
         if proxy.kind != kind.name() || !proxy.service.eq_ignore_ascii_case(name) {
             io.warn(format!(
@@ -70,10 +74,11 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 
     let mut access_logs = proxy.proxy["AccessLogs"].clone();
-    let problem = agent_xds::access_log_problem(&access_logs);
-    if let Some(problem) =
-        problem.or_else(|| missing_log_directory(&access_logs).filter(|_| starts_envoy))
-    {
+    let mut problem = agent_xds::access_log_problem(&access_logs);
+    if problem.is_none() && starts_envoy {
+        problem = missing_log_directory(&access_logs);
+    }
+    if let Some(problem) = problem {
         io.warn(format!(
             "{problem}. This access log is disabled for the admin interface."
         ));

@@ -25,7 +25,7 @@ impl<'a> ProxyConfig<'a> {
         let items = match self.get(key) {
             None => &[],
             Some(Value::Array(items)) => items.as_slice(),
-            Some(one) => std::slice::from_ref(one),
+            Some(single) => std::slice::from_ref(single),
         };
         let texts: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
         texts.ok_or_else(|| invalid(key, "expected a list of strings"))

@@ -44,8 +44,10 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let matches = |wanted: &Option<String>, name: &str| {
         (wanted.as_ref()).is_none_or(|wanted| wanted.eq_ignore_ascii_case(name))
     };
-    proxies.retain(|one| matches(&flags.service, &one.service) && matches(&flags.node, &one.node));
-    proxies.sort_by_key(|one| (one.state, !one.lacks_permission()));
+    proxies.retain(|proxy| {
+        matches(&flags.service, &proxy.service) && matches(&flags.node, &proxy.node)
+    });
+    proxies.sort_by_key(|proxy| (proxy.state, !proxy.lacks_permission()));
     match flags.format {
         Format::Json => writeln!(io.out, "{:#}", serde_json::json!(proxies))?,
         Format::Pretty if proxies.is_empty() => writeln!(
@@ -98,12 +100,12 @@ fn print(proxies: &[ProxyStatus], now: Timestamp) -> String {
             cells.map(|cell| if cell.is_empty() { "-" } else { cell })
         ));
 
-        let rejection = proxy.last_rejection.as_ref().map(|one| {
+        let rejection = proxy.last_rejection.as_ref().map(|rejection| {
             format!(
                 "rejected {} {}: {}",
-                one.resource,
-                relative(one.at, now),
-                one.message
+                rejection.resource,
+                relative(rejection.at, now),
+                rejection.message
             )
         });
         let reason = Some(&proxy.reason).filter(|text| !text.is_empty());

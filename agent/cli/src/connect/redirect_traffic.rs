@@ -85,7 +85,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     } else {
         &[Family::V4]
     };
-    let namespace = Some(Path::new(&flags.netns)).filter(|_| !flags.netns.is_empty());
+    let namespace = (!flags.netns.is_empty()).then(|| Path::new(&flags.netns));
     iptables::apply(&redirection, families, namespace).map_err(Failure::because(
         "Error setting up traffic redirection rules",
     ))?;
@@ -100,16 +100,18 @@ fn from_flags(flags: &Flags) -> Result<Redirection, String> {
         port => port,
     };
     let has_ports = flags.proxy_inbound_port != 0 || outbound_port != OUTBOUND_PORT;
-    match flags.proxy_id.is_empty() {
-        true if flags.proxy_inbound_port == 0 => {
-            Err("either -proxy-id or -proxy-inbound-port are required")
+    if flags.proxy_id.is_empty() {
+        if flags.proxy_inbound_port == 0 {
+            return Err("either -proxy-id or -proxy-inbound-port are required".to_owned());
         }
-        true if !flags.node_name.is_empty() => Err("'-node-name' requires '-proxy-id'"),
-        false if has_ports => Err(
-            "-proxy-inbound-port or -proxy-outbound-port cannot be provided together with -proxy-id, whose registration has the ports",
-        ),
-        _ => Ok(()),
-    }?;
+        if !flags.node_name.is_empty() {
+            return Err("'-node-name' requires '-proxy-id'".to_owned());
+        }
+    } else if has_ports {
+        return Err(
+            "-proxy-inbound-port or -proxy-outbound-port cannot be provided together with -proxy-id, whose registration has the ports".to_owned(),
+        );
+    }
 
     let dns_ip: Option<IpAddr> = match flags.consul_dns_ip.as_str() {
         "" => (flags.consul_dns_port != 0).then_some([127, 0, 0, 1].into()),

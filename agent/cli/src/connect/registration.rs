@@ -77,8 +77,8 @@ impl Registration {
 /// The ID of the agent's only sidecar for a service instance.
 pub(super) async fn sidecar_id(client: &Client, service_id: &str) -> Result<String, Failure> {
     let mut found = of_kind(client, "connect-proxy").await?;
-    found.retain(|one| {
-        let destination = one.proxy["DestinationServiceID"].as_str();
+    found.retain(|proxy| {
+        let destination = proxy.proxy["DestinationServiceID"].as_str();
         destination.is_some_and(|id| id.eq_ignore_ascii_case(service_id))
     });
     only_id(
@@ -95,8 +95,8 @@ pub(super) async fn gateway_id(
     name: Option<&str>,
 ) -> Result<String, Failure> {
     let mut found = of_kind(client, kind).await?;
-    if found.iter().any(|one| Some(&*one.service) == name) {
-        found.retain(|one| Some(&*one.service) == name);
+    if found.iter().any(|gateway| Some(&*gateway.service) == name) {
+        found.retain(|gateway| Some(&*gateway.service) == name);
     }
     only_id(
         found,
@@ -109,11 +109,14 @@ async fn of_kind(client: &Client, kind: &str) -> Result<Vec<Registration>, Failu
     let all = client.get_json("/v1/agent/services").await;
     let all: BTreeMap<String, Registration> =
         all.map_err(Failure::because("Error listing the services of the agent"))?;
-    Ok(all.into_values().filter(|one| one.kind == kind).collect())
+    Ok(all
+        .into_values()
+        .filter(|service| service.kind == kind)
+        .collect())
 }
 
 fn only_id(found: Vec<Registration>, what: &str, remedy: &str) -> Result<String, Failure> {
-    let ids: Vec<String> = found.into_iter().map(|one| one.id).collect();
+    let ids: Vec<String> = found.into_iter().map(|service| service.id).collect();
     match ids.as_slice() {
         [id] => Ok(id.clone()),
         [] => Err(Failure::Message(format!(

@@ -16,14 +16,14 @@ pub(super) async fn capture(plan: &Plan, end: Instant) -> Result<(), String> {
         return Ok(());
     }
     // An agent without a heap profile has no other profiles either, and fails here at once.
-    one(plan, "heap", "heap.prof", SLACK).await?;
+    download(plan, "heap", "heap.prof", SLACK).await?;
     let seconds = plan.duration.as_secs();
     let long = plan.duration + SLACK;
     let profile = format!("profile?seconds={seconds}");
     let trace = format!("trace?seconds={seconds}");
     let (profile, trace, regular) = tokio::join!(
-        one(plan, &profile, "profile.prof", long),
-        one(plan, &trace, "trace.out", long),
+        download(plan, &profile, "profile.prof", long),
+        download(plan, &trace, "trace.out", long),
         at_intervals(plan, end),
     );
     profile.and(trace).and(regular)
@@ -36,14 +36,14 @@ async fn at_intervals(plan: &Plan, end: Instant) -> Result<(), String> {
         next += plan.interval;
         let folder = jiff::Timestamp::now().strftime("%Y-%m-%dT%H-%M-%SZ");
         for name in ["heap", "goroutine"] {
-            one(plan, name, &format!("{folder}/{name}.prof"), SLACK).await?;
+            download(plan, name, &format!("{folder}/{name}.prof"), SLACK).await?;
         }
     }
     Ok(())
 }
 
 /// Downloads a profile into a file.
-async fn one(plan: &Plan, what: &str, file: &str, time: Duration) -> Result<(), String> {
+async fn download(plan: &Plan, what: &str, file: &str, time: Duration) -> Result<(), String> {
     match plan.get(&format!("/debug/pprof/{what}"), time).await {
         Ok(response) => {
             let written = plan.write(file, &response.body);

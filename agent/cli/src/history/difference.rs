@@ -142,14 +142,14 @@ impl Difference {
 pub(crate) fn print(differences: &[Difference], count: usize) -> String {
     let mut out = String::new();
     // Writing to a string cannot fail.
-    for one in differences.iter().take(ROWS_MAX) {
-        let verb = match (&one.before, &one.after) {
+    for difference in differences.iter().take(ROWS_MAX) {
+        let verb = match (&difference.before, &difference.after) {
             (None, _) => "create",
             (_, None) => "delete",
             _ => "change",
         };
-        let _ = writeln!(out, "  {verb} {}", escape::line(&one.name));
-        let [before, after] = [&one.before, &one.after]
+        let _ = writeln!(out, "  {verb} {}", escape::line(&difference.name));
+        let [before, after] = [&difference.before, &difference.after]
             .map(|row| row.as_ref().map(Version::text).unwrap_or_default());
         let diff = TextDiff::configure()
             .timeout(DIFF_TIME_MAX)
@@ -183,11 +183,12 @@ fn excerpt<'a>(line: &str, others: impl Iterator<Item = &'a str>) -> String {
             .count()
     });
     let is_long = line.chars().nth(LINE_CHARS_MAX).is_some();
-    let start = common
-        .max()
-        .filter(|_| is_long)
-        .unwrap_or(0)
-        .saturating_sub(LINE_CHARS_MAX / 4);
+    let common_len = if is_long {
+        common.max().unwrap_or(0)
+    } else {
+        0
+    };
+    let start = common_len.saturating_sub(LINE_CHARS_MAX / 4);
     let mut letters = line.chars().skip(start);
     let text: String = letters.by_ref().take(LINE_CHARS_MAX).collect();
     let [head, tail] =
@@ -249,7 +250,10 @@ pub(crate) async fn write(
                 first.name
             )));
         }
-        left = failed.into_iter().map(|(_, one)| one).collect();
+        left = failed
+            .into_iter()
+            .map(|(_, difference)| difference)
+            .collect();
     }
 }
 
@@ -258,15 +262,18 @@ async fn write_batch<'a>(
     client: &Client,
     batch: &[&'a Difference],
 ) -> Vec<(Result<bool, Error>, &'a Difference)> {
-    let operations: Option<Value> = batch.iter().map(|one| one.operation()).collect();
+    let operations: Option<Value> = batch
+        .iter()
+        .map(|difference| difference.operation())
+        .collect();
     if let Some(operations) = operations
         && let Ok(response) = client.put("/v1/txn", operations.to_string()).await
         && response.status.is_success()
     {
         return Vec::new();
     }
-    let writes =
-        futures::stream::iter(batch).map(|one| async move { (one.write(client).await, *one) });
+    let writes = futures::stream::iter(batch)
+        .map(|difference| async move { (difference.write(client).await, *difference) });
     let mut results: Vec<_> = writes.buffer_unordered(WRITES_MAX).collect().await;
     results.retain(|(result, _)| !matches!(result, Ok(true)));
     results

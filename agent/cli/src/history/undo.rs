@@ -141,7 +141,10 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
             .await;
         let now: Plan = now.map_err(Failure::because("Error reading the history"))?;
         if now.differences != plan.differences
-            || plan.differences.iter().any(|one| one.cas() > read_at)
+            || plan
+                .differences
+                .iter()
+                .any(|difference| difference.cas() > read_at)
         {
             return Err(difference::written_meanwhile());
         }

@@ -105,12 +105,11 @@ fn conditions(flags: &Flags) -> Result<KvPut, Failure> {
     if !locks && !flags.session.is_empty() {
         return usage("-session requires -acquire or -release");
     }
-    let session = Some(flags.session.clone());
     Ok(KvPut {
         flags: flags.flags,
         cas: on(flags.cas).then(|| flags.modify_index.unwrap_or(0)),
-        acquire: session.clone().filter(|_| on(flags.acquire)),
-        release: session.filter(|_| on(flags.release)),
+        acquire: on(flags.acquire).then(|| flags.session.clone()),
+        release: on(flags.release).then(|| flags.session.clone()),
         datacenter: flags.server.datacenter().map(str::to_owned),
     })
 }

@@ -59,7 +59,9 @@ impl Semaphore {
         }
         let mut index = 0;
         loop {
-            let (pairs, next) = until(deadline.filter(|_| index > 0), self.look(index)).await??;
+            // The first query does not block, so the deadline does not apply to it.
+            let query_deadline = if index > 0 { deadline } else { None };
+            let (pairs, next) = until(query_deadline, self.fetch(index)).await??;
             index = next;
             // Without its contender key, other contenders would not count this session as a holder.
             if !is_contender(&pairs, &self.session) {
@@ -89,8 +91,8 @@ impl Semaphore {
         let mut index = 0;
         let mut failures = 0;
         loop {
-            let looked = self.look(index).await.map_err(AcquireError::from);
-            let holders = looked.and_then(|(pairs, next)| Ok((self.holders(&pairs)?.0, next)));
+            let fetched = self.fetch(index).await.map_err(AcquireError::from);
+            let holders = fetched.and_then(|(pairs, next)| Ok((self.holders(&pairs)?.0, next)));
             match holders {
                 Ok((holders, next)) if holders.holders.contains_key(&self.session) => {
                     (index, failures) = (next, 0);
@@ -106,7 +108,7 @@ impl Semaphore {
     }
 
     /// Runs a blocking query for all keys under the prefix. Returns the entries and the response's index.
-    async fn look(&self, index: u64) -> Result<(Vec<KvPair>, u64), Error> {
+    async fn fetch(&self, index: u64) -> Result<(Vec<KvPair>, u64), Error> {
         let number = index.to_string();
         let mut params = vec![("recurse", None), ("consistent", None)];
         if index > 0 {
@@ -157,7 +159,7 @@ impl Semaphore {
 
     /// Releases the slot and destroys the session. Errors are ignored, because the slot is released with the session.
     pub(super) async fn release(&self) {
-        while let Ok((pairs, _)) = self.look(0).await {
+        while let Ok((pairs, _)) = self.fetch(0).await {
             let Ok((mut holders, modified)) = self.holders(&pairs) else {
                 break;
             };
@@ -171,7 +173,7 @@ impl Semaphore {
         }
         let _ = self.client.kv_delete(&self.contender(), None).await;
         // The last holder deletes the semaphore.
-        if let Ok((pairs, _)) = self.look(0).await
+        if let Ok((pairs, _)) = self.fetch(0).await
             && let Ok((holders, modified)) = self.holders(&pairs)
             && holders.holders.is_empty()
             && modified > 0

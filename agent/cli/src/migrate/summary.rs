@@ -158,7 +158,8 @@ fn by_reason(omissions: &[Omission]) -> BTreeMap<&str, Vec<&str>> {
 pub(super) fn json(tallies: &Tallies) -> String {
     let omissions = |omissions: &[Omission]| -> Vec<Value> {
         let omissions = omissions.iter();
-        let shown = omissions.map(|one| json!({"Name": one.name, "Reason": one.reason}));
+        let shown =
+            omissions.map(|omission| json!({"Name": omission.name, "Reason": omission.reason}));
         shown.collect()
     };
     let names = |names: &Names| json!({"Count": names.count, "Names": names.first});

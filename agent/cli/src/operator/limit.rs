@@ -66,8 +66,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         .unwrap_or_default();
     if let Some((field, name)) = who {
         let count = clients.len();
-        clients.retain(|one| {
-            !one[field]
+        clients.retain(|limit| {
+            !limit[field]
                 .as_str()
                 .is_some_and(|text| text.eq_ignore_ascii_case(&name))
         });
@@ -95,9 +95,9 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         "Token or address",
         "Requests per second and server",
     ])];
-    rows.extend(clients.iter().map(|one| {
-        let name = one["AccessorID"].as_str().or(one["Address"].as_str());
-        let rate = one["Rate"].as_f64().unwrap_or(0.0);
+    rows.extend(clients.iter().map(|limit| {
+        let name = limit["AccessorID"].as_str().or(limit["Address"].as_str());
+        let rate = limit["Rate"].as_f64().unwrap_or(0.0);
         table::row([name.unwrap_or_default(), &rate.to_string()])
     }));
     write!(io.out, "{}", table::print(&rows))?;

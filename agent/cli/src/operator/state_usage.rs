@@ -62,17 +62,17 @@ fn print(usage: &StateUsage) -> String {
         if !parts.is_empty() {
             rows.extend([Vec::new(), row([title, "Size", count, &added])]);
         }
-        rows.extend(parts.iter().map(|one| {
-            let name = if one.name.is_empty() {
+        rows.extend(parts.iter().map(|part| {
+            let name = if part.name.is_empty() {
                 "(none)"
             } else {
-                &one.name
+                &part.name
             };
             row([
                 name,
-                &size::print(one.bytes),
-                &one.count.to_string(),
-                &size::print(one.added_bytes),
+                &size::print(part.bytes),
+                &part.count.to_string(),
+                &size::print(part.added_bytes),
             ])
         }));
     }

@@ -103,7 +103,7 @@ fn summary(comparison: &StateComparison) -> String {
     let servers = &comparison.servers;
     let agreeing = servers
         .iter()
-        .filter(|one| one.result == StateResult::Agrees);
+        .filter(|server| server.result == StateResult::Agrees);
     match (agreeing.count(), servers.len()) {
         (_, 1) => "There is only one server, so nothing was compared.".to_owned(),
         (0, _) => "No servers could be compared.".to_owned(),

@@ -73,7 +73,7 @@ fn archive_of(path: &Path) -> std::io::Result<Bytes> {
         term,
         index,
         0,
-        state.iter().map(|one| one.len() as u64).sum(),
+        state.iter().map(|chunk| chunk.len() as u64).sum(),
     );
     Ok(archive::write(&about, state).concat().into())
 }
@@ -259,8 +259,7 @@ async fn check_in_place(s3: &S3, key: &str, wanted: &str) -> Result<(), String> 
 /// Writes and verifies a temporary file, then renames it, so that the file is never incomplete.
 fn write_file(path: &Path, bytes: Bytes, wanted: &str, folders: bool) -> Result<About, String> {
     let text = |error: std::io::Error| error.to_string();
-    let folder = path.parent().filter(|_| folders);
-    if let Some(folder) = folder {
+    if folders && let Some(folder) = path.parent() {
         fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     }
     // `UnfinishedFile` is created with restricted permissions, because the state contains the CA's private key.

@@ -50,12 +50,14 @@ pub(super) async fn restore(
     // Write before deleting, so that a restore that the quota refuses has deleted nothing. If the state shrinks overall, keep the
     // order, because the deletes may free the space that the writes need.
     let sum = |side: fn(&Difference) -> &Option<Version>| -> usize {
-        let versions = differences.iter().filter_map(|one| side(one).as_ref());
+        let versions = differences
+            .iter()
+            .filter_map(|difference| side(difference).as_ref());
         versions.map(size).sum()
     };
-    let shrinks = sum(|one| &one.after) < sum(|one| &one.before);
+    let shrinks = sum(|difference| &difference.after) < sum(|difference| &difference.before);
     let (first, deletes) =
-        (differences.into_iter()).partition(|one| shrinks || one.after.is_some());
+        (differences.into_iter()).partition(|difference| shrinks || difference.after.is_some());
     difference::write(client, first, io).await?;
     difference::write(client, deletes, io).await?;
     omissions.finish(
@@ -92,8 +94,8 @@ async fn compare(
     let mut pairs: BTreeMap<String, [Option<KvEntry>; 2]> = BTreeMap::new();
     let sides = current
         .into_iter()
-        .map(|one| (0, one))
-        .chain(saved.kv_entries().map(|one| (1, one)));
+        .map(|entry| (0, entry))
+        .chain(saved.kv_entries().map(|entry| (1, entry)));
     // Filter the current keys too: a read of `a//` that finds nothing returns the keys of `a/`.
     for (side, entry) in sides.filter(|(_, entry)| entry.key().starts_with(prefix)) {
         let pair = pairs.entry(entry.key().to_owned()).or_default();
@@ -108,7 +110,7 @@ async fn compare(
             [Some(current), _] if current.meta().session.is_some() => locked.push(name),
             [_, Some(earlier)] if saved.is_ephemeral(&earlier) => locked.push(name),
             pair => {
-                let [before, after] = pair.map(|one| one.map(Version::Key));
+                let [before, after] = pair.map(|entry| entry.map(Version::Key));
                 differences.push(Difference {
                     name,
                     before,

@@ -232,7 +232,10 @@ async fn obstacle_to_copy(
     }
 
     let net = &host.env.net;
-    let clients = host.record.clients.iter().filter(|_| !step.ignores_clients);
+    if step.ignores_clients {
+        return Ok(None);
+    }
+    let clients = host.record.clients.iter();
     let tries = stream::iter(clients).map(async |(name, address)| {
         let is_running = timeout(CONNECT_TIME_MAX, net.is_listening(*address)).await;
         (is_running == Ok(true)).then(|| name.clone())

@@ -96,7 +96,7 @@ impl Consul {
                 error.kind() == std::io::ErrorKind::NotFound && directory.join("serf").exists()
             }
         };
-        let Some(id) = id.parse().ok().filter(|_| is_own) else {
+        let (Ok(id), true) = (id.parse::<Uuid>(), is_own) else {
             return Err(Failure::Message(format!(
                 "Cannot find the node ID of {node} in {}. Run this command on the machine of {node}, as the agent's user or as root; -data-dir gives another path. If Consul's configuration sets node_id, delete the outdated file node-id there.",
                 directory.display()
@@ -129,7 +129,7 @@ impl Consul {
         let mut non_voters = Vec::new();
 
         for peer in self.peers().await? {
-            let member = members.iter().find(|one| one.name == peer.node);
+            let member = members.iter().find(|member| member.name == peer.node);
             let Some(member) = member else {
                 return Err(Failure::Message(format!(
                     "Server {} ({}) is not alive, or the token may not see it: start it, or remove it with 'consul force-leave'.",

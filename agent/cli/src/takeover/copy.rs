@@ -205,7 +205,11 @@ async fn copy(
     let path = snapshot_path(host, report);
     let archive = bounded_file::read_up_to(&path, ARCHIVE_BYTES_MAX as u64);
     let archive = archive.map_err(Failure::because(&format!("Cannot read {}", path.display())))?;
-    let token = step.token.as_deref().filter(|_| host.config.acl.enabled);
+    let token = if host.config.acl.enabled {
+        step.token.as_deref()
+    } else {
+        None
+    };
     let scratch = Scratch::start(archive.into(), &host.config.datacenter, token).await?;
 
     // The copy deletes every key that the source lacks, so the keys that coordinate the rollback are written to the source.

@@ -104,7 +104,10 @@ pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
     })?;
     check_socket(host)?;
 
-    let Some(baseline) = baseline.as_ref().filter(|_| !step.skips_checks) else {
+    if step.skips_checks {
+        return Ok(());
+    }
+    let Some(baseline) = baseline else {
         return Ok(());
     };
     let error = validation_error(&host.record);

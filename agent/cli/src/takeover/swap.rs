@@ -147,9 +147,12 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
             .get(name)
             .is_some_and(|ids| plan.servers().any(|server| ids.contains(&server.id)))
     };
-    let hosts = plan.servers().map(|server| &server.name);
-    let hosts = hosts.chain(clients.keys().filter(|_| !step.ignores_clients));
-    let unarmed: Vec<_> = hosts.filter(|name| !is_armed(name)).cloned().collect();
+    let mut hosts: Vec<_> = plan.servers().map(|server| &server.name).collect();
+    if !step.ignores_clients {
+        hosts.extend(clients.keys());
+    }
+    hosts.retain(|name| !is_armed(name));
+    let unarmed: Vec<String> = hosts.into_iter().cloned().collect();
     ensure(unarmed.is_empty(), || {
         format!(
             "These hosts are not armed: {}.\nNext: run 'agent takeover arm' there. If they are clients that you swap by hand, add -ignore-clients.",

@@ -85,7 +85,7 @@ fn every_flag_has_an_effect_or_a_warning_and_help_lists_only_effective_flags() {
             let own = flags_of(&command);
             let needed = own
                 .iter()
-                .filter(|(flag, _)| needed.split(' ').any(|one| one == flag));
+                .filter(|(flag, _)| needed.split(' ').any(|name| name == flag));
             let line = needed.fold(command.clone(), |line, flag| line + &given(flag, 1));
             let answers = [(
                 200,
@@ -166,7 +166,7 @@ fn a_narrower_service_identity_replaces_the_wider_one() {
             let sent: serde_json::Value = serde_json::from_str(&ran.bodies[1]).unwrap();
             let sent = sent["ServiceIdentities"].as_array().unwrap().iter();
             let sent: Vec<_> = sent
-                .map(|one| format!("{}{}", one["ServiceName"], one["Datacenters"]))
+                .map(|identity| format!("{}{}", identity["ServiceName"], identity["Datacenters"]))
                 .collect();
             assert_eq!(sent.join(" "), wanted, "{command}");
             assert_eq!(ran.err.contains("stays valid in: dc1, dc2"), warns);
@@ -249,7 +249,7 @@ fn every_command_with_flags_is_in_a_table() {
             .split(',')
             .chain(GROUPS.map(|row| row.0))
             .chain(COMMANDS.iter().map(|row| row.0));
-        if !known.any(|one| one == command) {
+        if !known.any(|name| name == command) {
             assert!(flags_of(&command).is_subset(&of_all_commands), "{command}");
             commands.extend(commands_of(&command));
         }
@@ -286,7 +286,7 @@ fn every_flag_of_the_other_commands_has_an_effect_or_a_warning() {
                 _ => "=2",
             };
             let given = format!("{flag}{value}");
-            if needed.split(' ').any(|one| one == given) {
+            if needed.split(' ').any(|required| required == given) {
                 continue;
             }
             let with_flag = run(&given);

@@ -93,7 +93,7 @@ impl Listener {
             &entry["warming_state"]["listener"],
             &entry["error_state"]["failed_configuration"],
         ];
-        let listener = versions.into_iter().find(|one| one.is_object())?;
+        let listener = versions.into_iter().find(|version| version.is_object())?;
         let socket = &listener["address"]["socket_address"];
         let port = socket["port_value"]
             .as_u64()
@@ -167,7 +167,7 @@ impl Cluster {
             is_passthrough: cluster["type"] == "ORIGINAL_DST",
             endpoints: health().count(),
             healthy: health()
-                .filter(|one| is_listed(one) && !is_ejected(one))
+                .filter(|status| is_listed(status) && !is_ejected(status))
                 .count(),
             ejected: health().filter(is_listed).filter(is_ejected).count(),
             failed_connections: failures
@@ -181,7 +181,7 @@ impl Envoy {
     /// Whether Envoy is a gateway: it has listeners, but lacks the inbound listener and the local application cluster of a
     /// sidecar.
     pub(super) fn is_gateway(&self) -> bool {
-        let is_public = |one: &Listener| one.id == "public_listener";
+        let is_public = |listener: &Listener| listener.id == "public_listener";
         !self.listeners.is_empty()
             && !self.listeners.iter().any(is_public)
             && !self.clusters.contains_key("local_app")
@@ -213,17 +213,18 @@ impl Envoy {
         let section =
             |name: &'static str| items(&dump["configs"]).flat_map(move |part| items(&part[name]));
         let hosts: BTreeMap<String, &Value> = items(&hosts["cluster_statuses"])
-            .map(|one| (text(&one["name"]), &one["host_statuses"]))
+            .map(|status| (text(&status["name"]), &status["host_statuses"]))
             .collect();
-        let routes = section("dynamic_route_configs").map(|one| &one["route_config"]);
+        let routes = section("dynamic_route_configs").map(|entry| &entry["route_config"]);
         let clusters = section("dynamic_active_clusters").chain(section("static_clusters"));
-        let clusters = clusters.map(|one| {
-            let name = text(&one["cluster"]["name"]);
+        let clusters = clusters.map(|entry| {
+            let name = text(&entry["cluster"]["name"]);
             let hosts = hosts.get(&name).copied().unwrap_or(&Value::Null);
-            (name, Cluster::parse(&one["cluster"], hosts))
+            (name, Cluster::parse(&entry["cluster"], hosts))
         });
 
-        let leaves = items(&certificates["certificates"]).map(|one| &one["cert_chain"][0]);
+        let leaves =
+            items(&certificates["certificates"]).map(|certificate| &certificate["cert_chain"][0]);
         let mut leaves = leaves.filter_map(|leaf| {
             let identity =
                 items(&leaf["subject_alt_names"]).find_map(|name| service_of(&name["uri"]))?;
@@ -236,7 +237,7 @@ impl Envoy {
                 .filter_map(Listener::parse)
                 .collect(),
             routes: routes
-                .map(|one| (text(&one["name"]), routed(one)))
+                .map(|config| (text(&config["name"]), routed(config)))
                 .collect(),
             clusters: clusters.collect(),
             identity,
@@ -265,8 +266,8 @@ fn service_of(uri: &Value) -> Option<ServiceId> {
 fn clusters_of(action: &Value) -> impl Iterator<Item = String> {
     let weighted = items(&action["weighted_clusters"]["clusters"]);
     let weighted = weighted
-        .filter(|one| one["weight"] != 0)
-        .map(|one| &one["name"]);
+        .filter(|cluster| cluster["weight"] != 0)
+        .map(|cluster| &cluster["name"]);
     let names = weighted.chain([&action["cluster"]]);
     names.filter_map(Value::as_str).map(str::to_owned)
 }

@@ -110,7 +110,7 @@ pub(super) fn follow(
         let (check, used) = endpoints(envoy, name);
         checks.push(check);
         let service = used.and_then(|cluster| cluster.destination.clone());
-        services.extend(service.filter(|one| !services.contains(one)));
+        services.extend(service.filter(|id| !services.contains(id)));
     }
     checks.push(certificate(envoy, now));
     (checks, services)
@@ -184,13 +184,13 @@ fn connection(envoy: &Envoy) -> Check {
 fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>) {
     let failed =
         |found: String, remedy: &str| (Check::failed("listener", found, remedy), Vec::new());
-    let is_meant = |one: &&Listener| match upstream {
-        Upstream::Id(id) => one.id == *id,
-        Upstream::Ip(_) => one.is_transparent(),
+    let is_meant = |listener: &&Listener| match upstream {
+        Upstream::Id(id) => listener.id == *id,
+        Upstream::Ip(_) => listener.is_transparent(),
     };
     let candidates = envoy.listeners.iter().filter(is_meant);
     // Prefer an inactive listener: after a port change, the application uses the port of the rejected listener.
-    let Some(listener) = candidates.min_by_key(|one| one.is_active) else {
+    let Some(listener) = candidates.min_by_key(|listener| listener.is_active) else {
         return match upstream {
             _ if envoy.listeners.is_empty() => {
                 failed("Envoy has no configuration yet".to_owned(), SEE_STATUS)
@@ -243,8 +243,11 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
     let mut inbound = envoy
         .listeners
         .iter()
-        .filter(|one| listener.is_outbound && !one.is_outbound);
-    let check = match (&listener.error, inbound.find(|one| one.overlaps(listener))) {
+        .filter(|other| listener.is_outbound && !other.is_outbound);
+    let check = match (
+        &listener.error,
+        inbound.find(|other| other.overlaps(listener)),
+    ) {
         (None, Some(own)) => Check::new(
             "listener",
             Outcome::Uncertain,
@@ -428,7 +431,9 @@ mod tests {
                 chains: vec![chain],
                 ..Listener::default()
             }],
-            clusters: clusters.map(|(name, one)| (name.to_owned(), one)).into(),
+            clusters: clusters
+                .map(|(name, cluster)| (name.to_owned(), cluster))
+                .into(),
             identity: Some(id("web")),
             certificate_expires_at: Timestamp::from_second(100).ok(),
             ..Envoy::default()
@@ -465,7 +470,8 @@ mod tests {
     fn listener_check_detects_gateways_rejections_and_shared_ports() {
         let check = |envoy: &Envoy, id: &str| listener(envoy, &Upstream::Id(id.into())).0;
         let mut envoy = envoy();
-        (envoy.listeners[0].id, envoy.listeners[0].is_outbound) = ("api".into(), true);
+        envoy.listeners[0].id = "api".into();
+        envoy.listeners[0].is_outbound = true;
         envoy.listeners[0].address = "127.0.0.1:20000".into();
         assert_eq!(check(&envoy, "api").outcome, Outcome::Passed);
         assert!(check(&envoy, "other").found.contains("gateway"));

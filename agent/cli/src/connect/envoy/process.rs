@@ -75,11 +75,11 @@ fn check_printed_version(printed: &str) -> Result<Option<String>, String> {
     let supported = ENVOY_VERSIONS
         .into_iter()
         .filter_map(SemanticVersion::minor_of);
-    if supported.clone().any(|one| one == found) {
+    if supported.clone().any(|candidate| candidate == found) {
         return Ok(None);
     }
     let supported: Vec<String> = supported
-        .map(|one| format!("{}.{}", one.major, one.minor))
+        .map(|release| format!("{}.{}", release.major, release.minor))
         .collect();
     let supported = supported.join(", ");
     if found < SemanticVersion::oldest_supported() {

@@ -250,7 +250,7 @@ fn flatten(path: &str, value: &Value, into: &mut Vec<(String, String)>) {
                 );
             }
         }
-        Value::Array(blocks) => blocks.iter().for_each(|one| flatten(path, one, into)),
+        Value::Array(blocks) => blocks.iter().for_each(|block| flatten(path, block, into)),
         Value::Null => {}
         Value::String(text) => into.push((path.to_owned(), text.clone())),
         other => into.push((path.to_owned(), other.to_string())),

@@ -174,12 +174,12 @@ fn listener_tags() -> impl Iterator<Item = (String, String)> {
 
 /// The pattern of these labels, with a group around the one that is named `captured`.
 fn pattern(labels: &[(&str, &str, &str)], captured: &str) -> String {
-    let one = |(name, before, after): &(&str, &str, &str)| {
+    let label_pattern = |(name, before, after): &(&str, &str, &str)| {
         if *name == captured {
             format!("{before}({LABEL}){after}")
         } else {
             format!("{before}{LABEL}{after}")
         }
     };
-    labels.iter().map(one).collect()
+    labels.iter().map(label_pattern).collect()
 }
