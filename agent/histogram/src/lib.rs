@@ -1,9 +1,9 @@
 //! The histogram that openraft uses for its statistics, without large tables.
 //!
-//! The published crate of this name computes tables for sixteen bucket widths when the first histogram is created. They
-//! take 26 MB, more than twice the memory limit of a whole idle server. openraft needs one width, and this program
-//! shows none of the statistics. So this crate has the same interface without tables. Remove it and its
-//! `[patch.crates-io]` entry once the published crate builds only the tables that are needed.
+//! The published crate of this name computes tables for sixteen bucket widths when the first histogram is created. They take 26
+//! MB, more than twice the memory limit of a whole idle server. openraft needs only one width, and the agent shows none of the
+//! statistics. So this crate has the same interface without tables. Remove it and its `[patch.crates-io]` entry once the
+//! published crate builds only the tables that are needed.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -128,7 +128,7 @@ impl<T> fmt::Debug for Histogram<T> {
     }
 }
 
-/// A text with one line per histogram.
+/// A text chart with one line per histogram.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart {
     series: Vec<(String, Histogram)>,
