@@ -16,7 +16,7 @@ use agent_env::{Random as _, SeededRandom};
 /// Default number of inputs per target.
 const INPUTS: u64 = 2000;
 
-/// Most distinct outcomes of a target.
+/// Maximum number of distinct outcomes tracked for a target.
 const OUTCOMES_MAX: usize = 100;
 
 /// Longest generated input in bytes.
@@ -55,6 +55,7 @@ pub fn run(name: &str, seeds: &[Vec<u8>], target: impl Fn(&[u8]) -> String) {
         outcomes: BTreeSet::new(),
         target,
     };
+
     for path in fuzzer.corpus() {
         let input = fs::read(&path).expect("a readable file");
         fuzzer.try_input(input, false);
@@ -63,6 +64,7 @@ pub fn run(name: &str, seeds: &[Vec<u8>], target: impl Fn(&[u8]) -> String) {
     for seed in seeds {
         fuzzer.try_input(seed.clone(), keep);
     }
+
     let random = SeededRandom::new(env_number("FUZZ_SEED", 1));
     for _ in 0..env_number("FUZZ", INPUTS) {
         let input = mutate(&fuzzer.pool, &random);

@@ -89,6 +89,7 @@ async fn serve(
                 return;
             }
         }
+
         let headers = headers.to_lowercase();
         let length = headers
             .lines()
@@ -98,6 +99,7 @@ async fn serve(
             .read_exact(&mut body)
             .await
             .expect("the announced body");
+
         let line = line.trim_end_matches(" HTTP/1.1\r\n").to_owned();
         log.lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -107,6 +109,7 @@ async fn serve(
                 body,
                 connection,
             });
+
         let answer = answers
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -115,7 +118,8 @@ async fn serve(
         if status == 0 {
             return;
         }
-        // As agents do: errors have a text and no index, and a time if the agent is busy.
+
+        // Imitate the agent: an error has a text body and no index header, and a busy agent adds `Retry-After`.
         let more = match status {
             429 | 503 => "Retry-After: 1\r\n",
             300.. if !body.is_empty() => "",
