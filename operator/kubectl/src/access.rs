@@ -1,5 +1,5 @@
-//! What the sub-commands need that give others access to a cluster: its secrets, the external addresses of
-//! its servers, and its ACL API.
+//! Helpers for the sub-commands that grant access to a cluster: its secrets, the external addresses of its servers, and its ACL
+//! API.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -32,7 +32,7 @@ pub(super) async fn secrets(
     Ok(Some(secrets))
 }
 
-/// Fails unless the servers run with the present spec, so that nothing is handed out that is about to change.
+/// Fails unless the cluster is ready for its current spec, so that no settings are exported that are about to change.
 pub(super) fn check_ready(context: &KubeContext, cluster: &ConsulCluster) -> anyhow::Result<()> {
     let is_ready = cluster.status.as_ref().is_some_and(|status| {
         status.observed_generation == cluster.metadata.generation
@@ -110,7 +110,7 @@ impl AclApi {
         let path = format!("/v1/acl/{path}");
         let answer = self.agents.call(&self.server, method, &path, body, None);
         let answer = answer.await.with_context(|| format!("{path} failed"))?;
-        // The parser's error may quote a token.
+        // Drop the parser's error, because it may quote a token.
         serde_json::from_str(&answer).map_err(|_| anyhow!("the answer to {path} is not JSON"))
     }
 

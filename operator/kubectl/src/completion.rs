@@ -2,8 +2,8 @@
 
 use clap::{Arg, Command};
 
-/// What the last word of a command line may become, one per line: flags if it starts with a dash,
-/// else sub-commands and fixed values.
+/// The completions of the last word of a command line, one per line: flags if it starts with a dash, otherwise sub-commands and
+/// fixed values.
 pub fn candidates<'a>(
     mut root: Command,
     words: impl Iterator<Item = &'a str>,

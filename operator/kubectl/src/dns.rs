@@ -49,7 +49,7 @@ fn block(domain: &str, address: &str) -> anyhow::Result<String> {
     if domain.is_empty() || !domain.bytes().all(is_plain) {
         bail!("spec.domain is {domain:?}, which is not a DNS name that CoreDNS can forward");
     }
-    // No `cache`: an instance that fails its check has to leave DNS at once.
+    // Omit the `cache` plugin, so that an instance that fails its check disappears from DNS immediately.
     Ok(format!(
         "{domain}:53 {{\n    errors\n    forward . {address}\n}}\n"
     ))

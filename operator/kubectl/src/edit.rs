@@ -48,6 +48,7 @@ pub(super) async fn snapshot(context: &KubeContext, args: &SnapshotArgs) -> anyh
         Some(text) => serde_json::to_value(claim(text))?,
         None => like(context, &own, args.like.as_deref()).await?,
     };
+
     let name = format!("{own}-{}", Timestamp::now().strftime("%Y%m%d-%H%M%S"));
     let spec = json!({"cluster": own, "destination": destination});
     let resource = ApiResource::erase::<ConsulSnapshot>(&());
@@ -58,6 +59,7 @@ pub(super) async fn snapshot(context: &KubeContext, args: &SnapshotArgs) -> anyh
     if args.no_wait {
         return Ok(());
     }
+
     let mut printed = String::new();
     loop {
         let found = api.get_opt(&name).await?;
@@ -80,7 +82,7 @@ pub(super) async fn snapshot(context: &KubeContext, args: &SnapshotArgs) -> anyh
     }
 }
 
-/// Parses `CLAIM` or `CLAIM/FOLDER`.
+/// Parses `CLAIM` or `CLAIM/DIRECTORY`.
 fn claim(text: &str) -> Destination {
     let (claim_name, path) = text.split_once('/').unwrap_or((text, ""));
     Destination {
@@ -230,7 +232,7 @@ pub(super) async fn hibernate(
     ))
 }
 
-/// The operator would not act on a change of a paused cluster.
+/// Fails for a paused cluster, because the operator would not act on the change.
 fn check_not_paused(cluster: &ConsulCluster) -> anyhow::Result<()> {
     if cluster.spec.paused {
         let own = cluster.name_any();
@@ -256,8 +258,8 @@ mod tests {
 
     use super::*;
 
-    /// An API server of a newer release, whose resources all have a field `later`. Adds the bodies of
-    /// writes to the list.
+    /// A fake API server of a newer release, whose resources all have an unknown field `later`. Records the bodies of writes in
+    /// `written`.
     fn newer_server(written: &Arc<Mutex<Vec<Value>>>) -> KubeContext {
         let written = Arc::clone(written);
         let service = tower::service_fn(move |request: Request<Body>| {

@@ -46,6 +46,7 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
     if *secondary == own {
         bail!("{own} is the primary datacenter: --datacenter needs the name of the secondary one");
     }
+
     access::check_ready(context, &cluster)?;
     let secrets = access::secrets(context, &cluster).await?;
     let Some(secrets) = secrets.filter(|secrets| secrets.stages.are_full()) else {
@@ -60,6 +61,7 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
             "a key of \"{name}\" is being replaced: try again when status.security has no message"
         );
     }
+
     let addresses = access::server_addresses(context, &cluster, access, 8302).await?;
     let now = Timestamp::now().as_second();
     let mut export = Export::new(&cluster, &secrets, secondary, &addresses, now, &OsIssuer)
@@ -67,7 +69,7 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
 
     let api = AclApi::new(context, &cluster).await?;
     let policies = api.call(Method::GET, "policies", None).await?;
-    // An existing record may be that of a datacenter that runs.
+    // Keep an existing record, because it may belong to a running datacenter.
     if Record::listed(&policies).all(|(datacenter, _)| datacenter != secondary) {
         if Record::listed(&policies).count() >= DATACENTERS_MAX {
             bail!("a federation has at most {DATACENTERS_MAX} datacenters");
@@ -76,6 +78,7 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
         api.call(Method::PUT, "policy", Some(&record.policy(secondary, &own)))
             .await?;
     }
+
     let token = json!({
         "Description": format!("{} datacenter {secondary}", operator_plan::security::REPLICATION_TOKEN),
         "Policies": [{"Name": policy_name(secondary)}],

@@ -29,7 +29,7 @@ const SERVICES_MAX: usize = 64;
 pub(super) struct JoinArgs {
     /// Name of the ConsulCluster; optional if the namespace has only one
     cluster: Option<String>,
-    /// Node name of the agent, which its token is for
+    /// Node name of the agent; its token is limited to this node
     #[arg(long, value_parser = |text: &str| identity_name(text, "node"))]
     node: String,
     /// A service that the agent may register from its configuration files; can be repeated
@@ -59,6 +59,7 @@ pub(super) async fn run(context: &KubeContext, args: &JoinArgs) -> anyhow::Resul
             "the servers of \"{name}\" have no addresses for external agents: set spec.externalAccess, with agents: true"
         );
     };
+
     check_arguments(&cluster, args)?;
     access::check_ready(context, &cluster)?;
     let servers = access::server_addresses(context, &cluster, access, 8301).await?;
@@ -70,9 +71,11 @@ pub(super) async fn run(context: &KubeContext, args: &JoinArgs) -> anyhow::Resul
             "gossip encryption, TLS or ACLs of \"{name}\" are being changed: try again when status.security has no message"
         );
     }
+
     if let Some(warning) = security::exposure_warning(&cluster) {
         eprintln!("warning: {warning}");
     }
+
     let mut token = None;
     if stages.acl > Stage::Disabled {
         let api = AclApi::new(context, &cluster).await?;
@@ -80,6 +83,7 @@ pub(super) async fn run(context: &KubeContext, args: &JoinArgs) -> anyhow::Resul
     } else if AgentAcl::of(&cluster.spec).enabled {
         eprintln!("warning: spec.config enables ACLs: add an acl block with a token of your own");
     }
+
     let files = files(&cluster, args, &servers, secrets.as_ref(), token.as_deref());
     match &args.output {
         Some(directory) => write(directory, &files),
@@ -113,7 +117,7 @@ fn token_request(cluster: &ConsulCluster, args: &JoinArgs) -> Value {
     })
 }
 
-/// The agent's files. The configuration is last, because it refers to the others.
+/// The agent's files. The configuration comes last, because it refers to the others.
 fn files(
     cluster: &ConsulCluster,
     args: &JoinArgs,
@@ -132,6 +136,7 @@ fn files(
     if let Some(primary) = spec.secondary_of() {
         config["primary_datacenter"] = json!(primary);
     }
+
     let mut files = Vec::new();
     if let Some(secrets) = secrets.filter(|secrets| secrets.stages.gossip > Stage::Disabled) {
         config["encrypt"] = json!(secrets.gossip_key);
@@ -160,7 +165,7 @@ fn files(
             "enabled": true,
             "default_policy": "deny",
             "down_policy": "extend-cache",
-            // Not `default`: local processes bring their own tokens.
+            // Do not set the `default` token, so that local processes need their own tokens.
             "tokens": {"agent": token, "dns": token, "config_file_service_registration": token},
         });
     }
@@ -168,8 +173,8 @@ fn files(
     files
 }
 
-/// A shell script that installs the files for the Debian package. They are encoded, so that nothing in
-/// them can become a command.
+/// A shell script that installs the files for the Debian package. The contents are base64-encoded, so that the shell cannot
+/// interpret them.
 fn script(directory: &str, files: &[File]) -> String {
     let mut text = format!(
         "#!/bin/sh\n\
@@ -195,7 +200,7 @@ fn script(directory: &str, files: &[File]) -> String {
     )
 }
 
-/// Writes files that only this user can read, also in the place of ones that others could.
+/// Writes files that only the current user can read, even if they replace files with wider permissions.
 fn write(directory: &Path, files: &[File]) -> anyhow::Result<()> {
     let created = DirBuilder::new()
         .recursive(true)
@@ -216,7 +221,7 @@ fn write(directory: &Path, files: &[File]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A name that a node identity or service identity can have.
+/// Validates a name for a node identity or a service identity.
 fn identity_name(text: &str, what: &str) -> Result<String, String> {
     let is_edge = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_valid = text.len() <= 256

@@ -1,4 +1,4 @@
-//! Whether an operator runs. Without one, the status of a resource stays as it was, whatever happens to the cluster.
+//! Detects whether an operator is running. Without one, the status of a resource is never updated.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::jiff::Timestamp;
@@ -19,8 +19,8 @@ pub(super) async fn list(context: &KubeContext) -> Vec<Lease> {
     found.map(|list| list.items).unwrap_or_default()
 }
 
-/// The latest Lease of the operators of this namespace, and its last renewal, if it has expired. None also if there is
-/// no Lease, as for an operator without leader election.
+/// The latest Lease of the operators that watch this namespace, with its last renewal, if it has expired. `None` if it is still
+/// valid or there is no Lease, as for an operator without leader election.
 pub(super) fn expired<'a>(
     leases: &'a [Lease],
     namespace: &str,
@@ -32,7 +32,7 @@ pub(super) fn expired<'a>(
     };
     let renewal = |lease: &'a Lease| Some((lease, lease.spec.as_ref()?.renew_time.as_ref()?.0));
     let latest = leases.iter().filter(watches).filter_map(renewal);
-    // Twice its duration, because this machine has another clock, and a standby takes over after one.
+    // Allow twice the Lease duration, for clock skew and because a standby replica takes over after one duration.
     latest
         .max_by_key(|(_, at)| *at)
         .filter(|(_, at)| *at + 2 * names::OPERATOR_LEASE_DURATION < now)

@@ -1,6 +1,6 @@
 //! How commands print their results and errors.
 
-/// An error with its causes, each one once.
+/// Formats an error with its causes, listing each cause once.
 pub fn message(error: &anyhow::Error) -> String {
     agent_client::with_causes(&**error)
 }

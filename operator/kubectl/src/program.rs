@@ -1,4 +1,4 @@
-//! The plugin as a program: its own binary, or `operator` under one of the plugin's names.
+//! The plugin's entry point, for its own binary and for `operator` invoked under one of the plugin's names.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -25,7 +25,7 @@ struct Cli {
     args: Args,
 }
 
-/// Whether a program with these arguments was called by one of the plugin's names.
+/// Whether the binary was invoked under one of the plugin's names.
 pub fn is_plugin(given: &[OsString]) -> bool {
     matches!(program_name(given), Some(PLUGIN_NAME | COMPLETION_NAME))
 }
@@ -67,7 +67,7 @@ fn program_name(given: &[OsString]) -> Option<&str> {
     Some(name.trim_end_matches(".exe"))
 }
 
-/// The answer to kubectl, which passes the words after `kubectl consulcluster`.
+/// The completions for kubectl, which passes the words after `kubectl consulcluster`.
 fn completions(words: &[OsString]) -> String {
     let mut words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
     let last = words.pop().unwrap_or_default();

@@ -38,8 +38,7 @@ impl KubeContext {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Custom resources as they are stored: those of a newer release have fields that this one does
-    /// not know.
+    /// An API for custom resources as dynamic objects, which keeps fields from a newer release.
     pub(super) fn stored<K>(&self) -> Api<DynamicObject>
     where
         K: kube::Resource<DynamicType = ()>,
@@ -84,8 +83,8 @@ impl KubeContext {
         }
     }
 
-    /// The agents of these pods, with what they require of a request. Without the Secret of the
-    /// cluster there is no token, and agents with ACLs reject requests.
+    /// The agents of these pods, with their credentials. Without the cluster's Secret there is no token, and agents with ACLs
+    /// reject requests.
     pub(super) fn targets<'a>(
         &self,
         cluster: &ConsulCluster,
@@ -150,6 +149,7 @@ pub(super) async fn status_text_of(
     let answering = targets.iter().filter(|one| answers.contains_key(&one.node));
     let server = answering.min_by_key(|one| Some(one.node.as_str()) != leader);
     let findings = findings(&agents, server).await.unwrap_or_default();
+
     let mut schedules = context.readable::<ConsulSnapshotSchedule>().await;
     schedules.retain(|schedule| schedule.spec.cluster == own);
     let mut restores = context.readable::<ConsulRestore>().await;
@@ -178,7 +178,7 @@ async fn findings(agents: &Agents, server: Option<&Target>) -> Option<Findings> 
     serde_json::from_str(&text.await.ok()?).ok()
 }
 
-/// How remedies reach the cluster, and through this server its API.
+/// The commands with which printed remedies reach the cluster, and its API through this server.
 fn access(context: &KubeContext, cluster: &ConsulCluster, server: Option<&Target>) -> Access {
     let mut scope = format!("--namespace {}", quote(&context.namespace));
     if let Some(name) = &context.name {
@@ -199,7 +199,7 @@ fn access(context: &KubeContext, cluster: &ConsulCluster, server: Option<&Target
         ),
         flags: token.into_iter().collect(),
         resource: Some(resource),
-        // The same for as long as the spec is, so that `--watch` prints nothing new.
+        // Derived from the generation, so that the output of `--watch` only changes with the spec.
         new_token: format!(
             "generation-{}",
             cluster.metadata.generation.unwrap_or_default()
@@ -216,6 +216,7 @@ pub(super) async fn bootstrap_log(context: &KubeContext, name: Option<&str>) -> 
     let events = context.api::<Event>().list(&with).await?.items;
     let mut rows: Vec<_> = events.into_iter().filter_map(line).collect();
     rows.sort();
+
     let mut text = String::new();
     for (time, reason, note) in &rows {
         text.push_str(&format!("{time:.3}  {reason:<24}  {note}\n"));
@@ -223,6 +224,7 @@ pub(super) async fn bootstrap_log(context: &KubeContext, name: Option<&str>) -> 
     if rows.is_empty() {
         text.push_str("No Events found: Kubernetes deletes them after about an hour.\n");
     }
+
     let status = cluster.status.unwrap_or_default();
     for condition in &status.conditions {
         if condition.type_ == operator_api::crd::condition::BOOTSTRAPPED {
@@ -276,6 +278,7 @@ pub(super) async fn logs(context: &KubeContext, options: &LogArgs) -> anyhow::Re
         ensure!(!pods.is_empty(), "there is no server \"{server}\": {all}");
     }
     ensure!(!pods.is_empty(), "the cluster \"{own}\" has no servers");
+
     let api = context.api::<Pod>();
     let params = LogParams {
         container: Some(names::CONTAINER.to_owned()),
@@ -283,12 +286,13 @@ pub(super) async fn logs(context: &KubeContext, options: &LogArgs) -> anyhow::Re
         tail_lines: Some(options.tail),
         ..LogParams::default()
     };
+
     let alone = pods.len() == 1;
     let mut streams = Vec::new();
     for name in pods {
         let lines = match api.log_stream(&name, &params).await {
             Ok(log) => log.lines(),
-            // A server that has not started yet has no log, and the others do.
+            // A server that has not started yet has no log. Continue with the others.
             Err(error) if !alone => {
                 crate::print(&format!("{name}: cannot read the log: {error}\n"))?;
                 continue;
@@ -308,6 +312,7 @@ pub(super) async fn logs(context: &KubeContext, options: &LogArgs) -> anyhow::Re
                 .boxed(),
         );
     }
+
     // With `--follow`, lines are printed as they arrive; otherwise one server after the other.
     let mut lines = if options.follow {
         futures::stream::select_all(streams).boxed()

@@ -39,6 +39,7 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
             "{removed} is the primary datacenter: --datacenter needs the name of a secondary one"
         );
     }
+
     let api = AclApi::new(context, &cluster).await?;
     let members = api.call_agent(Method::GET, "members?wan=1").await?;
     let members: Value = serde_json::from_str(&members)?;
@@ -51,6 +52,7 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
             text(alive, "Name")
         );
     }
+
     let tokens = api.call(Method::GET, "tokens", None).await?;
     let tokens: Vec<_> = items(&tokens)
         .filter(|token| is_of(token, removed))
@@ -60,6 +62,7 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
     if members.is_empty() && tokens.is_empty() && record.is_none() {
         bail!("\"{name}\" knows no datacenter {removed}");
     }
+
     for member in &members {
         let member = agent_client::escape_path(text(member, "Name"));
         api.call_agent(Method::PUT, &format!("force-leave/{member}?wan=1&prune=1"))
@@ -75,6 +78,7 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
         api.call(Method::DELETE, &format!("policy/{id}"), None)
             .await?;
     }
+
     let servers = members.len();
     let tokens = tokens.len();
     let rotation = rotation_command(&name, &context.namespace, Timestamp::now());
@@ -86,7 +90,8 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
     ))
 }
 
-/// Only a new value of an annotation starts a rotation, and the same datacenter may have been removed before.
+/// The command that rotates the gossip key and the CA. It uses the current time, because only a new annotation value starts a
+/// rotation, and the same datacenter may have been removed before.
 fn rotation_command(name: &str, namespace: &str, now: Timestamp) -> String {
     let value = now.as_second();
     format!(

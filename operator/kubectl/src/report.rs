@@ -1,6 +1,6 @@
-//! `report`: collects what helps to understand a problem into one file, without secrets.
+//! `report`: collects diagnostic data into one archive, without secrets.
 //!
-//! It has the rights of the user. What they may not read is named in the report.
+//! It runs with the user's permissions. The report lists anything that the user may not read.
 
 mod agents;
 mod archive;
@@ -71,7 +71,7 @@ pub(super) async fn run(context: &KubeContext, args: &ReportArgs) -> anyhow::Res
     let archive = Archive::new(out, name, u64::try_from(now.as_second()).unwrap_or(0));
     let collector = Collector::new(context, &cluster, archive);
     let gaps = write(collector, args, now).await;
-    // A part of an archive cannot be opened.
+    // Remove an incomplete archive, because it cannot be opened.
     if gaps.is_err() && !to_stdout && path.is_file() {
         let _ = std::fs::remove_file(&path);
     }
@@ -85,14 +85,14 @@ pub(super) async fn run(context: &KubeContext, args: &ReportArgs) -> anyhow::Res
     }
 }
 
-/// Only the user may read the file, until they pass it on.
+/// Creates the report file so that only the user can read it.
 fn create(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
     options.open(path)
 }
 
-/// Collects the report and completes the archive. Returns what is missing in it.
+/// Collects the report and completes the archive. Returns descriptions of the missing parts.
 async fn write(
     mut collector: Collector<'_>,
     args: &ReportArgs,
@@ -110,7 +110,7 @@ async fn write(
         }
     };
     collector.gaps.extend(early_end);
-    // An API server or agent may repeat a part of the request.
+    // Redact the errors too, because an API server or agent may echo part of the request.
     let redact = |gap: &String| collector.redactor.text(gap);
     let gaps: Vec<String> = collector.gaps.iter().map(redact).collect();
     let readme = readme(&collector, &gaps, now);
@@ -156,7 +156,7 @@ files before you publish them.
     text
 }
 
-/// What the API server or an agent said about an error.
+/// The message of an error from the API server or an agent.
 fn reason(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),

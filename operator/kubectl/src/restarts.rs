@@ -1,4 +1,4 @@
-//! Tells a planned restart of a server from a failure, by the server's pod. Pure.
+//! Distinguishes a planned restart of a server from a failure, by the server's pod. Pure.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -41,7 +41,7 @@ pub(super) fn restarting(
 /// Whether a pod that worked until recently is within its grace period. The pod of a dead node is evicted too, but minutes
 /// after it was last ready.
 fn is_stopping(pod: &Pod, now: Timestamp) -> bool {
-    // This time is the end of the grace period.
+    // `deletionTimestamp` is the end of the grace period.
     let Some(Time(deadline)) = &pod.metadata.deletion_timestamp else {
         return false;
     };

@@ -1,5 +1,5 @@
-//! Sub-commands for one server: `transfer-leader` and `replace`. They ask the servers themselves, and not the status, so
-//! they are safe while no operator runs.
+//! Sub-commands for one server: `transfer-leader` and `replace`. They query the servers directly instead of reading the status,
+//! so they are safe while no operator runs.
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args as ClapArgs;
@@ -44,7 +44,7 @@ pub struct ReplaceArgs {
     pub delete_volume: bool,
 }
 
-/// The servers of a cluster, and what they answer now.
+/// The servers of a cluster and their current answers.
 struct Servers {
     cluster: ConsulCluster,
     pods: Vec<Pod>,
@@ -90,6 +90,7 @@ pub async fn replace_server(
         .get(&set)
         .await
         .with_context(|| format!("cannot read StatefulSet {set}"))?;
+
     let servers = Servers::ask(context, cluster).await?;
     let own = servers.cluster.name_any();
     let state = servers.state();
@@ -99,6 +100,7 @@ pub async fn replace_server(
     let pod = pod.with_context(|| {
         format!("there is no pod {name}: see kubectl consulcluster status {own}")
     })?;
+
     let loses_data = args.delete_volume || servers.cluster.spec.ephemeral;
     check_replaceable(&state, slot, loses_data)?;
     let claim = if args.delete_volume {
@@ -113,6 +115,7 @@ pub async fn replace_server(
         }
         other => other.context("cannot record the replacement on the StatefulSet")?,
     };
+
     let deadline = Instant::now() + stop_lock::HOLD_TIME_MAX;
     let mut text = String::new();
     if state.leader.is_some_and(|leader| leader.slot == slot) && state.voters() > 1 {
@@ -124,6 +127,7 @@ pub async fn replace_server(
         }
         text = transferred?;
     }
+
     let deleted = timeout_at(deadline, delete(context, pod, claim.as_ref())).await;
     deleted.with_context(|| {
         format!("{name} may not have been deleted: see kubectl consulcluster status {own}")
@@ -134,7 +138,7 @@ pub async fn replace_server(
     ))
 }
 
-/// Deletes the claim first, which Kubernetes keeps until its pod is gone.
+/// Deletes the pod and, if given, its claim. The claim is deleted first; Kubernetes keeps it until the pod is gone.
 async fn delete(
     context: &KubeContext,
     pod: &Pod,
@@ -154,7 +158,7 @@ async fn delete(
         .with_context(|| format!("cannot delete pod {name}"))
 }
 
-/// The operator's own rule for stopping a server, and that other servers have the data.
+/// Checks the operator's own rule for stopping a server, and that other servers have the data if this one loses it.
 fn check_replaceable(
     state: &ClusterState<'_>,
     slot: &Slot,
@@ -200,6 +204,7 @@ impl Servers {
                 one.denied
             );
         }
+
         let desired = Desired::new(&cluster, |_, _| String::new());
         let mut observed = Observed::default();
         for (number, slot) in desired.server_slots.iter().enumerate() {
@@ -227,7 +232,7 @@ impl Servers {
         ClusterState::new(&self.desired, &self.observed)
     }
 
-    /// The claim of a server, unless an interrupted command has already deleted that of another one.
+    /// Reads the claim of a server. Fails if an interrupted command has already deleted the claim of another server.
     async fn spare_claim(
         &self,
         context: &KubeContext,

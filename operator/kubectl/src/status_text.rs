@@ -72,6 +72,7 @@ fn head(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
         }
         None => "not reconciled yet".to_owned(),
     };
+
     let mut text = match super::operator_lease::expired(input.leases, namespace, input.now) {
         None => format!("{name} in {namespace}: {phase}\n"),
         Some((lease, renewed)) => format!(
@@ -83,6 +84,7 @@ fn head(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
             input.cluster.spec.servers
         ),
     };
+
     let id = status
         .cluster_id
         .as_deref()
@@ -144,6 +146,7 @@ fn servers(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
         asked.or(member.last_log_index)
     };
     let most = status.members.iter().filter_map(index).max();
+
     let mut rows = vec![table::row([
         "", "SERVER", "ROLE", "INDEX", "BEHIND", "POD", "ADDRESS", "NODE", "QOS", "NOTE",
     ])];
@@ -177,6 +180,7 @@ fn servers(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
             note(member, pod),
         ]);
     }
+
     let mut text = table::print(&rows);
     for foreign in &status.foreign {
         text.push_str(&format!(

@@ -36,7 +36,7 @@ pub(super) struct UiArgs {
     no_open: bool,
 }
 
-/// Runs `ui`, until somebody ends it.
+/// Runs `ui` until it is interrupted.
 pub(super) async fn run(context: &KubeContext, args: &UiArgs) -> anyhow::Result<()> {
     let cluster = &context.cluster(args.cluster.as_deref()).await?;
     let servers = Servers { context, cluster };

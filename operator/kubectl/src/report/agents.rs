@@ -1,4 +1,4 @@
-//! Asks the servers what `agent debug` asks an agent, through the API server's pod proxy.
+//! Collects the same data from the servers as `agent debug`, through the API server's pod proxy.
 
 use std::io;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use super::redact::Redactor;
 use operator_kube::agents::{Target, proxy_request};
 use operator_kube::client::Endless;
 
-/// Files and the questions that they answer. The names up to `metrics.json` are those in an archive
-/// of `agent debug`.
+/// File names and the API paths whose responses they hold. The names up to `metrics.json` match those in an archive of `agent
+/// debug`.
 const QUESTIONS: [(&str, &str); 7] = [
     ("agent.json", "/v1/agent/self"),
     ("host.json", "/v1/agent/host"),
@@ -30,11 +30,11 @@ const QUESTIONS: [(&str, &str); 7] = [
         "autopilot-configuration.json",
         "/v1/operator/autopilot/configuration?stale",
     ),
-    // Not `health`: its answer is an error while a server is unhealthy.
+    // `health` is not used, because it returns an error while a server is unhealthy.
     ("autopilot-state.json", "/v1/operator/autopilot/state"),
 ];
 
-/// What is recorded for some time, as by `agent debug`.
+/// Streams that are recorded for a while, as `agent debug` does.
 const RECORDINGS: [(&str, &str); 2] = [
     ("metrics-recorded.json", "/v1/agent/metrics/stream"),
     ("consul.log", "/v1/agent/monitor?loglevel=DEBUG"),
@@ -44,7 +44,7 @@ const RECORDINGS: [(&str, &str); 2] = [
 const RECORDING_BYTES_MAX: usize = 4 << 20;
 
 impl Collector<'_> {
-    /// Adds the answers of the servers, and what they log and measure in the next `recorded`.
+    /// Adds the servers' responses, and records their logs and metrics for the duration `recorded`.
     ///
     /// # Errors
     /// The archive cannot be written.
@@ -78,7 +78,7 @@ impl Collector<'_> {
         Ok(())
     }
 
-    /// Adds the answers of one server. Returns whether it answers.
+    /// Adds the responses of one server. Returns whether the server responded.
     async fn answers(&mut self, server: &Target) -> io::Result<bool> {
         for (name, path) in QUESTIONS {
             let file = format!("agents/{}/{name}", server.pod);
@@ -95,8 +95,7 @@ impl Collector<'_> {
                 }
                 Err(why) => {
                     self.gap(format!("{file}: {why}"));
-                    // The first question needs no other server and the weakest token. Whoever does
-                    // not answer it, answers none.
+                    // The first query needs no other server and only the weakest token. If it fails, the others would fail too.
                     if path == "/v1/agent/self" {
                         return Ok(false);
                     }
@@ -113,7 +112,7 @@ async fn ask(client: &kube::Client, server: &Target, path: &str) -> Result<Strin
     bounded(client.request_text(request)).await
 }
 
-/// Reads an endless answer for some time.
+/// Records a streaming response for `duration`.
 async fn record(
     client: &kube::Client,
     redactor: &Redactor,
@@ -133,7 +132,7 @@ async fn record(
         read.map_err(|error| error.to_string())?;
         Err::<(), String>("the agent closed the connection".to_owned())
     };
-    // It only ends early if something is wrong.
+    // The timeout is the normal end. The read only returns earlier on an error.
     let ended = timeout(duration, read).await.unwrap_or(Ok(()));
     (tail, ended)
 }

@@ -5,11 +5,11 @@ use std::io::{self, Read, Write};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-/// An archive with one folder.
+/// An archive with one top-level directory.
 pub(super) struct Archive {
     tar: tar::Builder<GzEncoder<Box<dyn Write>>>,
     folder: String,
-    /// Time of all files, in seconds since 1970.
+    /// Modification time of all files, in seconds since the Unix epoch.
     time: u64,
 }
 

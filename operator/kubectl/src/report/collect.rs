@@ -1,4 +1,4 @@
-//! The order in which a report is collected, and the Secrets.
+//! Runs the steps of a report in order, and collects the descriptions of the Secrets.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -52,12 +52,12 @@ impl<'a> Collector<'a> {
         }
     }
 
-    /// Notes what is missing in the report.
+    /// Records that something is missing from the report.
     pub(super) fn gap(&mut self, what: String) {
         self.gaps.push(what);
     }
 
-    /// Collects everything. What cannot be read is noted.
+    /// Collects everything. Anything that cannot be read is recorded as a gap.
     ///
     /// # Errors
     /// The archive cannot be written.
@@ -67,7 +67,7 @@ impl<'a> Collector<'a> {
         operator_namespace: Option<&str>,
     ) -> io::Result<()> {
         let custom = self.custom_resources().await;
-        // First, because their values must not appear in any of the following files.
+        // Read the Secrets first, so that their values can be redacted from all following files.
         let secrets = self.secrets(&custom).await?;
         self.status().await?;
         let pods = self.objects(custom).await?;
@@ -92,8 +92,8 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    /// Describes the Secrets of the cluster, and learns what must not be in the report. Returns what
-    /// requests to the agents need.
+    /// Adds descriptions of the cluster's Secrets, and sets up the redactor with their values. Returns the credentials for
+    /// requests to the agents.
     async fn secrets(&mut self, custom: &[Objects]) -> io::Result<Option<ClusterSecrets>> {
         let own = self.cluster.name_any();
         let of_cluster = names::cluster_secrets(&own);
@@ -111,6 +111,7 @@ impl<'a> Collector<'a> {
             storage_secrets(object, &mut names);
             names.extend(token_secret(object));
         }
+
         let api: Api<Secret> = self.context.api();
         let mut described = Vec::new();
         let spec = &self.cluster.spec;
@@ -118,6 +119,7 @@ impl<'a> Collector<'a> {
         for mode in [Mode::Server, Mode::Client] {
             values.extend(configured_secrets(&json!(role_config(spec, mode))));
         }
+
         let mut cluster_secrets = None;
         for name in names {
             match bounded(api.get_opt(&name)).await {
@@ -132,9 +134,10 @@ impl<'a> Collector<'a> {
                 Err(why) => self.gap(format!("Secret {name}: {why}")),
             }
         }
+
         self.redactor = Redactor::new(values);
         if !described.is_empty() {
-            // Only names and sizes, so nothing has to be removed.
+            // The descriptions have only names and sizes, so they need no redaction.
             let text = serde_yaml::to_string(&described).map_err(io::Error::other)?;
             self.archive.add("objects/secrets.yaml", &text)?;
         }
@@ -142,7 +145,7 @@ impl<'a> Collector<'a> {
     }
 }
 
-/// Waits for an answer for a limited time. An error is a sentence for the user.
+/// Awaits a request with a time limit. An error is a message for the user.
 pub(super) async fn bounded<T>(
     request: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, String> {

@@ -1,4 +1,4 @@
-//! Reads logs of containers and agents: without secrets, and only the end of long ones.
+//! Reads the logs of containers and agents, redacts secrets, and keeps only the end of long logs.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,7 +19,7 @@ use operator_kube::is_ready;
 /// Maximum size of each log in the report.
 const LOG_BYTES_MAX: usize = 10 << 20;
 
-/// Lines that are longer are left out: half a line could end in half a secret.
+/// Maximum line length. Longer lines are omitted entirely, because a truncated line could end in part of a secret.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// Time limit for reading one log.
@@ -95,8 +95,7 @@ pub(super) async fn read_lines(
     }
 }
 
-/// Containers of a pod that have a log, and whether it is that of the container before the last
-/// restart.
+/// The available logs of a pod, as pairs of container name and whether it is the log from before the last restart.
 fn logs_of(pod: &Pod) -> Vec<(&str, bool)> {
     let Some(status) = &pod.status else {
         return Vec::new();
@@ -113,7 +112,7 @@ fn logs_of(pod: &Pod) -> Vec<(&str, bool)> {
             state.is_some_and(|state| state.running.is_some() || state.terminated.is_some());
         let before = container.last_state.as_ref();
         let has_restarted = before.is_some_and(|state| state.terminated.is_some());
-        // While a container waits for its restart, its log is that of the one before.
+        // While a container waits to restart, its current log is that of the terminated run.
         if has_started || has_restarted {
             logs.push((container.name.as_str(), false));
         }
@@ -176,7 +175,7 @@ impl Collector<'_> {
         self.add_log(&file, tail, ended)
     }
 
-    /// Adds what was read of a log. `ended` is why it is not complete.
+    /// Adds the part of a log that was read. An error in `ended` says why it is incomplete.
     ///
     /// # Errors
     /// The archive cannot be written.

@@ -24,7 +24,7 @@ use operator_api::names;
 use operator_backup::JOB;
 use operator_consul_objects::ObjectKind;
 
-/// Maximum number of objects of a kind, and how many of them one request returns.
+/// Maximum number of objects of a kind, and the page size of a list request.
 const OBJECTS_MAX: usize = 2000;
 const PAGE: u32 = 500;
 
@@ -35,7 +35,7 @@ impl Collector<'_> {
     /// The ConsulCluster, and the other custom resources that name it.
     pub(super) async fn custom_resources(&mut self) -> Vec<Objects> {
         let own = self.cluster.name_any();
-        // Read again, because `self.cluster` lacks what this release does not know.
+        // Read the resource again, because `self.cluster` lacks the fields that this release does not know.
         let api = self.context.stored::<ConsulCluster>();
         let cluster = match bounded(api.get(&own)).await {
             Ok(cluster) => serde_json::to_value(cluster).into_iter().collect(),
@@ -79,7 +79,7 @@ impl Collector<'_> {
             all.push((resource, objects));
         }
 
-        // Jobs belong to the custom resources, and their pods to them.
+        // Jobs are owned by the custom resources, and their pods by the Jobs.
         let of_jobs = ListParams::default().labels(JOB);
         let job = ApiResource::erase::<Job>(&());
         let pod = ApiResource::erase::<Pod>(&());
@@ -108,7 +108,7 @@ impl Collector<'_> {
         events.retain(|event| is_about(event, &names, &own));
         all.push((event, events));
 
-        // A user of one namespace may read neither.
+        // A user who is limited to one namespace may read neither nodes nor StorageClasses.
         let node = ApiResource::erase::<Node>(&());
         let mut nodes = self.list_in(None, &node, ListParams::default()).await;
         nodes.retain(|node| has_name(node, &used_nodes));
@@ -132,7 +132,7 @@ impl Collector<'_> {
             .await
     }
 
-    /// Objects in a namespace, or in all. A refusal is noted.
+    /// Lists objects in a namespace, or in all namespaces. A failure is recorded as a gap.
     pub(super) async fn list_in(
         &mut self,
         namespace: Option<&str>,
@@ -196,7 +196,7 @@ pub(super) async fn pages(
     }
 }
 
-/// Whether it is the pod of a server.
+/// Whether the pod runs a server.
 pub(super) fn is_server(pod: &Pod) -> bool {
     let role = pod.labels().get(names::ROLE);
     role.is_some_and(|role| role == "server")
@@ -206,7 +206,7 @@ pub(super) fn read_pod(object: &Value) -> Option<Pod> {
     serde_json::from_value(object.clone()).ok()
 }
 
-/// The different texts at that JSON pointer.
+/// The distinct strings at this JSON pointer.
 pub(super) fn strings<'a>(
     objects: impl IntoIterator<Item = &'a Value>,
     pointer: &str,

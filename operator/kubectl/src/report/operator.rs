@@ -35,7 +35,7 @@ impl Collector<'_> {
         self.logs("operator", typed).await
     }
 
-    /// The operator's pods, wherever the user may look for them.
+    /// Finds the operator's pods in the namespaces that the user may list.
     async fn operator_pods(&mut self, namespace: Option<&str>) -> Vec<Value> {
         let context = self.context;
         let own = context.namespace.as_str();

@@ -1,8 +1,8 @@
 //! Removes secrets from objects, agents' answers and logs. Pure.
 //!
-//! What the cluster's Secrets contain is removed wherever it appears. For all other secrets, and for
-//! users who may not read the Secrets, names such as `token` and `encrypt` tell what is secret, and
-//! keys are recognised by their form. In doubt, a value is removed.
+//! The values of the cluster's Secrets are removed wherever they appear. Other secrets, and all secrets if the user may not read
+//! the Secrets, are detected by field names such as `token` and `encrypt`, and keys by their format. In case of doubt, a value is
+//! removed.
 
 mod names;
 #[cfg(test)]
@@ -17,14 +17,13 @@ use serde_json::{Map, Value};
 use names::{is_secret_flag, names_secret, words};
 use text::{without_private_keys, without_secrets};
 
-/// Replaces a secret.
+/// The placeholder that replaces a secret.
 pub(super) const REDACTED: &str = "<redacted>";
 
-/// Length of the shortest value of a Secret that is removed everywhere. Shorter ones are also parts
-/// of ordinary words.
+/// Minimum length of a Secret's value for it to be removed everywhere. Shorter values also occur in ordinary words.
 const VALUE_LENGTH_MIN: usize = 8;
 
-/// Last words of keys in a Secret whose values are no secret.
+/// Last words of the keys in a Secret whose values are not secret.
 const PUBLIC_KEYS: [&str; 11] = [
     "accessor",
     "bucket",
@@ -39,7 +38,7 @@ const PUBLIC_KEYS: [&str; 11] = [
     "username",
 ];
 
-/// Fields whose `token` is a code to confirm a recovery, and no secret.
+/// Fields whose `token` is a confirmation code for a recovery, not a secret.
 const CODES: [&str; 3] = ["moveAside", "raft_set_aside", "recovery"];
 
 /// Fields of references to Secrets and to service account tokens.
@@ -71,7 +70,7 @@ const KNOWN_VARIABLES: [&str; 9] = [
 
 /// Removes secrets.
 pub(super) struct Redactor {
-    /// Known values, the longest first: a shorter one may be a part of it.
+    /// Known secret values, longest first, because a shorter value may be part of a longer one.
     known: Vec<String>,
 }
 
@@ -115,7 +114,7 @@ impl Redactor {
         }
     }
 
-    /// `name` is that of the field with the value.
+    /// Redacts a value. `name` is the name of its field.
     fn value(&self, name: &str, value: &mut Value) {
         match value {
             Value::String(text) => *text = self.text(text),
@@ -128,9 +127,9 @@ impl Redactor {
     fn fields(&self, parent: &str, fields: &mut Map<String, Value>) {
         for (name, mut value) in std::mem::take(fields) {
             match name.as_str() {
-                // Who wrote which field, in more lines than the object itself.
+                // Drop the field ownership data, which is longer than the object itself.
                 "managedFields" => continue,
-                // A copy of the object.
+                // These annotations hold a copy of the object.
                 "kubectl.kubernetes.io/last-applied-configuration"
                 | operator_api::names::FORMER_TEMPLATE => value = REDACTED.into(),
                 "token" if CODES.contains(&parent) => self.value(&name, &mut value),
@@ -165,8 +164,7 @@ impl Redactor {
         self.fields("env", fields);
     }
 
-    /// Removes everything below the name of a secret, except the names of fields and references to
-    /// Secrets.
+    /// Redacts all values below a secret field. Field names and references to Secrets are kept.
     fn hide(&self, value: &mut Value) {
         match value {
             Value::Object(fields) if is_reference(fields) => self.fields("", fields),
@@ -201,7 +199,7 @@ pub(super) struct LogRedactor<'a> {
 }
 
 impl LogRedactor<'_> {
-    /// The next line, without its end.
+    /// Redacts the next line, which has no trailing newline.
     pub(super) fn line(&mut self, line: &str) -> String {
         let line = without_private_keys(line, &mut self.key_lines);
         self.redactor.plain(&line)

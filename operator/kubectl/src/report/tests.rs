@@ -1,4 +1,4 @@
-//! Whole reports, from an API server that has secrets of every kind in every kind of place.
+//! Tests of complete reports against a fake API server that has every kind of secret in every kind of place.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -40,7 +40,7 @@ fn config() -> Value {
     })
 }
 
-/// Log lines that name what is secret.
+/// Log lines in which each secret has a telling name.
 fn named() -> String {
     let key = private_key();
     format!(
@@ -93,7 +93,7 @@ fn answer(uri: &http::Uri, may_read_secrets: bool) -> (u16, String) {
         let status = json!({"kind": "Status", "status": "Failure", "message": message, "reason": "Forbidden", "code": 403});
         (403, status.to_string())
     };
-    // What the Secrets contain is removed without a name, too.
+    // Values of readable Secrets must be removed even where they appear without a name.
     let bare = if may_read_secrets {
         format!("{PASSWORD} {TOKEN} {APP_TOKEN} {KEY_LINE} {GOSSIP_KEY}\n")
     } else {

@@ -20,7 +20,8 @@ const LABELS: [(&str, &str); 7] = [
 
 /// Renders the lines.
 pub(super) fn render(status: &ConsulClusterStatus, is_paused: bool, now: Timestamp) -> String {
-    // The problems at the end of the output give each remedy with its command. A paused cluster must be resumed first.
+    // Omit remedies here, because the end of the output lists each with its command. Keep them for a paused cluster, which must
+    // be resumed first.
     let remedies = if is_paused { &[][..] } else { &status.remedies };
 
     let (activity, message) = activity(status);
@@ -58,7 +59,8 @@ pub(super) fn render(status: &ConsulClusterStatus, is_paused: bool, now: Timesta
     text
 }
 
-/// The label and the whole message of what the operator does or needs. `status.message` may be cut.
+/// The label and the full message of the operator's current activity. The message comes from the conditions, because
+/// `status.message` may be truncated.
 fn activity(status: &ConsulClusterStatus) -> (&'static str, &str) {
     let summary = status.message.as_deref().unwrap_or("no status yet");
     let Some(reconciling) = status.condition(condition::RECONCILING) else {
@@ -80,7 +82,7 @@ fn activity(status: &ConsulClusterStatus) -> (&'static str, &str) {
     }
 }
 
-/// The message of a stall, with only its notes if it starts with one of these remedies.
+/// If a stall message starts with one of these remedies, replaces that part with a pointer to the steps below.
 fn without_remedy(message: &str, remedies: &[Remedy]) -> String {
     let mut remedies = remedies.iter();
     match remedies.find_map(|remedy| message.strip_prefix(&remedy.to_string())) {
@@ -92,7 +94,7 @@ fn without_remedy(message: &str, remedies: &[Remedy]) -> String {
 /// Whether a condition reports something that no other one does. `Ready` always has a line.
 fn has_line(found: &Condition, status: &ConsulClusterStatus) -> bool {
     let is_unmet = found.status != "True";
-    // While the servers are hibernated or silent, that is all that the conditions about them say.
+    // While the servers are hibernated or unresponsive, the other conditions only repeat that.
     let available = status.condition(condition::AVAILABLE);
     let repeats_available = status.is_hibernated()
         || available.is_some_and(|available| {

@@ -15,14 +15,14 @@ pub(super) fn open(address: &str) {
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
-        // Ctrl-C ends this program, and not the browser.
+        // Use a separate process group, so that Ctrl-C does not end the browser.
         .process_group(0);
     if let Err(error) = command.spawn() {
         eprintln!("{program}: {error}; open the address yourself");
     }
 }
 
-/// The program that opens addresses here. None if nobody would see the browser.
+/// The command that opens URLs on this system. `None` if there is no display.
 fn opener(env: &dyn Fn(&str) -> Option<String>) -> Option<&'static str> {
     let is_set = |name: &str| env(name).is_some_and(|value| !value.is_empty());
     if cfg!(target_os = "macos") {

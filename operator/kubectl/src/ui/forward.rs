@@ -1,8 +1,7 @@
 //! Connects a port of this machine to the HTTP API of whichever server is healthy.
 //!
-//! The browser speaks HTTP to this machine, and TLS ends here: it would refuse the cluster's own
-//! certificate authority. Each connection looks for a server again, so the address stays the same when
-//! a pod goes away.
+//! The browser uses plain HTTP to this machine, and TLS is terminated here, because the browser would reject the cluster's own
+//! CA. Each connection selects a server again, so the local address keeps working when a pod goes away.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -33,7 +32,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// Pause after the system refuses a connection, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Most that is read of a request that no server gets.
+/// Maximum number of bytes read from a request that cannot be forwarded.
 const HEAD_BYTES_MAX: usize = 8192;
 
 /// The servers of a cluster.
@@ -46,7 +45,7 @@ impl Servers<'_> {
     /// Connects to the HTTP API of the first server that accepts.
     ///
     /// # Errors
-    /// That of the last one, or the API server's.
+    /// The error of the last server that was tried, or an API error.
     pub(super) async fn connect(&self) -> anyhow::Result<BoxStream> {
         let name = self.cluster.name_any();
         let pods = in_order(self.context.servers(&name).await?);
@@ -95,15 +94,15 @@ impl Servers<'_> {
     }
 }
 
-/// The servers in the order in which they are tried. Without a quorum none of them serves, and the page
-/// of one that runs says why.
+/// The running servers in the order in which they are tried, ready ones first. Without a quorum none is ready, and the web
+/// interface of any running server shows why.
 fn in_order(mut pods: Vec<Pod>) -> Vec<Pod> {
     pods.retain(|pod| pod.metadata.deletion_timestamp.is_none() && is_running(pod));
     pods.sort_by_key(|pod| !is_serving(pod));
     pods
 }
 
-/// Connects each connection of the listener, for as long as this is awaited.
+/// Forwards each connection of the listener until the future is dropped.
 pub(super) async fn serve(
     listener: &TcpListener,
     connect: impl AsyncFn() -> anyhow::Result<BoxStream>,
@@ -123,7 +122,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Passes everything on to a server, or answers why there is none.
+/// Forwards a connection to a server, or responds with a 502 that says why none is reachable.
 async fn forward(mut local: TcpStream, connect: &impl AsyncFn() -> anyhow::Result<BoxStream>) {
     let error = match connect().await {
         Ok(mut server) => {
@@ -187,7 +186,7 @@ mod tests {
         line
     }
 
-    /// A server that repeats what it hears.
+    /// An echo server.
     async fn echo() -> anyhow::Result<BoxStream> {
         let (near, far) = tokio::io::duplex(64);
         tokio::spawn(async move {

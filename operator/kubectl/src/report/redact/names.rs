@@ -1,4 +1,4 @@
-//! Which names belong to secret values.
+//! Decides from a name whether its value is secret.
 
 /// Endings of the words that name a secret.
 const SECRET_ENDINGS: [&str; 8] = [
@@ -44,7 +44,7 @@ const PUBLIC_ENDINGS: [&str; 9] = [
     "file", "files", "name", "names", "path", "ref", "refs", "seconds", "ttl",
 ];
 
-/// Other names without a secret: settings, the name of a Secret, and a request to replace a key.
+/// Other names whose values are not secret: a settings block, a request to rotate a key, and the name of a Secret.
 const PUBLIC_NAMES: [&str; 3] = [
     "auto_encrypt",
     "consulcluster.dev/rotate-gossip-key",

@@ -41,7 +41,7 @@ fn named_secrets_are_removed_from_texts_of_every_kind() {
     ] {
         for secret in [TOKEN, GOSSIP_KEY, PASSWORD] {
             let text = redacted(&place.replace("{}", secret));
-            // Nor a part of it.
+            // No part of the secret may remain either.
             for part in [&secret[..8], &secret[secret.len() - 7..]] {
                 assert!(!text.contains(part), "{place}: {text}");
             }
@@ -184,7 +184,7 @@ fn all_secret_settings_of_the_agent_are_removed() {
         let parts: Vec<&str> = key.split('.').collect();
         let last = *parts.last().unwrap();
         let is_secret = parts.contains(&"tokens") || last.ends_with("token") || last == "encrypt";
-        // A code that names one recovery.
+        // `raft_set_aside.token` is a confirmation code, not a secret.
         if !is_secret || key == "raft_set_aside.token" {
             continue;
         }

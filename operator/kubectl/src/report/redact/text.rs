@@ -11,7 +11,7 @@ use super::{REDACTED, VALUE_LENGTH_MIN};
 /// a log continues even if the key has no end.
 pub(super) const KEY_LINES_MAX: usize = 200;
 
-/// One of these is in every text with a named secret, in lower case.
+/// Lower-case substrings of which every text with a named secret contains at least one.
 const HINTS: [&str; 14] = [
     "authorization",
     "basic",
@@ -83,7 +83,7 @@ fn without_users_in_urls(text: &str) -> String {
         kept.push_str("://");
         let ends_url = |c: char| c.is_whitespace() || "\"'`<>".contains(c);
         let (url, after) = part.split_at(part.find(ends_url).unwrap_or(part.len()));
-        // A password may contain any character, so everything up to the last one goes.
+        // A password may contain any character, so remove everything up to the last `@`.
         match url.rfind('@') {
             Some(at) => kept.extend([REDACTED, &url[at..]]),
             None => kept.push_str(url),
@@ -242,20 +242,19 @@ fn without_keys(text: &str) -> String {
     let in_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/".contains(&byte);
     let is_key = |run: &str, after: &str| {
         let has = |what: fn(&u8) -> bool| run.as_bytes().iter().any(what);
-        // Checksums in hexadecimal, names and most paths lack one of them.
+        // Hexadecimal checksums, names and most paths lack one of these character classes.
         let is_random =
             has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase) && has(u8::is_ascii_digit);
         is_random && (run.len() >= 40 || (run.len() >= 20 && after.starts_with('=')))
     };
     let in_web_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    // All of them begin with `{"` in base64.
+    // Every JSON web token begins with `{"` in base64.
     let is_web_token = |run: &str, _: &str| run.len() >= 40 && run.contains("eyJ");
     let text = replace_runs(text, in_web_token, is_web_token);
     replace_runs(&text, in_base64, is_key)
 }
 
-/// Replaces the secrets among the longest runs of such bytes. `is_secret` gets each run and the text
-/// after it.
+/// Replaces each maximal run of `is_part` bytes for which `is_secret` holds. `is_secret` gets the run and the text after it.
 fn replace_runs(
     text: &str,
     is_part: impl Fn(u8) -> bool,
