@@ -40,7 +40,7 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
     }
     let (Some(_), Some(access)) = (&spec.federation, &spec.external_access) else {
         bail!(
-            "\"{name}\" is no primary datacenter: set spec.externalAccess, and spec.federation.primaryDatacenter: {own}"
+            "\"{name}\" is not a primary datacenter: set spec.externalAccess, and spec.federation.primaryDatacenter: {own}"
         );
     };
     if *secondary == own {

@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_remedy_is_left_to_its_steps_unless_the_cluster_is_paused() {
+    fn a_remedy_is_printed_only_as_steps_unless_the_cluster_is_paused() {
         let remedy = json!({"reason": "QuorumLost", "message": "set", "token": "c0de", "note": "writes are lost"});
         let stall = r#"set {"spec":{"recovery":{"token":"c0de"}}}; writes are lost; raise the memory limit"#;
         let mut cluster = cluster(json!({
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_servers_are_reported_once() {
+    fn unresponsive_servers_are_reported_once() {
         let conditions = ["Ready", "SingleCluster", "Available", "Consistent"]
             .map(|name| said(name, "Unknown", "NoAnswer", "no server responds"));
         let text = rendered(json!({"conditions": conditions}), &[]);
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_with_something_impossible() {
+    fn a_cluster_with_objects_that_cannot_be_applied() {
         let problems = "Service demo: it belongs to Deployment shop; rename it\nPersistentVolumeClaim data-demo-server-0: cannot grow to 20Gi";
         let status = json!({
             "observedGeneration": 2, "phase": "Running", "message": "steady: the cluster matches the spec, except for what the condition ObjectsApplied says",

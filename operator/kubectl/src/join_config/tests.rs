@@ -66,7 +66,7 @@ fn an_agent_gets_a_private_key_only_if_it_cannot_request_a_certificate() {
 }
 
 #[test]
-fn names_of_pods_and_text_for_a_shell_are_refused() {
+fn pod_node_names_and_shell_metacharacters_are_rejected() {
     let (cluster, _) = cluster("");
     assert!(check_arguments(&cluster, &arguments("demo-server-0")).is_err());
     assert!(check_arguments(&cluster, &arguments("demo-vm")).is_ok());
@@ -88,7 +88,7 @@ fn only_the_owner_can_read_written_files() {
 }
 
 #[test]
-fn the_script_installs_any_text_for_the_group_of_the_package() {
+fn the_script_installs_arbitrary_content_with_the_package_group() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("agent.json");
     fs::write(&path, "old").unwrap();

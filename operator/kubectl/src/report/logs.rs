@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_before_a_restart_is_another_one_only_while_the_container_runs() {
+    fn a_previous_log_is_collected_only_for_a_restarted_running_container() {
         let container = |name: &str, state, last_state| json!({"name": name, "image": "", "imageID": "", "ready": true, "restartCount": 1, "state": state, "lastState": last_state});
         let running = json!({"running": {}});
         let ended = json!({"terminated": {"exitCode": 1}});

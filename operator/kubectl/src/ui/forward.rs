@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_serve_are_tried_first_and_those_that_stop_never() {
+    fn ready_servers_are_tried_first_and_terminating_ones_never() {
         let mut stopping = pod("b", true);
         stopping.metadata.deletion_timestamp = Some(k8s_openapi::jiff::Timestamp::now().into());
         let mut absent = pod("d", true);
@@ -205,19 +205,19 @@ mod tests {
             futures::join!(exchange(address, "one\n"), exchange(address, "two\n"))
         };
         let heard = tokio::select! {
-            () = serve(&listener, echo) => unreachable!("it goes on"),
+            () = serve(&listener, echo) => unreachable!("serve never returns"),
             heard = clients => heard,
         };
         assert_eq!(heard, ("one\n".to_owned(), "two\n".to_owned()));
     }
 
     #[tokio::test]
-    async fn the_browser_hears_why_there_is_no_server() {
+    async fn the_browser_gets_a_502_if_no_server_is_reachable() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let nobody = async || bail!("none is running");
         let status = tokio::select! {
-            () = serve(&listener, nobody) => unreachable!("it goes on"),
+            () = serve(&listener, nobody) => unreachable!("serve never returns"),
             status = exchange(address, "GET / HTTP/1.1\r\n\r\n") => status,
         };
         assert_eq!(status, "HTTP/1.1 502 Bad Gateway\r\n");

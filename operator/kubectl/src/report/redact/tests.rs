@@ -105,7 +105,7 @@ fn private_keys_are_removed_from_texts_and_from_logs() {
 }
 
 #[test]
-fn objects_lose_their_secrets_and_nothing_else() {
+fn only_the_secrets_of_objects_are_redacted() {
     let config = json!({
         "encrypt": GOSSIP_KEY,
         "acl": {"enabled": true, "token_ttl": "30s", "tokens": {"agent": TOKEN, "dns": ""}},
