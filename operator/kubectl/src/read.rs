@@ -146,8 +146,10 @@ pub(super) async fn status_text_of(
     // For agents that do not respond, or if the user may not use the pod proxy, the status shows the last known index.
     let agents = Agents::new(context.client.clone(), Reach::Proxy);
     let answers = agents.ask_all(&targets, leader).await;
-    let answering = targets.iter().filter(|one| answers.contains_key(&one.node));
-    let server = answering.min_by_key(|one| Some(one.node.as_str()) != leader);
+    let answering = targets
+        .iter()
+        .filter(|target| answers.contains_key(&target.node));
+    let server = answering.min_by_key(|target| Some(target.node.as_str()) != leader);
     let findings = findings(&agents, server).await.unwrap_or_default();
 
     let mut schedules = context.readable::<ConsulSnapshotSchedule>().await;

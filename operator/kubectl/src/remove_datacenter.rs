@@ -44,9 +44,9 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
     let members = api.call_agent(Method::GET, "members?wan=1").await?;
     let members: Value = serde_json::from_str(&members)?;
     let members: Vec<_> = items(&members)
-        .filter(|one| one["Tags"]["dc"] == removed)
+        .filter(|member| member["Tags"]["dc"] == removed)
         .collect();
-    if let Some(alive) = members.iter().find(|one| one["Status"] == ALIVE) {
+    if let Some(alive) = members.iter().find(|member| member["Status"] == ALIVE) {
         bail!(
             "{} is alive: delete the ConsulCluster of {removed} first, and wait until gossip has noticed, which takes up to two minutes",
             text(alive, "Name")
@@ -110,7 +110,7 @@ fn text<'a>(object: &'a Value, field: &str) -> &'a str {
 /// Whether an operator or `federation-secret` has created the token for this datacenter.
 fn is_of(token: &Value, datacenter: &str) -> bool {
     let policies: Vec<_> = items(&token["Policies"])
-        .map(|one| text(one, "Name"))
+        .map(|policy| text(policy, "Name"))
         .collect();
     policies == [policy_name(datacenter).as_str()]
         || token["AccessorID"] == accessor_in(datacenter, text(token, "SecretID"))

@@ -61,12 +61,12 @@ pub(super) async fn run(context: &KubeContext, args: &ReportArgs) -> anyhow::Res
     let path = args.output.clone().unwrap_or_else(default);
     let cannot_write = || format!("cannot write {}", path.display());
     let to_stdout = path == Path::new("-");
-    let out: Box<dyn Write> = match to_stdout {
-        true if io::stdout().is_terminal() => {
-            bail!("the report is a binary file: redirect the output, or name a file with --output")
-        }
-        true => Box::new(io::stdout()),
-        false => Box::new(create(&path).with_context(cannot_write)?),
+    let out: Box<dyn Write> = if !to_stdout {
+        Box::new(create(&path).with_context(cannot_write)?)
+    } else if io::stdout().is_terminal() {
+        bail!("the report is a binary file: redirect the output, or name a file with --output")
+    } else {
+        Box::new(io::stdout())
     };
     let archive = Archive::new(out, name, u64::try_from(now.as_second()).unwrap_or(0));
     let collector = Collector::new(context, &cluster, archive);

@@ -197,11 +197,12 @@ impl Servers {
                 "no server of \"{own}\" responds: see kubectl consulcluster status {own}, and check that you may use pods/proxy"
             );
         }
-        if let Some((server, one)) = answers.iter().find(|(_, one)| !one.denied.is_empty()) {
+        if let Some((server, answer)) = answers.iter().find(|(_, answer)| !answer.denied.is_empty())
+        {
             bail!(
                 "{server} does not accept the token of Secret {}: {}",
                 names::cluster_secrets(&own),
-                one.denied
+                answer.denied
             );
         }
 
@@ -283,7 +284,7 @@ impl Servers {
             to.with_context(|| format!("no other server is a caught-up voter, {unchanged}"))?;
         if to != leader {
             let answers = state.server(to).answers.as_ref();
-            let Some(answers) = answers.filter(|_| state.caught_up(to)) else {
+            let (Some(answers), true) = (answers, state.caught_up(to)) else {
                 bail!("{} is not a caught-up voter, {unchanged}", to.name);
             };
             let path = transfer_path(&answers.node_id);

@@ -47,9 +47,9 @@ pub(super) fn age(from: Timestamp, to: Timestamp) -> String {
 /// Size in the largest binary unit.
 fn size(bytes: i64) -> String {
     const UNITS: [(&str, i64); 3] = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)];
-    for (unit, one) in UNITS {
-        if bytes >= one {
-            return format!("{}.{} {unit}", bytes / one, bytes % one * 10 / one);
+    for (unit, factor) in UNITS {
+        if bytes >= factor {
+            return format!("{}.{} {unit}", bytes / factor, bytes % factor * 10 / factor);
         }
     }
     format!("{bytes} B")

@@ -17,7 +17,7 @@ use operator_kube::client::Endless;
 
 /// File names and the API paths whose responses they hold. The names up to `metrics.json` match those in an archive of `agent
 /// debug`.
-const QUESTIONS: [(&str, &str); 7] = [
+const QUERIES: [(&str, &str); 7] = [
     ("agent.json", "/v1/agent/self"),
     ("host.json", "/v1/agent/host"),
     ("members.json", "/v1/agent/members"),
@@ -80,7 +80,7 @@ impl Collector<'_> {
 
     /// Adds the responses of one server. Returns whether the server responded.
     async fn answers(&mut self, server: &Target) -> io::Result<bool> {
-        for (name, path) in QUESTIONS {
+        for (name, path) in QUERIES {
             let file = format!("agents/{}/{name}", server.pod);
             match ask(&self.context.client, server, path).await {
                 Ok(answer) => {

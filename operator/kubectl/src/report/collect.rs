@@ -175,9 +175,11 @@ fn describe_secret(secret: &Secret) -> Value {
 
 /// Name of the Secret with the token of a ConsulACLToken.
 fn token_secret(object: &Value) -> Option<String> {
+    if object["kind"] != "ConsulACLToken" {
+        return None;
+    }
     let own = object["metadata"]["name"].as_str();
     let name = object["spec"]["secretName"].as_str().or(own);
-    let name = name.filter(|_| object["kind"] == "ConsulACLToken");
     name.map(str::to_owned)
 }
 

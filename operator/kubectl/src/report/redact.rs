@@ -158,7 +158,7 @@ impl Redactor {
         let name = fields.get("name").and_then(Value::as_str);
         let is_known = name
             .is_some_and(|name| KNOWN_VARIABLES.contains(&name) || name.starts_with("OPERATOR_"));
-        if let Some(value) = fields.get_mut("value").filter(|_| !is_known) {
+        if !is_known && let Some(value) = fields.get_mut("value") {
             *value = REDACTED.into();
         }
         self.fields("env", fields);
