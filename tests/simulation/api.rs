@@ -1,4 +1,4 @@
-//! The HTTP API of a simulated host, and a client that classifies its answers.
+//! The HTTP API of a simulated host, and a client that classifies its responses.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Wait time of a blocking query: longer than any run, so that only a change ends it.
 const WAIT: Duration = Duration::from_secs(600);
 
-/// The functions of the agent's process that the API needs. A simulated host can only reload.
+/// The process-level operations that the API needs. A simulated host only supports reloading.
 struct SimProcess {
     node: Node,
     edited: EditedConfig,
@@ -64,6 +64,7 @@ pub(crate) async fn serve(
         let server = dns::Server::new(node.clone(), env.clone(), settings, &metrics, shutdown);
         tokio::spawn(server.run(bound));
     }
+
     let build = Build {
         version: "simulated",
         revision: "",
@@ -86,9 +87,9 @@ pub(crate) async fn serve(
 
 /// Outcome of a write.
 pub(crate) enum WriteOutcome {
-    /// It was answered. The value says whether the condition held.
+    /// The node responded. The value is whether the write's condition held.
     Answered(bool),
-    /// The node reported that it did nothing.
+    /// The write is known to have had no effect.
     Refused,
     Unknown,
 }
@@ -113,7 +114,7 @@ pub(crate) enum Change<'a> {
 pub(crate) enum ReadMode {
     Default,
     Consistent,
-    /// As a list, which followers answer themselves.
+    /// A list request for the prefix, which followers serve locally.
     List,
     Stale,
 }
@@ -130,9 +131,9 @@ impl ReadMode {
     }
 }
 
-/// The answer to a blocking query.
+/// The response to a blocking query.
 pub(crate) struct Watched {
-    /// Its `X-Consul-Index`.
+    /// The `X-Consul-Index` header.
     pub(crate) index: u64,
     pub(crate) entry: Option<KvPair>,
 }
@@ -142,7 +143,7 @@ pub(crate) struct Watched {
 pub(crate) struct Client(pub(crate) agent_client::Client);
 
 impl Client {
-    /// Creates a client for the agent with its API at `address`.
+    /// Creates a client for the agent whose API listens on `address`.
     pub(crate) fn new(address: SocketAddr, net: Arc<dyn Net>) -> Self {
         let client = agent_client::Client::with_net(&address.to_string(), net);
         Self(client.expect("an address is one"))
@@ -162,7 +163,8 @@ impl Client {
         }
     }
 
-    /// Creates a session without checks, on a node without an agent. It lasts for the whole run, or for its TTL.
+    /// Creates a session without checks, on a catalog node that has no agent. The session lasts for the whole run, unless it has
+    /// a TTL.
     pub(crate) async fn session(&self, ttl: Option<&str>) -> Option<String> {
         let node = r#"{"Node": "clients", "Address": "10.0.1.1"}"#;
         let ttl = ttl.map_or_else(String::new, |ttl| format!(r#", "TTL": "{ttl}""#));

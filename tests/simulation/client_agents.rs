@@ -1,4 +1,4 @@
-//! Clients whose leader is cut off, or whose node was removed from the catalog.
+//! Scenarios for client agents: the leader is partitioned, or the client's node is removed from the catalog.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -9,7 +9,8 @@ use agent_gossip::Status;
 use crate::cluster::{Cluster, lan_members};
 use crate::scenarios::{CLIENT, SERVERS, form, formed_with_client, seconds};
 
-/// The leader is cut off without a word. A client follows the next one before gossip has declared the old one failed.
+/// The leader is partitioned without its connections being closed. A client switches to the new leader before gossip has declared
+/// the old leader failed.
 pub(crate) fn client_follows_new_leader(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     cluster.wait_for_writes(4);
@@ -22,38 +23,42 @@ pub(crate) fn client_follows_new_leader(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// A frozen client is forced to leave, which removes its services. They are back long before its next full sync.
+/// A frozen client is forced to leave, which removes its services from the catalog. After the client resumes, the services are
+/// registered again long before its next periodic full sync.
 pub(crate) fn removed_client_returns(seed: u64) -> u64 {
     let mut cluster = Cluster::new(seed, 4);
     form(&mut cluster, &SERVERS, "");
     cluster.start(4, &format!(r#"{CLIENT}, "service": {{"name": "web"}}"#));
     wait_until_registered(&mut cluster, true);
-    // The syncs for the servers that it has found are over then.
+    // Wait for the syncs that the discovery of servers triggers to finish.
     cluster.run(seconds(3));
+
     cluster.set_frozen(4, true);
     cluster.wait_until("the client has failed", |cluster| {
         let members = cluster.ask(1, lan_members).unwrap_or_default();
         let has_failed = members.iter().any(|one| one.status == Status::Failed);
         has_failed.then_some(()).ok_or(format!("{members:?}"))
     });
+
     let api = cluster.client(1);
     let prune = cluster.one_in(2);
     cluster.spawn(1, async move {
         api.force_leave("n4", prune).await.expect("a member");
     });
     wait_until_registered(&mut cluster, false);
+
     cluster.set_frozen(4, false);
     wait_until_registered(&mut cluster, true);
     cluster.finish(&SERVERS)
 }
 
-/// Waits until the catalog has the service `web`, or until it has not.
+/// Waits until the service `web` is in the catalog if `is_wanted` is true, or absent from it otherwise.
 fn wait_until_registered(cluster: &mut Cluster, is_wanted: bool) {
     let is_expected = move |body: &str| body.contains("web") == is_wanted;
     wait_for_response(cluster, 1, seconds(20), "/v1/catalog/services", is_expected);
 }
 
-/// Repeats a GET at a host until it succeeds with an expected body.
+/// Repeats a GET request to a host until it succeeds with the expected body.
 fn wait_for_response(
     cluster: &mut Cluster,
     host: u8,

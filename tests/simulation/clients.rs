@@ -1,4 +1,4 @@
-//! Clients that use the HTTP API of a node for as long as it runs: they write, compare, delete and read.
+//! Clients that use the HTTP API of a node for as long as the node runs. They write, compare-and-swap, delete and read keys.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -21,17 +21,17 @@ use tests::{Op, Registers};
 /// Default number of clients per node that use the shared keys.
 const SHARED_KEY_CLIENTS: u64 = 2;
 
-/// Prefix of the keys that name the timelines whose clients have written to a cluster.
+/// Prefix of the marker keys. The clients of each timeline write one such key, which identifies the timeline.
 const MARKERS: &str = "timeline/";
 
-/// State that the clients of all hosts of a timeline share.
+/// State shared by the clients of all hosts in a timeline.
 #[derive(Default)]
 pub(crate) struct Shared {
-    /// Number of the timeline. It starts every key that these clients write.
+    /// Number of the timeline. It is the prefix of every key that these clients write.
     pub(crate) timeline: usize,
-    /// The timeline whose data this one began with.
+    /// The timeline from which this timeline inherited its initial data.
     parent: Option<usize>,
-    /// Whether the key that names the timeline was written.
+    /// Whether the timeline's marker key was written.
     is_marked: Cell<bool>,
     /// The key that blocking queries watch.
     pub(crate) counter: Counter,
@@ -57,7 +57,7 @@ impl Shared {
         shared
     }
 
-    /// The key with this name in this timeline.
+    /// Returns `name` prefixed with the number of this timeline.
     pub(crate) fn key(&self, name: &str) -> String {
         format!("{}/{name}", self.timeline)
     }
@@ -112,7 +112,7 @@ fn marker(timeline: usize) -> String {
     format!("{MARKERS}{timeline}")
 }
 
-/// Writes the key that names the timeline, and calls [`check_cluster`] again and again.
+/// Writes the timeline's marker key, and calls [`check_cluster`] repeatedly.
 async fn watch_cluster(api: Client, name: String, shared: Rc<Shared>, random: SeededRandom) {
     loop {
         sleep(Duration::from_millis(50 + random.below(400))).await;
@@ -131,7 +131,7 @@ async fn watch_cluster(api: Client, name: String, shared: Rc<Shared>, random: Se
     }
 }
 
-/// Checks that the agent reads its own cluster: it must never show the key that names another timeline.
+/// Checks that the agent reads from its own cluster: it must never return the marker key of an unrelated timeline.
 pub(crate) async fn check_cluster(api: &Client, name: &str, shared: &Shared, mode: ReadMode) {
     let own = marker(shared.timeline);
     let inherited = shared.parent.map(marker);
@@ -151,7 +151,7 @@ pub(crate) async fn fill(api: &Client, number: u64, shared: &Shared) {
     join_all(keys.iter().map(|key| put(api, key, shared))).await;
 }
 
-/// A client of the shared keys.
+/// A client that operates on the shared keys.
 struct SharedKeyClient {
     api: Client,
     shared: Rc<Shared>,
@@ -161,7 +161,7 @@ struct SharedKeyClient {
 /// A session that acquires locks.
 struct Session {
     id: String,
-    /// Its number in the history.
+    /// The number that identifies the session in the history.
     number: u64,
 }
 
@@ -238,7 +238,7 @@ impl SharedKeyClient {
         .await;
     }
 
-    /// Sends a write and records its outcome. `to_op` returns the operation for an answer.
+    /// Sends a write and records its outcome. `to_op` maps the response to the operation to record.
     async fn change(&self, key: &str, op: Op, change: Change<'_>, to_op: impl Fn(bool) -> Op) {
         let pending = self.shared.registers.borrow_mut().call(key, op);
         let written = self.api.change(key, change).await;
@@ -267,7 +267,7 @@ impl SharedKeyClient {
             .await;
     }
 
-    /// Reads a key, and writes it if nobody has written it since.
+    /// Reads a key, and then writes it with check-and-set.
     async fn swap(&self, key: &str) {
         let Some(found) = self.read(key, ReadMode::Default).await else {
             return;
@@ -288,7 +288,7 @@ impl SharedKeyClient {
         .await;
     }
 
-    /// Writes a new value under a condition. `op` returns the operation for the value and the answer.
+    /// Writes a new value conditionally. `op` builds the operation to record from the value and the response.
     async fn put_if(&self, key: &str, condition: KvPut, op: impl Fn(u64, Option<bool>) -> Op) {
         let new = self.shared.registers.borrow_mut().fresh_value();
         let value = new.to_string();

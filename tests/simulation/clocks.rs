@@ -1,4 +1,4 @@
-//! Scenarios with clocks of different speed and wrong wall clocks.
+//! Scenarios with clock drift and wrong wall clocks.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use crate::cluster::{Cluster, ip};
 use crate::net::NetworkConditions;
 use crate::scenarios::{CLIENT, SERVERS, formed_on, seconds};
 
-/// Allows shorter TTLs than Consul, so that many of them expire in a run.
+/// Allows shorter session TTLs than Consul's default minimum, so that many sessions expire in a run.
 const SHORT_TTLS: &str = r#", "session_ttl_min": "1s""#;
 
-/// Maximum speed of a clock for which leases and locks are safe, in thousandths: clocks may differ by a fifth.
+/// Maximum clock rate at which leases and locks are safe, in thousandths: clocks may differ by 20 %.
 const MAX_RATE: u64 = 1200;
 
 /// Maximum step of a wall clock, in milliseconds: 30 days.
 const MAX_WALL_STEP_MS: u64 = 30 * 24 * 3600 * 1000;
 
-/// Monotonic clocks differ by up to a fifth, wall clocks jump, and the leader is cut off or transfers its leadership
-/// while its lease would last. No read is stale, no session ends too early, and no lock has two holders.
+/// Monotonic clocks differ by up to 20 %, wall clocks jump, and the leader is partitioned or transfers its leadership while its
+/// lease is still valid. No read may be stale, no session may expire early, and no lock may have two holders.
 pub(crate) fn clock_drift(seed: u64) -> u64 {
     let cluster = Cluster::new(seed, 4);
     // The slowest clock, the fastest one, and one in between.
@@ -32,12 +32,15 @@ pub(crate) fn clock_drift(seed: u64) -> u64 {
         cluster.clock(server).set_rate(rate);
         cluster.start_lock_holder(server);
     }
+
     cluster
         .clock(4)
         .set_rate(1000 + cluster.random.below(MAX_RATE - 999));
     cluster.start_lock_holder(4);
+
     let mut cluster = formed_on(cluster, SHORT_TTLS);
     cluster.start(4, &format!("{CLIENT}{SHORT_TTLS}"));
+
     for _ in 0..6 + cluster.random.below(6) {
         step_random_wall_clock(&cluster);
         let time = cluster.time_up_to(seconds(1));
@@ -46,13 +49,14 @@ pub(crate) fn clock_drift(seed: u64) -> u64 {
         let time = cluster.time_up_to(Duration::from_millis(800));
         cluster.run(time);
         for server in SERVERS {
-            // Clients that wait for the old leader ask the new one.
+            // Makes clients that are waiting for the old leader retry with the new leader.
             cluster.net.reset_connections(ip(server));
         }
         let time = cluster.time_up_to(Duration::from_millis(800));
         cluster.run(time);
         cluster.net.heal_all();
     }
+
     cluster.wait_for_voters(&SERVERS);
     cluster.run(seconds(5));
     assert!(
@@ -63,8 +67,7 @@ pub(crate) fn clock_drift(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// Moves the wall clock of a random host forward or back by a random step, also to a time before the start of the
-/// simulation.
+/// Moves the wall clock of a random host forward or back by a random step, possibly to before the start of the simulation.
 fn step_random_wall_clock(cluster: &Cluster) {
     let host = 1 + cluster.random.below(4) as u8;
     let most = [500, 60_000, MAX_WALL_STEP_MS][cluster.random.below(3) as usize];
@@ -103,14 +106,17 @@ pub(crate) fn excessive_clock_drift(seed: u64) -> u64 {
     for server in [2, 3] {
         cluster.clock(server).set_rate(5000);
     }
+
     // Elections must be short compared to a lease.
     cluster.net.set_conditions(NetworkConditions {
         latency: (Duration::from_millis(1), Duration::from_millis(2)),
         ..NetworkConditions::GOOD
     });
+
     // More clients, because a write and a read must happen within a tenth of a second.
     cluster.shared.extra_clients.set(2);
     let mut cluster = formed_on(cluster, "");
+
     for _ in 0..8 {
         cluster.wait_for_leader(&SERVERS);
         if let Some(leader @ 2..) = cluster.leader() {
@@ -124,12 +130,13 @@ pub(crate) fn excessive_clock_drift(seed: u64) -> u64 {
         }
         cluster.run(Duration::from_millis(150));
         for other in [2, 3] {
-            // Clients that wait for the old leader ask the new one.
+            // Makes clients that are waiting for the old leader retry with the new leader.
             cluster.net.reset_connections(ip(other));
         }
         cluster.run(Duration::from_millis(300));
         cluster.net.heal_all();
     }
+
     cluster.wait_for_voters(&SERVERS);
     cluster.run(seconds(1));
     cluster.finish(&SERVERS)

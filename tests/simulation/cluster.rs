@@ -31,8 +31,8 @@ pub(crate) use runtime::{Runtime, elapsed, running_process};
 /// Number of steps between two checks of a condition.
 const STEPS_PER_CHECK: u64 = 10;
 
-/// Time limit, in simulated time, for every condition that a healthy network must lead to. Failure detection, two joins
-/// and several elections take much less.
+/// Time limit, in simulated time, for any condition that must eventually hold on a healthy network. Failure detection, two joins
+/// and several elections take much less time.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A simulation run with hosts 1, 2, ... at 10.0.0.N. No host is started at first.
@@ -50,9 +50,9 @@ pub(crate) struct Cluster {
     hosts: BTreeMap<u8, Rc<Host>>,
     seed: u64,
     timelines: Vec<Timeline>,
-    /// The highest number of a disk so far.
+    /// The highest disk number assigned so far.
     disks: u64,
-    /// Kinds of alarms that the scenario gives a reason for.
+    /// Kinds of alarms that are expected in this scenario.
     allowed_alarms: Vec<&'static str>,
     /// Number of clusters that may form in this run.
     allowed_clusters: usize,
@@ -92,7 +92,7 @@ impl Cluster {
         self.allowed_clusters = number;
     }
 
-    /// Allows a fork that no agent can prevent, and whose sides are not known beforehand.
+    /// Allows a fork that the agents cannot prevent and whose sides are not known in advance.
     pub(crate) fn allow_fork(&mut self) {
         for timeline in &mut self.timelines {
             timeline.rules.allow_fork();
@@ -109,7 +109,7 @@ impl Cluster {
         self.now
     }
 
-    /// Allows alarms of this kind at the end of the run. Any other alarm is a false one.
+    /// Allows alarms of this kind at the end of the run. Any other alarm counts as a false alarm.
     pub(crate) fn allow_alarm(&mut self, kind: &'static str) {
         self.allowed_alarms.push(kind);
     }
@@ -124,12 +124,12 @@ impl Cluster {
         self.hosts[&number].failure.borrow().clone()
     }
 
-    /// Whether a random choice with a chance of one in `n` is made.
+    /// Returns true with a probability of 1 in `n`.
     pub(crate) fn one_in(&self, n: u64) -> bool {
         self.random.below(n) == 0
     }
 
-    /// `count` of `hosts`, chosen at random, and the others.
+    /// Chooses `count` of `hosts` at random. Returns the chosen hosts and the remaining ones.
     pub(crate) fn choose(&self, count: usize, hosts: &[u8]) -> (Vec<u8>, Vec<u8>) {
         let mut others = hosts.to_vec();
         let choose = |_| others.remove(self.random.below(others.len() as u64) as usize);
@@ -145,7 +145,7 @@ impl Cluster {
         }
     }
 
-    /// Makes the agent of a host run out of file descriptors, for files and sockets, or ends that.
+    /// Sets whether the agent of a host is out of file descriptors, for both files and sockets.
     pub(crate) fn set_out_of_descriptors(&self, number: u8, exhausted: bool) {
         self.hosts[&number].disk().set_out_of_descriptors(exhausted);
         self.net
@@ -162,7 +162,7 @@ impl Cluster {
         Duration::from_millis(self.random.below(max.as_millis() as u64 + 1))
     }
 
-    /// Starts a stopped host with these settings: members of the JSON object of its configuration.
+    /// Starts a stopped host. `settings` are additional members of its JSON configuration object.
     pub(crate) fn start(&mut self, number: u8, settings: &str) {
         let host = Rc::clone(&self.hosts[&number]);
         assert!(!host.running.replace(true), "n{number} is running already");
@@ -325,12 +325,14 @@ impl Cluster {
     pub(crate) fn try_step(&mut self) -> Result<(), Violation> {
         self.net.advance(self.now);
         runtime::set_elapsed(self.now);
+
         let mut waiting = Vec::with_capacity(self.hosts.len());
         for host in self.hosts.values() {
             if host.runtime.borrow().is_some() {
                 waiting.push(host);
             }
         }
+
         let mut exited = Vec::new();
         while !waiting.is_empty() {
             let host = waiting.swap_remove(self.order.below(waiting.len() as u64) as usize);
@@ -341,6 +343,7 @@ impl Cluster {
                 }
             }
         }
+
         self.now += self.step_time;
         self.reap()?;
         self.check()?;
@@ -350,7 +353,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends the processes of agents that have exited with an error, which only some may.
+    /// Cleans up the processes of agents that have exited with an error. Returns a violation unless the agent is allowed to fail.
     fn reap(&mut self) -> Result<(), Violation> {
         let exited = self.hosts.values().find(|host| host.has_failed());
         let Some(host) = exited.cloned() else {
@@ -376,6 +379,7 @@ impl Cluster {
             let Some(observation) = observation else {
                 continue;
             };
+
             let before = host.raft.take();
             host.raft.replace(Some(RaftView::of(&observation, before)));
             changed = true;
@@ -390,6 +394,7 @@ impl Cluster {
                 history.record((observation.cluster, observation.state.term, *number));
             }
         }
+
         if !changed {
             return Ok(());
         }
@@ -441,7 +446,7 @@ impl Cluster {
         ServerInfo::of(self.hosts.get(&number)?.node.borrow().as_ref()?)
     }
 
-    /// Makes a server write this many keys at once.
+    /// Makes a server write `keys` keys concurrently.
     pub(crate) fn fill(&self, number: u8, keys: u64) {
         self.send_request(number, Request::Fill(keys));
     }

@@ -13,7 +13,7 @@ const DATACENTERS: [(&str, [u8; 3]); 2] = [("dc1", [1, 2, 3]), ("dc2", [4, 5, 6]
 pub(crate) fn datacenters(seed: u64) -> u64 {
     let mut cluster = Cluster::new(seed, 6);
     cluster.allow_clusters(2);
-    // No clients, because their answers would depend on the datacenter that they ask.
+    // Stop the clients, because their results would depend on which datacenter they query.
     cluster.shared.stopped.set(true);
     for (name, servers) in DATACENTERS {
         let first = servers[0];
@@ -28,8 +28,10 @@ pub(crate) fn datacenters(seed: u64) -> u64 {
             cluster.run(time);
         }
     }
+
     wait_until_connected(&mut cluster);
     assert_eq!(cluster.clusters(), 2);
+
     for _ in 0..2 {
         for local_server in DATACENTERS[0].1 {
             for remote_server in DATACENTERS[1].1 {
@@ -44,6 +46,7 @@ pub(crate) fn datacenters(seed: u64) -> u64 {
             });
             cluster.wait_for_voters(&servers);
         }
+
         let crashed = 1 + cluster.random.below(6) as u8;
         cluster.crash(crashed, Keep::Everything);
         let time = cluster.time_up_to(seconds(5));

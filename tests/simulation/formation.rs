@@ -1,4 +1,5 @@
-//! Servers from one machine image form a cluster with `bootstrap_expect`, and restart at the worst moments.
+//! Servers created from one machine image form a cluster with `bootstrap_expect`, and restart at critical points of the
+//! formation.
 
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ pub(crate) fn power_loss_during_formation(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// The other servers restart with new Raft ids when the initiator has counted them, and has not asked them yet.
+/// The other servers restart with new Raft ids after the initiator has counted them, but before it has asked for their promises.
 pub(crate) fn restart_before_promise(seed: u64) -> u64 {
     let mut cluster = from_image(seed);
     for server in SERVERS {
@@ -63,7 +64,7 @@ pub(crate) fn restart_before_promise(seed: u64) -> u64 {
     let initiator = initiator(&cluster).expect("a server begins to form the cluster");
     for server in SERVERS.into_iter().filter(|server| *server != initiator) {
         cluster.crash(server, Keep::Everything);
-        // It contacts nobody, so the initiator's gossip stays out of date for a while.
+        // Without the snapshot the server contacts no member, so the initiator's member list stays out of date for a while.
         cluster.remove_gossip_snapshot(server);
         cluster.start(server, r#""server": true, "bootstrap_expect": 3"#);
     }

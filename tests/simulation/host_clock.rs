@@ -21,12 +21,12 @@ pub(crate) struct HostClock {
     network: Network,
     /// Offset of the wall clock from the simulated time.
     wall_offset_ms: Arc<AtomicI64>,
-    /// Speed of the monotonic clock in thousandths of the simulation's.
+    /// Rate of the monotonic clock relative to simulated time, in thousandths.
     rate: Arc<AtomicU64>,
 }
 
 impl HostClock {
-    /// A clock with the speed of the simulation, whose wall clock is `ahead` of it.
+    /// Creates a clock that runs at the rate of simulated time, with its wall clock `ahead` of simulated time.
     pub(crate) fn new(network: Network, ahead: Duration) -> Self {
         Self {
             network,
@@ -40,8 +40,8 @@ impl HostClock {
         self.wall_offset_ms.fetch_add(by_ms, Ordering::Relaxed);
     }
 
-    /// Sets the speed of the monotonic clock in thousandths of the simulation's, from the next start of the host on. It
-    /// cannot be slower than the simulation, so the slowest host has a rate of 1000.
+    /// Sets the rate of the monotonic clock relative to simulated time, in thousandths. It takes effect at the host's next start.
+    /// A clock cannot be slower than simulated time, so the minimum rate is 1000.
     pub(crate) fn set_rate(&self, rate: u64) {
         assert!(rate >= 1000);
         self.rate.store(rate, Ordering::Relaxed);
@@ -59,7 +59,7 @@ impl HostClock {
 
     /// Advances the paused clock of the current tokio runtime at this clock's rate, for as long as the future lives.
     ///
-    /// A step advances the clocks of all hosts equally. This adds the difference.
+    /// A simulation step advances the clocks of all hosts equally. This task adds the extra time of a fast clock.
     pub(crate) async fn run(self) {
         let rate = self.rate.load(Ordering::Relaxed) as u32;
         if rate == 1000 {

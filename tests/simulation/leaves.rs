@@ -1,4 +1,4 @@
-//! Graceful leaves that overlap with each other or with a failure, and the stop of a leader.
+//! Graceful leaves that overlap with each other or with a failure, and the shutdown of a leader.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -9,7 +9,8 @@ use agent_env::Keep;
 use crate::cluster::Cluster;
 use crate::scenarios::{SERVERS, formed_with_client, seconds};
 
-/// All servers leave at once. One of them removes the others, and leads alone when it returns.
+/// All servers leave at the same time. One of them removes the others from the voters, and becomes the leader on its own when it
+/// restarts.
 pub(crate) fn all_servers_leave(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     for server in SERVERS {
@@ -17,12 +18,14 @@ pub(crate) fn all_servers_leave(seed: u64) -> u64 {
         cluster.run_up_to(Duration::from_millis(50));
     }
     wait_for_exit(&mut cluster, &SERVERS);
+
     let is_only_voter = |server: &u8| {
         let raft = cluster.raft(*server);
         raft.is_some_and(|raft| raft.voters == [[raft.id].into()])
     };
     let last = SERVERS.into_iter().find(is_only_voter);
     let last = last.expect("one server is the only voter");
+
     cluster.restart(last);
     cluster.wait_for_writes(last);
     for server in SERVERS.into_iter().filter(|server| *server != last) {
@@ -32,8 +35,8 @@ pub(crate) fn all_servers_leave(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// A server leaves after another one has crashed, and before gossip has noticed. It stays a voter, so its return
-/// restores the quorum.
+/// A server leaves after another server has crashed, but before gossip has detected the crash. The leaving server remains a
+/// voter, so its return restores the quorum.
 pub(crate) fn leave_after_crash(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let (_, others) = cluster.choose(1, &SERVERS);
@@ -50,13 +53,14 @@ pub(crate) fn leave_after_crash(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// The leader stops for a restart. The writes that others have forwarded to it get their results.
+/// The leader shuts down for a restart. All writes that other servers have forwarded to it succeed.
 pub(crate) fn leader_stops(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     cluster.wait_for_writes(4);
     let leader = cluster.leader().expect("writes need a leader");
+
     let failures = Rc::new(RefCell::new(Vec::new()));
-    // Writes begin at a steady rate: a writer that waits for its result would pause during the transfer.
+    // Start writes at a steady rate. A writer that waited for each result would pause during the leadership transfer.
     for number in 0..60 {
         for host in SERVERS.into_iter().filter(|host| *host != leader) {
             let api = cluster.client(host);
@@ -74,6 +78,7 @@ pub(crate) fn leader_stops(seed: u64) -> u64 {
         }
         cluster.run(Duration::from_millis(2));
     }
+
     wait_for_exit(&mut cluster, &[leader]);
     cluster.run(seconds(3));
     assert_eq!(*failures.borrow(), [""; 0]);

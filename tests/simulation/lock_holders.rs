@@ -1,8 +1,8 @@
 //! Clients that hold a lock through a session with a TTL. There are never two holders, and no client loses the lock
 //! while it renews its session in time.
 //!
-//! A client can rely on the lock for one TTL after it sent the last answered renewal. It measures this by its own
-//! clock, which may be slower than the leader's by a fifth.
+//! A client can rely on the lock for one TTL after it sent the last successful renewal. It measures this time with its own clock,
+//! which may be 20 % slower than the leader's.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -20,7 +20,7 @@ use agent_client::KvPut;
 const TTL_TEXT: &str = "2s";
 const TTL: Duration = Duration::from_secs(2);
 
-/// The part of a TTL that is safe if clocks differ by up to a fifth.
+/// The part of a TTL that is safe if clocks differ by up to 20 %.
 const fn safe_part(ttl: Duration) -> Duration {
     Duration::from_millis(ttl.as_millis() as u64 * 4 / 5)
 }
@@ -30,9 +30,9 @@ const KEY: &str = "kept";
 /// State that all lock holders share.
 #[derive(Default)]
 pub(crate) struct Lock {
-    /// The client that relies on the lock, and until which simulated time.
+    /// The client that currently relies on the lock, and the simulated time until which it does so.
     holder: RefCell<Option<(String, Duration)>>,
-    /// How often a client has relied on it.
+    /// Number of times that a client has relied on the lock.
     pub(crate) acquisitions: Cell<u64>,
     pub(crate) stopped: Cell<bool>,
 }
@@ -71,6 +71,7 @@ impl LockHolder {
             sleep(Duration::from_millis(100 + self.random.below(200))).await;
             return;
         };
+
         let mut has = false;
         for _ in 0..2 + self.random.below(6) {
             has = has || self.acquire(&session).await;
@@ -106,8 +107,7 @@ impl LockHolder {
         matches!(outcome, WriteOutcome::Answered(true))
     }
 
-    /// Records that this client relies on the lock, if its session must still exist after a renewal that was sent at
-    /// `sent`.
+    /// Records that this client relies on the lock, unless its session may have expired since the renewal sent at `sent`.
     fn hold(&self, sent: Duration) {
         let now = self.clock.now();
         let until = sent + self.clock.to_world_time(safe_part(TTL));

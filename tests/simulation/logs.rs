@@ -1,4 +1,4 @@
-//! The log of a run: `SIM_LOG` prints it, and scenarios can read the agents' warnings as a person does.
+//! The log of a run. `SIM_LOG` prints it, and scenarios can read the agents' warnings as an administrator would.
 
 use std::cell::RefCell;
 use std::fmt;

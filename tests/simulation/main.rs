@@ -5,19 +5,19 @@
 //! (an env-filter) prints the agents' logs. Arguments select scenarios by parts of their names. Every tenth run is
 //! repeated and must give the same digest, which covers every delivered message with its time.
 //!
-//! Every step checks Raft's rules and the number of clusters (`harness/raft_rules.rs`). Clients check that
-//! their agent reads its own cluster (`clients.rs`), and follow a key with blocking queries (`watchers.rs`). The end of a
-//! run checks that
-//! - no agent has an alarm without a reason,
+//! Every step checks Raft's rules and the number of clusters (`harness/raft_rules.rs`). Clients check that their agent
+//! reads from its own cluster (`clients.rs`), and watch a key with blocking queries (`watchers.rs`). At the end of a run,
+//! the simulation checks that
+//! - no agent has raised an unexpected alarm,
 //! - all servers have the same entry at each log index (`harness/registers.rs`),
 //! - all servers have the same keys, with every acknowledged write,
 //! - the operations of clients on shared keys are linearizable: writes, locks, default and consistent reads through the
 //!   HTTP API of any node.
 //!
-//! Where a fork cannot be prevented, each side is checked by itself, and nothing may pass between them
+//! If a fork cannot be prevented, each side is checked separately, and no data may pass between the sides
 //! (`cluster/timelines.rs`).
 //!
-//! The scenarios `swarm`, `damage` and `services` have other clients and checks, which their files describe.
+//! The scenarios `swarm`, `damage` and `services` have their own clients and checks, which are described in their modules.
 //!
 //! # Old bugs
 //! `bugs/run`, a part of `make soak`, tests the simulation itself. It builds a copy of the sources with the patches in
@@ -155,7 +155,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
 const ONLY_BY_NAME: &[(&str, Scenario)] =
     &[("excessive_clock_drift", clocks::excessive_clock_drift)];
 
-/// Scenarios that must fail, to show that the checks detect errors.
+/// Scenarios that must fail, which shows that the checks detect errors.
 const EXPECTED_FAILURES: &[ExpectedFailure] = &[ExpectedFailure {
     scenario: "excessive_clock_drift",
     bug: None,

@@ -1,8 +1,8 @@
 //! The simulated network: datagrams that may be lost, duplicated or reordered, and connections that behave like TCP.
 //!
-//! As in a kernel, data is retransmitted after a partition, and a connection that gets no answer times out. A host
-//! without power does not answer, a host whose process died resets its connections, and a restarted host does not know
-//! its old connections.
+//! As with a real kernel, data is retransmitted after a partition, and a connection that gets no response times out. A
+//! powered-off host does not respond, a host whose process died resets its connections, and a restarted host has no state for its
+//! old connections.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -57,7 +57,7 @@ struct NetworkState {
     conditions: NetworkConditions,
     now: Duration,
     hosts: BTreeMap<IpAddr, HostState>,
-    /// Cut directions (sender and receiver), and since when.
+    /// The directions (sender, receiver) that are cut, each with the time at which it was cut.
     cut: BTreeMap<(IpAddr, IpAddr), Duration>,
     /// Host names, as in DNS.
     names: BTreeMap<String, IpAddr>,
@@ -65,21 +65,21 @@ struct NetworkState {
     /// When connections were last checked for timeouts.
     timeouts_checked: Duration,
     datagrams: BTreeMap<(Duration, u64), Datagram>,
-    /// Last number of a connection or datagram.
+    /// The last serial number assigned to a connection or datagram.
     serial: u64,
     /// Digest of all deliveries: equal for equal runs.
     digest: DefaultHasher,
 }
 
-/// Sockets and power of a host.
+/// The sockets and power state of a host.
 #[derive(Default)]
 struct HostState {
     /// A host without power neither sends nor receives.
     powered_off: bool,
-    /// Number of its last start. Connections of earlier starts are unknown.
+    /// Incremented at each start. The host has no state for connections of earlier starts.
     boot_id: u64,
     next_port: u16,
-    /// Whether its agent can open and accept no more sockets.
+    /// Whether the agent is out of file descriptors, so that it cannot open or accept sockets.
     out_of_descriptors: bool,
     /// Whether a firewall drops new connections from other hosts.
     firewalled: bool,
@@ -163,7 +163,7 @@ impl Network {
         }
     }
 
-    /// Drops everything on the present connections of a host from now on, like a NAT gateway that has lost its state. New
+    /// Drops all further traffic on the existing connections of a host, like a NAT gateway that has lost its state. New
     /// connections work.
     pub(crate) fn silence_connections(&self, host: IpAddr) {
         for connection in self.state().connections.values_mut() {
@@ -171,7 +171,7 @@ impl Network {
         }
     }
 
-    /// Makes the present connections of a host half-open: its ends are reset, and the other ends are not told.
+    /// Makes the existing connections of a host half-open: the host's ends are reset without notifying the peers.
     pub(crate) fn forget_connections(&self, host: IpAddr) {
         for connection in self.state().connections.values_mut() {
             if let Some(end) = connection.remote_end_on(host) {
@@ -180,7 +180,7 @@ impl Network {
         }
     }
 
-    /// While set, new connections to a host get no answer. Its own connections and datagrams pass.
+    /// While set, new connections to the host get no response. Its outgoing connections and datagrams are not affected.
     pub(crate) fn set_firewalled(&self, host: IpAddr, firewalled: bool) {
         self.state().hosts.entry(host).or_default().firewalled = firewalled;
     }
@@ -196,7 +196,7 @@ impl Network {
         state.hosts.entry(host).or_default().out_of_descriptors = exhausted;
     }
 
-    /// Switches a host off. Nothing that its software still sends is delivered.
+    /// Powers a host off. Anything that its process sends afterwards is dropped.
     pub(crate) fn power_off(&self, host: IpAddr) {
         self.state().hosts.entry(host).or_default().powered_off = true;
     }

@@ -8,8 +8,8 @@ use crate::scenarios::{
     CLIENT, SERVERS, form, formed_with_client, joining, seconds, server_joining,
 };
 
-/// Servers and clients are told to join the other cluster. Neither cluster lists a member of the other one, and a client
-/// stays with its own, also while its servers are down and after a crash.
+/// Servers and clients are told to join the other cluster. Neither cluster lists a member of the other. A client stays in its own
+/// cluster, even while its servers are down and after it has crashed.
 pub(crate) fn wrong_join(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 6);
     let first = [1, 2, 3, 4];
@@ -18,6 +18,7 @@ pub(crate) fn wrong_join(seed: u64) -> u64 {
     form(&mut cluster, &[5], "");
     cluster.start(6, &joining(&[5]));
     cluster.run(Duration::from_millis(500));
+
     for _ in 0..1 + cluster.random.below(3) {
         let one = cluster.choose(1, &first).0[0];
         let other = cluster.choose(1, &second).0[0];
@@ -29,12 +30,14 @@ pub(crate) fn wrong_join(seed: u64) -> u64 {
         cluster.run_without(Duration::from_millis(300), &first, &second);
     }
     cluster.wait_for_alarm(&[1, 2, 3, 4, 5, 6], &["foreign_cluster"]);
+
     cluster.crash(5, Keep::Everything);
     if cluster.one_in(2) {
         cluster.crash(6, Keep::Everything);
         cluster.start(6, &joining(&[1, 5]));
     }
     cluster.run_without(seconds(2), &second, &first);
+
     cluster.restart(5);
     cluster.wait_for_writes(5);
     cluster.run_without(Duration::from_millis(100), &first, &second);
@@ -42,8 +45,8 @@ pub(crate) fn wrong_join(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// Servers move to other addresses, and the servers of a new cluster get their old ones, often with the same names. The
-/// client still has those addresses in `retry_join`. It finds its own servers, and uses no other.
+/// Servers move to other addresses, and the servers of a new cluster reuse the old addresses, often with the same node names. The
+/// client still has the old addresses in `retry_join`. It finds its own servers and never uses those of the new cluster.
 pub(crate) fn address_reuse(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 7);
     let count = if cluster.one_in(2) { 1 } else { 3 };
@@ -51,6 +54,7 @@ pub(crate) fn address_reuse(seed: u64) -> u64 {
     let moved: Vec<u8> = reused.iter().map(|host| host + 4).collect();
     let servers = [&moved[..], &stayed].concat();
     let members = [&servers[..], &[4]].concat();
+
     let has_other_names = cluster.one_in(2);
     for (old, new) in reused.iter().zip(&moved) {
         let backup = cluster.back_up(*old);
@@ -61,16 +65,19 @@ pub(crate) fn address_reuse(seed: u64) -> u64 {
             cluster.rename(*old, format!("other-{old}"));
         }
     }
+
     // A server without data would join the cluster that contacts it first.
     cluster.partition(&reused, &members);
     cluster.add_cluster(&reused);
     form(&mut cluster, &reused, "");
     cluster.net.heal_all();
+
     if cluster.one_in(2) {
         cluster.crash(4, Keep::Everything);
         cluster.start(4, CLIENT);
     }
     cluster.run_without(cluster.time_up_to(seconds(2)), &reused, &members);
+
     for server in &moved {
         cluster.start(*server, &server_joining(&servers));
     }

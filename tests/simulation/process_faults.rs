@@ -1,4 +1,4 @@
-//! Faults of an agent's process: it starts in another role, or runs out of file descriptors.
+//! Faults of an agent's process: it restarts in a different role, or runs out of file descriptors.
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ pub(crate) fn server_turns_client(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// Agents can open no file and no socket for a while, during snapshots, elections and starts. No running agent exits,
-/// and the cluster recovers.
+/// Agents temporarily cannot open files or sockets during snapshots, elections and starts. No running agent exits, and the
+/// cluster recovers.
 pub(crate) fn exhausted_descriptors(seed: u64) -> u64 {
     let mut cluster = Cluster::new(seed, 4);
     form(&mut cluster, &SERVERS, SHORT_LOG);
@@ -42,6 +42,7 @@ pub(crate) fn exhausted_descriptors(seed: u64) -> u64 {
             cluster.set_out_of_descriptors(*host, true);
         }
         cluster.run_up_to(seconds(1));
+
         let server = cluster.choose(1, &SERVERS).0[0];
         match cluster.random.below(4) {
             0 => cluster.transfer(server),
@@ -49,13 +50,14 @@ pub(crate) fn exhausted_descriptors(seed: u64) -> u64 {
             2 => {
                 cluster.crash(server, Keep::Everything);
                 cluster.run_up_to(seconds(1));
-                // A start may fail, but must leave the data in order.
+                // The start may fail, but must leave the data directory consistent.
                 cluster.allow_failure(server, exhausted.contains(&server));
                 cluster.restart(server);
             }
             _ => {}
         }
         cluster.run(seconds(1));
+
         for host in exhausted {
             cluster.set_out_of_descriptors(host, false);
         }

@@ -1,4 +1,5 @@
-//! Safety rule 9: servers return with an earlier state of their disks, or after the others were recovered without them.
+//! Safety rule 9: servers return with an earlier state of their disks, or return after the other servers were recovered without
+//! them.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use agent_env::{Keep, Random as _};
 use crate::cluster::{Backup, Cluster};
 use crate::scenarios::{SERVERS, formed_with_client, seconds};
 
-/// Backs up `servers`, and lets the cluster go on: sometimes into another term, whose votes the backups lack.
+/// Backs up `servers` and lets the cluster continue. Sometimes the cluster moves to a new term, so that the backups lack its
+/// votes.
 fn back_up_and_go_on(cluster: &mut Cluster, servers: &[u8]) -> Vec<Backup> {
     let mut backups = Vec::new();
     for server in servers {
@@ -23,7 +25,7 @@ fn back_up_and_go_on(cluster: &mut Cluster, servers: &[u8]) -> Vec<Backup> {
     backups
 }
 
-/// Stops `servers` and puts their backups back.
+/// Stops `servers` and restores their backups.
 fn roll_back(cluster: &mut Cluster, servers: &[u8], backups: &[Backup]) {
     for (server, backup) in servers.iter().zip(backups) {
         cluster.crash(*server, Keep::Everything);
@@ -43,7 +45,7 @@ fn last_index(backups: &[Backup]) -> u64 {
     indexes.max().unwrap_or(0)
 }
 
-/// Waits for a moment at which `server` has every committed entry. What exists only on lost disks is lost in any case.
+/// Waits until `server` has every committed entry. Entries that exist only on lost disks could not be preserved in any case.
 fn wait_until_complete(cluster: &mut Cluster, server: u8) {
     cluster.wait_until("it has every committed entry", |cluster| {
         let last = cluster.server_info(server).map(|info| info.last_index);
@@ -55,7 +57,7 @@ fn wait_until_complete(cluster: &mut Cluster, server: u8) {
     });
 }
 
-/// Waits until both sides of a fork report it, once they can reach each other, and lets them stay in contact.
+/// Heals the partition, waits until both sides of the fork raise an alarm, and keeps them connected for a while.
 fn meet(cluster: &mut Cluster, these: &[u8], those: &[u8]) {
     cluster.net.heal_all();
     cluster.wait_for_alarm(these, &["diverged_history"]);
@@ -63,16 +65,17 @@ fn meet(cluster: &mut Cluster, these: &[u8], those: &[u8]) {
     cluster.run(seconds(2));
 }
 
-/// One disk is rolled back, the leader's or a follower's. The server catches up, so that it can replace another one in
-/// the quorum.
+/// The disk of the leader or of a follower is rolled back. The server catches up, so that it can replace another server in the
+/// quorum.
 pub(crate) fn rolled_back_server(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let backups = back_up_and_go_on(&mut cluster, &SERVERS);
-    // Mostly a follower, of which the leader knows how far its log went.
+    // For two of three seeds, exclude the leader: the server is then a follower whose log position the leader remembers.
     let leader = cluster.leader().filter(|_| seed % 3 != 2);
     let candidates: Vec<u8> = SERVERS.into_iter().filter(|s| Some(*s) != leader).collect();
     let (rolled_back, _) = cluster.choose(1, &candidates);
     let other = 1 + (rolled_back[0] + cluster.random.below(2) as u8) % 3;
+
     let backup = &backups[usize::from(rolled_back[0]) - 1..];
     roll_back(&mut cluster, &rolled_back, backup);
     cluster.run_up_to(seconds(1));
@@ -84,6 +87,7 @@ pub(crate) fn rolled_back_server(seed: u64) -> u64 {
         Some(info) if info.committed > committed => Ok(()),
         other => Err(format!("{other:?}")),
     });
+
     cluster.crash(other, Keep::Everything);
     cluster.wait_for_writes(1);
     cluster.restart(other);
@@ -91,7 +95,8 @@ pub(crate) fn rolled_back_server(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// Two disks are rolled back while the third server is reachable. They do not elect each other, and no write is lost.
+/// The disks of two servers are rolled back while the third server is reachable. The two do not elect one of themselves, and no
+/// write is lost.
 pub(crate) fn rolled_back_majority(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let (rolled_back, intact) = cluster.choose(2, &SERVERS);
@@ -113,15 +118,15 @@ pub(crate) fn rolled_back_majority(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// Two disks are rolled back while the third server is cut off, so they begin another history. The third server keeps
-/// its own, and both sides raise an alarm.
+/// The disks of two servers are rolled back while the third server is partitioned, so the two start a diverging history. The
+/// third server keeps its own history, and both sides raise an alarm.
 pub(crate) fn rolled_back_majority_cut_off(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let (rolled_back, intact) = cluster.choose(2, &SERVERS);
     let backups = back_up_and_go_on(&mut cluster, &rolled_back);
-    // A client has no history by which it could choose a side.
+    // Stop the client agent, which has no Raft history from which to choose a side.
     cluster.crash(4, Keep::Everything);
-    // Until the third server has noticed the fork, it forwards requests to the one that it knows as the leader.
+    // Until the third server has detected the fork, it forwards requests to the last leader that it knows.
     cluster.shared.stopped.set(true);
     cluster.shared.counter.stopped.set(true);
     cluster.run(Duration::from_millis(500));
@@ -137,8 +142,8 @@ pub(crate) fn rolled_back_majority_cut_off(seed: u64) -> u64 {
     cluster.finish(&rolled_back)
 }
 
-/// All disks are rolled back, to slightly different moments. No server can know that: the cluster goes on from there,
-/// without an alarm.
+/// All disks are rolled back, to slightly different points in time. No server can detect this, so the cluster continues from
+/// there without an alarm.
 pub(crate) fn rolled_back_cluster(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let (servers, _) = cluster.choose(3, &SERVERS);
@@ -147,7 +152,8 @@ pub(crate) fn rolled_back_cluster(seed: u64) -> u64 {
     // The client keeps its disk.
     cluster.crash(4, Keep::Everything);
     cluster.fork(&[1, 2, 3, 4], last_index(&backups));
-    // At once: two servers that run without the third may begin another history than the one on its disk.
+    // Restart all hosts together: two servers running without the third could start a history that diverges from the third's
+    // disk.
     for host in 1..=4 {
         cluster.restart(host);
     }
@@ -156,14 +162,14 @@ pub(crate) fn rolled_back_cluster(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// Makes a running server the only voter with `peers.json`. It stays stopped.
+/// Stops a server and writes a `peers.json` that makes it the only voter. The server is not restarted.
 fn recover(cluster: &mut Cluster, survivor: u8) {
     cluster.crash(survivor, Keep::Everything);
     cluster.write_peers_json(survivor);
 }
 
-/// Two servers are lost, and the third is recovered with `peers.json`. The two return, and have a majority of the old
-/// configuration. They do not elect each other, but become voters of the recovered cluster.
+/// Two servers are lost, and the third is recovered with `peers.json`. The two then return and form a majority of the old
+/// configuration. They do not elect one of themselves, and instead become voters of the recovered cluster.
 pub(crate) fn old_voters_return(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let (lost, survivor) = cluster.choose(2, &SERVERS);
@@ -181,12 +187,12 @@ pub(crate) fn old_voters_return(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// A server is recovered with `peers.json` although the other two are only cut off, and go on. The two histories
-/// exchange nothing, and both sides raise an alarm.
+/// A server is recovered with `peers.json` although the other two are only partitioned and keep running. No data passes between
+/// the two histories, and both sides raise an alarm.
 pub(crate) fn recovery_during_partition(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let (others, survivor) = cluster.choose(2, &SERVERS);
-    // A client has no history by which it could choose a side.
+    // Stop the client agent, which has no Raft history from which to choose a side.
     cluster.crash(4, Keep::Everything);
     cluster.partition(&others, &survivor);
     let inherited = cluster.back_up(survivor[0]).last_index;

@@ -24,7 +24,7 @@ pub(crate) fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// Runs the whole manual bootstrap: a cluster of three voters, none of them with `-bootstrap`.
+/// Runs the whole manual bootstrap. The result is a cluster of three voters, none of which runs with `-bootstrap`.
 pub(crate) fn formed(seed: u64) -> Cluster {
     formed_on(Cluster::new(seed, 4), "")
 }
@@ -40,13 +40,14 @@ pub(crate) fn formed_on(mut cluster: Cluster, extra_settings: &str) -> Cluster {
         let time = cluster.time_up_to(seconds(1));
         cluster.run(time);
         assert!(!cluster.server_info(server).is_some_and(|info| info.leads));
-        // The manual allows both directions.
+        // The documentation allows joining in either direction.
         match cluster.random.below(2) {
             0 => cluster.join(server, 1),
             _ => cluster.join(1, server),
         }
     }
     cluster.wait_for_voters(&SERVERS);
+
     cluster.leave(1);
     cluster.wait_until("n1 has left", |cluster| {
         if cluster.is_running(1) {
@@ -72,7 +73,7 @@ pub(crate) fn server_joining(hosts: &[u8]) -> String {
     format!(r#""server": true, {}"#, joining(hosts))
 }
 
-/// Settings that keep so little of the log that a server which is behind gets a snapshot.
+/// Settings that keep so few log entries that a lagging server receives a snapshot.
 pub(crate) const SHORT_LOG: &str = r#", "raft_snapshot_threshold": 40, "raft_trailing_logs": 10"#;
 
 /// Forms a cluster of `servers` with `-bootstrap-expect`, which takes less simulated time than [`formed`], and waits
@@ -89,7 +90,8 @@ pub(crate) fn form(cluster: &mut Cluster, servers: &[u8], extra_settings: &str) 
     cluster.wait_for_writes(servers[0]);
 }
 
-/// A cluster of [`SERVERS`] and the client 4, with a short log for every other seed, and spare hosts up to `hosts`.
+/// Forms a cluster of [`SERVERS`] with host 4 as its client, and spare hosts up to `hosts`. About half of the seeds use a short
+/// log.
 pub(crate) fn formed_with_client(seed: u64, hosts: u8) -> Cluster {
     let mut cluster = Cluster::new(seed, hosts);
     let log = if cluster.one_in(2) { SHORT_LOG } else { "" };
@@ -130,6 +132,7 @@ pub(crate) fn random_faults(seed: u64) -> u64 {
         cluster.run(time);
         fault(&mut cluster);
     }
+
     cluster.net.heal_all();
     cluster.net.set_conditions(NetworkConditions::GOOD);
     for server in SERVERS {
@@ -229,8 +232,8 @@ pub(crate) fn leader_transfers(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// A leader transfers its leadership and is cut off at the same time. It does not learn of the new leader, and its
-/// lease would last for long. Clients that wait for it ask the new leader instead.
+/// A leader transfers its leadership and is partitioned at the same time. It does not learn of the new leader, and its lease
+/// would still be valid for a long time. Clients that were waiting for it retry with the new leader.
 pub(crate) fn transfer_during_partition(seed: u64) -> u64 {
     let cluster = Cluster::new(seed, 4);
     // Elections must be short compared to a lease, with many reads and writes during a lease.
@@ -240,6 +243,7 @@ pub(crate) fn transfer_during_partition(seed: u64) -> u64 {
     });
     cluster.shared.extra_clients.set(2);
     let mut cluster = formed_on(cluster, "");
+
     for _ in 0..6 {
         cluster.wait_for_leader(&SERVERS);
         let time = cluster.time_up_to(Duration::from_millis(300));
@@ -261,12 +265,13 @@ pub(crate) fn transfer_during_partition(seed: u64) -> u64 {
         cluster.run(Duration::from_millis(300));
         cluster.net.heal_all();
     }
+
     cluster.wait_for_voters(&SERVERS);
     cluster.run(seconds(1));
     cluster.finish(&SERVERS)
 }
 
-/// A follower that could not send to the others, or not receive from them, returns: term and leader do not change.
+/// A follower returns after it could not send to, or receive from, the other servers. The term and the leader do not change.
 pub(crate) fn isolated_follower_returns(seed: u64) -> u64 {
     let mut cluster = formed(seed);
     for _ in 0..2 + cluster.random.below(3) {
@@ -302,10 +307,10 @@ pub(crate) fn isolated_follower_returns(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// No server reaches another one for a long time. The cluster works again as soon as the network does.
+/// All servers are partitioned from each other for a long time. The cluster recovers as soon as the network does.
 pub(crate) fn network_outage(seed: u64) -> u64 {
     let mut cluster = formed(seed);
-    // Every server requests votes from every other one, so that there are connections for this.
+    // Make every server request votes from the others, so that the connections for votes exist before the outage.
     for server in SERVERS {
         cluster.crash(server, Keep::Everything);
         cluster.run(seconds(1));
@@ -324,6 +329,7 @@ pub(crate) fn network_outage(seed: u64) -> u64 {
     cluster.run(seconds(10));
     let time = cluster.time_up_to(seconds(10));
     cluster.run(time);
+
     // The leader crashes too, so that the others need an election.
     let dead = cluster.leader().unwrap_or(1);
     cluster.crash(dead, Keep::Everything);
@@ -337,6 +343,7 @@ pub(crate) fn network_outage(seed: u64) -> u64 {
         "nothing is committed 3 s after the outage: {:?}",
         cluster.check_leader(&SERVERS)
     );
+
     cluster.restart(dead);
     cluster.wait_for_voters(&SERVERS);
     cluster.run(seconds(1));
@@ -357,6 +364,7 @@ pub(crate) fn lost_log(seed: u64) -> u64 {
         cluster.start(server, SERVER);
     }
     cluster.wait_for_voters(&SERVERS);
+
     cluster.crash(1, Keep::Everything);
     cluster.move_raft_folder_aside(1);
     if cluster.random.below(4) > 0 {
@@ -367,6 +375,7 @@ pub(crate) fn lost_log(seed: u64) -> u64 {
         0 => cluster.start(1, SERVER),
         _ => cluster.start(1, &format!(r#"{SERVER}, "bootstrap": true"#)),
     }
+
     for _ in 0..1 + cluster.random.below(4) {
         cut_off_while_catching_up(&mut cluster);
     }
@@ -385,6 +394,7 @@ fn cut_off_while_catching_up(cluster: &mut Cluster) {
             .server_info(1)
             .is_some_and(|info| info.last_index >= part)
     });
+
     let other = 2 + cluster.random.below(2) as u8;
     let direction = cluster.random.below(5);
     for server in [2, 3] {
@@ -396,13 +406,15 @@ fn cut_off_while_catching_up(cluster: &mut Cluster) {
             _ => {}
         }
     }
+
     let was_voter = cluster.server_info(1).is_some_and(|info| info.voters == 3);
     for _ in 0..cluster.random.below(50) {
         cluster.run(Duration::from_millis(100));
         let leads = cluster.server_info(1).is_some_and(|info| info.leads);
-        // A leader that is cut off may believe to be the leader until it hears from another server.
+        // A partitioned leader may consider itself the leader until it hears from another server.
         assert!(was_voter || direction > 1 || !leads, "n1 leads alone");
     }
+
     cluster.net.heal_all();
     let time = cluster.time_up_to(seconds(1));
     cluster.run(time);
@@ -412,7 +424,7 @@ fn cut_off_while_catching_up(cluster: &mut Cluster) {
 pub(crate) fn separate_clusters_meet(seed: u64) -> u64 {
     let mut cluster = Cluster::new(seed, 2);
     cluster.allow_clusters(2);
-    // No clients, because their answers would depend on the cluster that they ask.
+    // Stop the clients, because their results would depend on which cluster they query.
     cluster.shared.stopped.set(true);
     for server in [1, 2] {
         cluster.start(server, BOOTSTRAP_SERVER);
@@ -428,6 +440,7 @@ pub(crate) fn separate_clusters_meet(seed: u64) -> u64 {
                 .ok_or(String::new())
         });
     }
+
     cluster.join(1, 2);
     for _ in 0..100 {
         cluster.run(Duration::from_millis(100));
@@ -436,6 +449,7 @@ pub(crate) fn separate_clusters_meet(seed: u64) -> u64 {
             assert!(info.leads && info.voters == 1, "n{server}: {info:?}");
         }
     }
+
     assert_eq!(cluster.clusters(), 2);
     let mut history = cluster.shared.history.borrow_mut();
     history.record(seed);
@@ -462,7 +476,7 @@ pub(crate) fn second_bootstrap_server(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// `-bootstrap-expect 3` with crashes during the bootstrap: one cluster with a leader results.
+/// Servers with `-bootstrap-expect 3` crash during the bootstrap. They form exactly one cluster, which elects a leader.
 pub(crate) fn bootstrap_expect(seed: u64) -> u64 {
     let settings = format!(r#"{SERVER}, "bootstrap_expect": 3"#);
     let mut cluster = Cluster::new(seed, 3);

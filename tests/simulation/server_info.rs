@@ -1,4 +1,4 @@
-//! A parsed extract of a server's `info`.
+//! The Raft-related fields of a server's `info`, parsed.
 
 use agent::node::Node;
 
@@ -9,11 +9,11 @@ pub(crate) struct ServerInfo {
     pub(crate) leads: bool,
     pub(crate) term: u64,
     pub(crate) leader: String,
-    /// Number of voters in its configuration, including itself.
+    /// Number of voters in the server's Raft configuration, including the server itself.
     pub(crate) voters: usize,
-    /// Its configuration as text, with the address of each server.
+    /// The Raft configuration as text, with the address of each server.
     pub(crate) configuration: String,
-    /// Log index of its configuration.
+    /// Log index of the Raft configuration.
     pub(crate) configuration_index: u64,
     pub(crate) committed: u64,
     pub(crate) last_index: u64,

@@ -1,15 +1,15 @@
-//! The checker of rules 16 to 18 and 21: a seed draws what agents are told and what stands in their way, and a model decides
-//! what agents, catalog, watchers, DNS and the status must show. It uses only HTTP and DNS.
+//! The checker for rules 16 to 18 and 21. A seed determines the requests that agents receive and the obstacles to their
+//! sync. A model predicts what the agents, the catalog, watchers, DNS and the status must show. It uses only HTTP and DNS.
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `plan.rs`, `definitions.rs`, `draw.rs` | the steps as data, and how a seed draws them |
-//! | `model.rs`, `obstacles.rs` | what each agent was told, and what the servers refuse |
+//! | `plan.rs`, `definitions.rs`, `draw.rs` | the steps as data, and their generation from a seed |
+//! | `model.rs`, `obstacles.rs` | the expected state of each agent, and the writes that the servers refuse |
 //! | `view.rs`, `rules.rs` | compare rows, and decide which differences break a rule |
-//! | `agents.rs`, `servers.rs` | carry the steps out |
-//! | `readers.rs`, `deadlines.rs` | follow the catalog, and time every difference |
-//! | `audit.rs` | DNS, the status and its remedies |
-//! | `shrink.rs` | cuts a failed plan down |
+//! | `agents.rs`, `servers.rs` | execute the steps |
+//! | `readers.rs`, `deadlines.rs` | watch the catalog, and enforce a deadline for every difference |
+//! | `audit.rs` | check DNS, the status and its remedies |
+//! | `shrink.rs` | minimizes a failing plan |
 //!
 //! `SEED=17 STEPS=2,5,6` runs only these steps of a seed. The model has no sidecars, script checks, check outputs,
 //! `enable_tag_override` or `deregister_critical_service_after`.
@@ -51,39 +51,39 @@ mod view;
 
 pub(crate) use shrink::shrink;
 
-/// Simulated time of a tick while requests are under way, and while the run only waits.
+/// Simulated time of a tick while requests are in flight (`TICK`), and while the run is only waiting (`IDLE_TICK`).
 const TICK: Duration = Duration::from_millis(5);
 const IDLE_TICK: Duration = Duration::from_millis(25);
 
-/// Several ticks, so that a call to an agent can overtake that agent's sync.
+/// Maximum network latency. It spans several ticks, so that a call to an agent can overtake that agent's sync.
 const LATENCY_MAX: Duration = Duration::from_millis(15);
 
-/// Time limit for what no rule gives a time for, such as an election or a join.
+/// Timeout for events that have no deadline in a rule, such as an election or a join.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The rule that a run has broken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Broken {
-    /// A rule of Raft is broken, or an agent exits or does not reach the servers again.
+    /// A Raft rule is broken, or an agent exits or does not reconnect to the servers.
     Cluster,
-    /// A call gets another status code than the model expects.
+    /// A call returns a different status code than the model expects.
     WrongResponse,
     /// An agent's services and checks differ from the model after a call, reload or start.
     AgentDiffers,
     /// A failure, maintenance or deregistration reaches the catalog late, although one of the agent's tokens may report it.
     LateBadNews,
-    /// A permitted recovery, or another change that nothing refuses, reaches the catalog late.
+    /// A permitted recovery, or any other change that the servers accept, reaches the catalog late.
     LateGoodNews,
     /// A blocking query at a client lags behind the catalog.
     LateWatcher,
     /// A client's DNS answers do not follow the catalog in time.
     WrongDns,
-    /// An answer lists a new instance without its checks.
+    /// A response lists a new instance without its checks.
     WithoutChecks,
-    /// An answer shows an unhealthy instance as healthy.
+    /// A response shows an unhealthy instance as healthy.
     DeadServed,
-    /// An answer shows a registration or recovery that no token was permitted to write.
+    /// A response shows a registration or recovery that no token was permitted to write.
     NoRight,
     /// The status shows no problem although a row is refused or not stored.
     MissedProblem,
@@ -93,13 +93,13 @@ enum Broken {
     DeadEnd,
 }
 
-/// The result of a task, once it has ended.
+/// The result of a task, which is set when the task finishes.
 type Pending<T> = Rc<RefCell<Option<T>>>;
 
 struct Run {
     cluster: Cluster,
     setup: Setup,
-    /// Runs applications and the commands of people. No fault affects it.
+    /// Runs applications and administrator commands. It is not affected by faults.
     outside: Runtime,
     /// Clients with [`Token::Root`].
     apis: BTreeMap<u8, Client>,
@@ -108,10 +108,10 @@ struct Run {
     are_servers_absent: bool,
     snapshot: Option<(Bytes, Obstacles)>,
     answers: Receiver<(Watch, Option<Answer>)>,
-    /// The last answer of each blocking query, unless that was an error.
+    /// The last response to each blocking query. There is no entry if the last response was an error.
     watched: BTreeMap<Watch, Answer>,
     deadlines: Deadlines,
-    /// What has happened, for the message of a failure.
+    /// The events so far, which are printed on failure.
     journal: Vec<String>,
 }
 
@@ -144,6 +144,7 @@ impl Run {
             latency: (Duration::ZERO, LATENCY_MAX),
             ..NetworkConditions::GOOD
         });
+
         let (sender, answers) = channel();
         let agent = |host| (host, Agent::new(host, setup));
         let mut run = Self {
@@ -160,6 +161,7 @@ impl Run {
             deadlines: Deadlines::default(),
             journal: vec![format!("services: seed {seed}: {setup:?}")],
         };
+
         run.form();
         let nodes = run.hosts().map(|host| (SERVER, Watch::Catalog(host)));
         for (host, watch) in nodes.chain(NAMES.map(|name| (NEIGHBOUR, Watch::Service(name)))) {
@@ -207,7 +209,7 @@ impl Run {
         self.cluster.now()
     }
 
-    /// The hosts that get services.
+    /// The hosts on which services are registered.
     fn hosts(&self) -> std::ops::RangeInclusive<u8> {
         1..=self.setup.agents
     }
@@ -249,7 +251,7 @@ impl Run {
         result
     }
 
-    /// Runs until a task has ended.
+    /// Runs the simulation until `task` has finished, and returns its result.
     fn finish<T: 'static>(&mut self, task: impl Future<Output = T> + 'static) -> T {
         let result = self.spawn(task);
         self.wait_until("response", |_| result.borrow().is_some());

@@ -1,4 +1,4 @@
-//! Servers that stop responding and close no connection.
+//! Servers that stop responding without closing their connections.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use crate::scenarios::{SERVERS, formed_with_client, seconds};
 
 const CLIENT: u8 = 4;
 
-/// Enough that each server gets several stale queries.
+/// Number of watchers: enough for each server to receive several stale queries.
 const WATCHERS: usize = 30;
 
 /// The number of requests that have not succeeded yet.
@@ -49,7 +49,8 @@ pub(crate) fn server_loses_power(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// The leader's process stops for 4 s. Watchers and new writes leave it within 3 s, and the writes in flight succeed.
+/// The leader's process is frozen for 4 s. Watchers and new writes move to another server within 3 s, and the writes in flight
+/// succeed.
 pub(crate) fn leader_pauses(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
@@ -74,7 +75,7 @@ pub(crate) fn leader_pauses(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// An idle client sends a write at once, but not to a leader that gossip suspects.
+/// An idle client sends a write immediately, unless gossip suspects the leader.
 pub(crate) fn client_is_idle(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
@@ -95,15 +96,15 @@ pub(crate) fn client_is_idle(seed: u64) -> u64 {
 
     let (leader, _) = roles(&cluster);
     cluster.crash(leader, Keep::Nothing);
-    // Probes have a random order, so a suspicion may take longer than the usual 3 s. A failure takes at least 5 s.
+    // Probes are sent in random order, so suspicion may take longer than the usual 3 s. Declaring a failure takes at least 5 s.
     cluster.run(Duration::from_millis(4800));
     write(&cluster, CLIENT, "later".to_owned(), &writes);
     wait_for_all(&mut cluster, seconds(2), &writes);
     cluster.digest()
 }
 
-/// The leader responds to Raft but not to a client, as a busy one does. The client keeps its writes there, and moves its
-/// stale queries gradually.
+/// The leader responds to Raft but not to a client, as an overloaded leader does. The client keeps sending writes to the leader,
+/// and gradually moves its stale queries to other servers.
 pub(crate) fn server_is_busy(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
@@ -119,7 +120,7 @@ pub(crate) fn server_is_busy(seed: u64) -> u64 {
     write(&cluster, CLIENT, "meanwhile".to_owned(), &writes);
     change(&cluster, follower, "busy", &writes);
     cluster.run(seconds(3));
-    // This one waits for a ping first.
+    // This write waits for a ping first.
     write(&cluster, CLIENT, "later".to_owned(), &writes);
     assert!(watchers.get() > 0, "all queries have left at once");
     wait_for_all(&mut cluster, seconds(10), &watchers);
@@ -129,7 +130,7 @@ pub(crate) fn server_is_busy(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// A firewall forgets the client's connections. Its watchers move to new ones long before TCP gives up.
+/// A firewall silently drops the client's connections. The client's watchers move to new connections long before TCP times out.
 pub(crate) fn connections_go_silent(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
@@ -182,7 +183,7 @@ fn change(cluster: &Cluster, host: u8, prefix: &str, pending: &Pending) {
     }
 }
 
-/// Creates a key. That fails if the write is applied twice.
+/// Creates a key with check-and-set, so that the write fails if it is applied twice.
 fn write(cluster: &Cluster, host: u8, key: String, pending: &Pending) {
     let api = cluster.client(host).with_timeout(seconds(60));
     spawn(cluster, host, pending, async move {

@@ -1,21 +1,21 @@
-//! The scenario that nobody scripted: its seed draws a topology and overlapping faults, and a checker that knows the
-//! faults decides what the agents owe at each moment.
+//! The randomized scenario. Its seed generates a topology and overlapping faults. A checker that knows the faults decides which
+//! guarantees the agents must meet at each moment.
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `plan.rs`, `topology.rs`, `draw.rs` | the plan as data, and how a seed draws it |
-//! | `formation.rs`, `actions.rs`, `accidents.rs`, `snapshots.rs`, `faults.rs` | carry it out |
+//! | `plan.rs`, `topology.rs`, `draw.rs` | the plan as data, and its generation from a seed |
+//! | `formation.rs`, `actions.rs`, `accidents.rs`, `snapshots.rs`, `faults.rs` | execute the plan |
 //! | `damage.rs` | damages files, in the scenario `damage` |
-//! | `manual_bootstrap.rs` | forms the cluster by hand, and follows the advice of the logs meanwhile |
-//! | `services.rs` | starts stopped agents again, as a service manager does |
+//! | `manual_bootstrap.rs` | forms the cluster manually, following the advice in the logs |
+//! | `services.rs` | restarts stopped agents, as a service manager does |
 //! | `probes.rs` | writes and reads through every agent |
-//! | `progress.rs` | checks while faults last: writes, readiness, status |
-//! | `losses.rs` | where the guarantees accept a loss |
-//! | `ending.rs`, `remedies.rs` | after the faults: the cluster gets well by itself, or by the printed remedies |
-//! | `shrink.rs` | cuts a failed plan down |
+//! | `progress.rs` | checks writes, readiness and status while faults are active |
+//! | `losses.rs` | the cases in which the guarantees allow data loss |
+//! | `ending.rs`, `remedies.rs` | check that after the faults the cluster recovers by itself or through the printed remedies |
+//! | `shrink.rs` | minimizes a failing plan |
 //!
-//! With `SEED`, `--plan` prints the plan, `--shrink` minimises it, and `PLAN` replaces it. `IGNORE=false-ready` skips one of
-//! the checks that run while faults last.
+//! With `SEED`, `--plan` prints the plan, `--shrink` minimises it, and `PLAN` replaces it. `IGNORE=false-ready` skips one of the
+//! checks that run while faults are active.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,30 +63,31 @@ pub(crate) use shrink::{Failure, MARK, shrink};
 /// Environment variable with a plan that replaces the one of the seed.
 const PLAN: &str = "PLAN";
 
-/// Environment variable with names of [`Broken`] rules that are not checked while faults last, to look past a known bug.
+/// Environment variable with the names of [`Broken`] rules that are not checked while faults are active. It lets a run continue
+/// past a known bug.
 const IGNORE: &str = "IGNORE";
 
 /// Simulated time of a step, and the usual latency of the network.
 const STEP: Duration = Duration::from_millis(5);
 
-/// Interval of the checks while faults last.
+/// Interval between checks while faults are active.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Timeout of a command that a person runs.
+/// Timeout of a command that an administrator runs.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The rule that a run has broken. A plan is cut down for as long as it breaks the same one.
+/// The rule that a run has broken. Shrinking only accepts smaller plans that break the same rule.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Broken {
-    /// A rule of Raft, or the number of clusters.
+    /// A Raft rule is broken, or there are too many clusters.
     Safety,
     LostWrite,
     /// An agent exits with an error.
     Exit,
-    /// Rule 13: a working majority takes no writes.
+    /// Rule 13: a working majority does not accept writes.
     NoWrites,
-    /// Rule 13: the faults have ended, and an agent or datacenter does not follow.
+    /// Rule 13: the faults have ended, but an agent or datacenter does not recover.
     NotBack,
     /// Rule 14: the printed remedies do not work.
     DeadEnd,
@@ -108,15 +109,15 @@ enum Broken {
     LowerIndex,
 }
 
-/// A run.
+/// The state of a swarm run.
 struct Swarm {
     cluster: Cluster,
     topology: Topology,
     random: SeededRandom,
-    /// Runs the probes and the commands of people. No fault affects it.
+    /// Runs the probes and administrator commands. It is not affected by faults.
     outside: Runtime,
     faults: Faults,
-    /// The agents that are meant to run.
+    /// The agents that should be running.
     services: BTreeMap<u8, Service>,
     /// The machine image of the servers.
     image: Option<Backup>,
@@ -130,7 +131,7 @@ struct Swarm {
     losses: Losses,
     damages: Damages,
     next_check: Duration,
-    /// What has happened, for the message of a failure.
+    /// The events so far, which are printed on failure.
     journal: Vec<String>,
 }
 
@@ -147,7 +148,7 @@ pub(crate) fn swarm(seed: u64) -> u64 {
     run_plan(seed, &plan_of(seed))
 }
 
-/// As [`swarm`], and files are damaged as well.
+/// Like [`swarm`], but also damages files.
 pub(crate) fn damage(seed: u64) -> u64 {
     let plan = match std::env::var(PLAN) {
         Ok(_) => plan_of(seed),
@@ -157,14 +158,14 @@ pub(crate) fn damage(seed: u64) -> u64 {
     run_plan(seed, &plan)
 }
 
-/// Two rolled-back servers elect a leader, and the intact one continues before the first commit. Few drawn plans hit
-/// that moment, and which do changes with the agent's timing.
+/// Two rolled-back servers elect a leader, and the frozen intact server resumes before the first commit. This is a fixed plan
+/// because few generated plans hit that window, and which ones do depends on the agent's timing.
 pub(crate) fn intact_server_returns_during_election(seed: u64) -> u64 {
     let plan = "servers=3; 0 back-up n1+n2 0; 3000 roll-back n1+n2 131; 3000 freeze n3 8000; 3000 slow-disk n1+n2 9000";
     run_plan(seed, &plan.parse().expect("a plan"))
 }
 
-/// Such a follower responds to heartbeats, and trails by few entries.
+/// A follower's disk stalls. The follower still responds to heartbeats, and lags by only a few entries.
 pub(crate) fn follower_disk_stalls(seed: u64) -> u64 {
     let plan = "servers=3 star; 100 stall-disk n2 27000";
     run_plan(seed, &plan.parse().expect("a plan"))
@@ -206,7 +207,7 @@ impl Swarm {
         };
         let mut cluster = Cluster::new(seed, HOSTS);
         cluster.set_step_time(STEP);
-        // The usual clients write too much for runs of minutes, and know nothing of restores.
+        // Stop the default clients: they write too much for runs that last minutes, and they do not account for restores.
         cluster.shared.stopped.set(true);
         cluster.shared.counter.stopped.set(true);
         Self {
@@ -275,7 +276,7 @@ impl Swarm {
         }
     }
 
-    /// Runs until a command has ended.
+    /// Runs the simulation until `command` has finished, and returns its result.
     fn call<T: 'static>(&mut self, command: impl Future<Output = T> + 'static) -> T {
         let result = Rc::new(RefCell::new(None));
         let slot = Rc::clone(&result);
@@ -306,7 +307,7 @@ impl Swarm {
         self.cluster.is_up(host) && !self.services.get(&host).is_some_and(is_stopping)
     }
 
-    /// Whether it also gets CPU time, and its disk works.
+    /// Whether the agent of a host is running, is not frozen, and has a disk that is not stalled.
     fn is_working(&self, host: u8) -> bool {
         self.is_running(host)
             && !self.faults.has(host, Action::Freeze)

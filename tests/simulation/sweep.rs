@@ -24,7 +24,7 @@ pub(crate) struct ExpectedFailure {
     pub(crate) bug: Option<&'static str>,
     /// Part of the expected failure message.
     pub(crate) message: &'static str,
-    /// The seeds of which one must fail.
+    /// The seeds to try. At least one of them must fail.
     pub(crate) seeds: Range<u64>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
         .filter(|a| !a.starts_with('-'))
         .collect();
     let all = plan.scenarios.iter().chain(plan.only_by_name);
-    // The whole name of a scenario selects it alone, although other names may contain it.
+    // A scenario's full name selects only that scenario, even if other names contain it.
     let is_whole_name = |part: &str| all.clone().any(|(name, _)| *name == part);
     let matches = |name: &str, part: &str| {
         if is_whole_name(part) {
@@ -60,8 +60,9 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
     };
     let is_selected =
         |name: &str| filters.is_empty() || filters.iter().any(|part| matches(name, part));
+
     if arguments.iter().any(|a| a == "--list") {
-        // As libtest does: none of them is ignored.
+        // Mimics libtest. No scenario is ignored, so `--ignored` lists nothing.
         if !arguments.iter().any(|a| a == "--ignored") {
             for (name, _) in plan.scenarios.iter().filter(|(name, _)| is_selected(name)) {
                 println!("{name}: test");
@@ -69,6 +70,7 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
+
     if let Some(seed) = number("SEED") {
         if arguments.iter().any(|a| a == "--plan") {
             swarm::print_plan(seed);
@@ -87,11 +89,13 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
+
     tests::checker_self_test();
     if arguments.iter().any(|a| a == "--old-bugs") {
         println!("{} old bugs", plan.old_bugs.len());
         return run_jobs(plan.old_bugs.iter().cloned().map(Job::ExpectedFailure));
     }
+
     let seeds = number("SEEDS").unwrap_or(DEFAULT_SEEDS);
     let names = plan.scenarios.iter().map(|(name, _)| *name);
     let names: Vec<&str> = names.filter(|name| is_selected(name)).collect();
@@ -113,6 +117,7 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
         seed,
         runs_twice: false,
     }));
+
     println!("{} scenarios, {seeds} seeds each", names.len());
     run_jobs(expected.map(Job::ExpectedFailure).chain(must_pass))
 }
@@ -125,18 +130,18 @@ fn number(variable: &str) -> Option<u64> {
     )
 }
 
-/// Runs one seed in this process. It seeds all random numbers of the process.
+/// Runs one seed in this process. The seed determines all random numbers of the process.
 fn run_here(scenario: Scenario, seed: u64) -> u64 {
     crate::logs::init();
-    // After the logger has drawn its random numbers, so that a run is the same with and without it.
+    // Seed the generator after the logger has drawn its random numbers, so that logging does not change the run.
     mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
-    // tokio catches panics of tasks. Here every panic is a failure.
+    // tokio catches panics in tasks, but here every panic must fail the run.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
         std::process::exit(101);
     }));
-    // A new thread, because hash maps keep their seed in a thread local, which is already set in this thread.
+    // Use a new thread, because hash maps keep their seed in a thread local that is already initialized in this thread.
     thread::spawn(move || scenario(seed))
         .join()
         .expect("a panic exits the process")
@@ -203,7 +208,7 @@ fn all_output(output: &Output) -> String {
     )
 }
 
-/// Runs one seed and prints a failure.
+/// Runs one seed and returns whether it passed. Prints the output if it failed.
 fn passes(name: &str, seed: u64, runs_twice: bool) -> bool {
     let output = run_in_child(name, seed, None);
     if !output.status.success() {

@@ -1,8 +1,8 @@
-//! Clients that follow a counter with blocking queries, in every read mode.
+//! Clients that watch a counter with blocking queries, in every read mode.
 //!
-//! Index and value must never go back, unless a query is stale. The counter is raised only after every watcher has seen
-//! its value, and no query times out. So a watcher that sleeps through a change stops the counter, which the end of the
-//! run notices.
+//! The index and the value must never decrease, unless a query is stale. The counter is incremented only after every watcher has
+//! seen its value, and no query times out. So a watcher that misses a change stops the counter, which is detected at the end of
+//! the run.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,14 +26,14 @@ struct Version {
     modify_index: u64,
 }
 
-/// What the watchers of a timeline have seen.
+/// The counter values that the watchers of a timeline have seen.
 #[derive(Default)]
 pub(crate) struct Counter {
     /// The highest version that any watcher has seen.
     latest: Cell<Version>,
     /// The value that the watcher of each running host has seen.
     seen: RefCell<BTreeMap<u8, u64>>,
-    /// Whether the counter stays as it is.
+    /// Whether the counter is no longer incremented.
     pub(crate) stopped: Cell<bool>,
 }
 
@@ -56,7 +56,7 @@ impl Counter {
     }
 }
 
-/// Starts the watcher of a host, and a client that raises the counter.
+/// Starts the watcher of a host, and a client that increments the counter.
 pub(crate) fn start(api: &Client, host: u8, shared: &Rc<Shared>, seed: u64) {
     if shared.stopped.get() {
         return;
@@ -73,15 +73,16 @@ async fn watch(api: Client, host: u8, shared: Rc<Shared>, random: SeededRandom) 
     let mut index = 0;
     let mut last = Version::default();
     loop {
-        // Sometimes the change comes before the query.
+        // The pause makes some changes happen before the query is sent.
         sleep(Duration::from_millis(1 + random.below(150))).await;
         let mode = ReadMode::ALL[random.below(4) as usize];
         let known = counter.latest.get();
         let Some(answer) = api.watch(&key, mode, index).await else {
             continue;
         };
+
         let found = version(&answer);
-        // A server that is behind may answer a stale query with what it has.
+        // A lagging server may answer a stale query from its older state.
         if mode == ReadMode::Stale && answer.index < index {
             continue;
         }
@@ -98,6 +99,7 @@ async fn watch(api: Client, host: u8, shared: Rc<Shared>, random: SeededRandom) 
             mode == ReadMode::Stale || found >= known,
             "a {mode:?} blocking query on n{host} is not linearizable: it shows {found:?} after {known:?} was read"
         );
+
         (index, last) = (answer.index, found);
         counter.latest.set(counter.latest.get().max(found));
         if let Some(seen) = counter.seen.borrow_mut().get_mut(&host) {
@@ -134,7 +136,7 @@ async fn raise(api: Client, shared: Rc<Shared>, random: SeededRandom) {
                 ..KvPut::default()
             };
             let next = (latest.value + 1).to_string();
-            // The watchers report whether it was written.
+            // The result is ignored, because the watchers observe whether the write took effect.
             api.change(&key, Change::Put(&next, condition)).await;
         }
     }

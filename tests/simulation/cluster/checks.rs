@@ -27,7 +27,7 @@ impl Cluster {
                 since.set(None);
                 return Err(missing);
             }
-            // A joint configuration has the same servers, but is replaced sooner.
+            // A joint configuration can have the same servers, but does not last for 100 ms.
             let now = cluster.now;
             let begun = since.get().unwrap_or(now);
             since.set(Some(begun));
@@ -93,7 +93,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until clients of the timeline of `host` have had some more writes acknowledged.
+    /// Waits until 10 more writes have been acknowledged in the timeline of `host`.
     pub(crate) fn wait_for_writes(&mut self, host: u8) {
         let shared = Rc::clone(&self.timeline_of(host).shared);
         let count = || shared.history.borrow().acknowledged.len();
@@ -105,7 +105,7 @@ impl Cluster {
         });
     }
 
-    /// Checks that none of `hosts` takes an agent at the address of one of `strangers` for a living member or a peer.
+    /// Checks that none of `hosts` lists the address of one of `strangers` as an alive member or a Raft peer.
     pub(crate) fn check_unknown(&self, hosts: &[u8], strangers: &[u8]) -> Result<(), String> {
         for host in hosts {
             let node = self.hosts[host].node.borrow();
@@ -136,7 +136,7 @@ impl Cluster {
         }
     }
 
-    /// The alarms of a host, by `KIND.NODE`.
+    /// The alarms of a host, keyed by `KIND.NODE`.
     fn alarms(&self, number: u8) -> BTreeMap<String, String> {
         let node = self.hosts[&number].node.borrow();
         let alarms = node.as_ref().and_then(|node| node.info().remove("alarms"));
@@ -194,6 +194,7 @@ impl Cluster {
             }
         });
         shared.counter.stopped.set(true);
+
         let acknowledged = shared.history.borrow().acknowledged.clone();
         assert!(!acknowledged.is_empty(), "no write was ever accepted");
         let answers: Vec<_> = servers.iter().map(|_| Rc::default()).collect();
@@ -216,6 +217,7 @@ impl Cluster {
                 Ok(())
             }
         });
+
         let entries = answers[0].borrow();
         self.assert_no_foreign_entry(servers[0], &entries);
         let mut registers = shared.registers.borrow_mut();
@@ -225,7 +227,7 @@ impl Cluster {
         registers.check();
     }
 
-    /// Checks a server that has no quorum: it has no write of another timeline, and forwards no read to it.
+    /// Checks that a server without a quorum has no write from another timeline and forwards no read to another timeline.
     pub(crate) fn check_minority(&mut self, server: u8) {
         self.send_request(server, Request::CheckCluster);
         self.run(Duration::from_millis(300));

@@ -1,4 +1,4 @@
-//! What people do to the disks of hosts: copy them, put old copies back, and recover with `peers.json`.
+//! Administrative operations on the disks of hosts: copying, restoring old copies, and recovery with `peers.json`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +16,12 @@ pub(crate) struct Backup {
     disk: MemoryDisk,
     /// Node name of the agent.
     name: String,
-    /// Last index of its log; 0 for a client.
+    /// Last index of the Raft log, or 0 for a client.
     pub(crate) last_index: u64,
 }
 
 impl Backup {
-    /// A machine image in which a server has run alone, at the address of host `builder`.
+    /// Builds a machine image by briefly running a single server at the address of host `builder`.
     pub(crate) fn image(seed: u64, builder: u8) -> Self {
         let mut cluster = Cluster::new(seed, builder);
         cluster.start(builder, r#""server": true, "bootstrap_expect": 3"#);
@@ -38,8 +38,8 @@ impl Backup {
         self
     }
 
-    /// Replaces the small files in `raft/` by those of a later backup, as in a copy that was made file by file. `None` if
-    /// the server has got another identity in between.
+    /// Replaces the JSON files in `raft/` with those of a later backup, as happens when a directory is copied file by file.
+    /// Returns `None` if the server's identity changed between the backups.
     pub(crate) fn with_json_files_of(&self, later: &Self) -> Option<Self> {
         let identity = |of: &Self| of.disk.read(&data_dir().join("raft/identity.json")).ok();
         if identity(self) != identity(later) {
@@ -110,7 +110,7 @@ impl Cluster {
         self.replace_disk(number, MemoryDisk::new());
     }
 
-    /// Makes the checks forget what they know about the disk of a stopped host, because it is damaged.
+    /// Marks the disk of a stopped host as damaged, so that the checks discard their earlier observations of it.
     pub(crate) fn distrust_disk(&mut self, number: u8) {
         self.replace_disk(number, self.disk(number));
     }
@@ -135,7 +135,7 @@ impl Cluster {
         self.hosts[&number].disk().exists(&data_dir().join("raft"))
     }
 
-    /// Writes the `peers.json` of `agent operator raft recover`.
+    /// Writes `peers.json` as `agent operator raft recover` does.
     pub(crate) fn order_recovery(&self, number: u8, survivor: &Survivor, given_up: &[LostServer]) {
         let env = Env {
             disk: Arc::new(self.hosts[&number].disk()),
@@ -145,10 +145,10 @@ impl Cluster {
             .expect("a simulated disk that is not faulty");
     }
 
-    /// Removes the file in which a stopped agent remembers its cluster and the members.
+    /// Removes the gossip snapshot of a stopped agent, which stores its cluster and the known members.
     pub(crate) fn remove_gossip_snapshot(&self, number: u8) {
         let disk = self.hosts[&number].disk();
-        // An agent that has never joined has none.
+        // The file does not exist if the agent has never joined.
         let _ = disk.remove_file(&data_dir().join("serf/local.snapshot"));
     }
 

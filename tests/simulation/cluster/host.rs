@@ -30,14 +30,14 @@ use crate::{lock_holders, watchers};
 /// Port of the HTTP API on every host.
 const HTTP_PORT: u16 = 8500;
 
-/// Time for the last responses of an agent that has left.
+/// Time that an agent is given to send its last responses after it has left.
 const CLOSE_TIME: Duration = Duration::from_millis(20);
 
 /// A simulated host.
 pub(super) struct Host {
     pub(super) number: u8,
     pub(super) address: Cell<IpAddr>,
-    /// Runs its software, while it has any.
+    /// The runtime of the host's process. `None` if there is no process.
     pub(super) runtime: RefCell<Option<Runtime>>,
     seed: u64,
     net: Network,
@@ -45,37 +45,37 @@ pub(super) struct Host {
     pub(super) disk: RefCell<MemoryDisk>,
     /// Changes when the disk is replaced.
     pub(super) disk_number: Cell<u64>,
-    /// Node name of its agent.
+    /// Node name of the agent.
     pub(super) name: RefCell<String>,
-    /// State of the clients of its timeline.
+    /// State shared by the clients of the host's timeline.
     pub(super) shared: RefCell<Rc<Shared>>,
-    /// Whether its agent may exit with an error.
+    /// Whether the agent is allowed to exit with an error.
     pub(super) may_fail: Cell<bool>,
-    /// The error with which its agent has exited.
+    /// The error with which the agent has exited.
     pub(super) failure: RefCell<Option<String>>,
-    /// Whether one of its clients holds a lock.
+    /// Whether the host runs a lock-holding client.
     pub(super) has_lock_holder: Cell<bool>,
-    /// Additional members of its JSON configuration.
+    /// Additional members of the agent's JSON configuration.
     pub(super) settings: RefCell<String>,
     pub(super) edited: EditedConfig,
     pub(super) starts: Cell<u64>,
     pub(super) node: RefCell<Option<Node>>,
-    /// Observes its Raft state while it runs as a server.
+    /// Observes the Raft state while the host runs a server.
     pub(super) inspector: RefCell<Option<Inspector>>,
-    /// What was last observed of the Raft state on its disk.
+    /// The last observed Raft state for the host's current disk.
     pub(super) raft: RefCell<Option<RaftView>>,
     pub(super) requests: RefCell<Option<UnboundedSender<Request>>>,
-    /// Whether it was started and has neither crashed nor exited.
+    /// Whether the host was started and has neither crashed nor exited.
     pub(super) running: Cell<bool>,
 }
 
-/// A request to the software of a host. It must run on the host to use its clock and network.
+/// A request to a host's process. It is executed inside that process, so that it uses the host's clock and network.
 pub(super) enum Request {
     Join(String),
     Leave,
     /// Stop without leaving, like SIGTERM.
     Stop,
-    /// Transfer leadership to this node, or to the most advanced one.
+    /// Transfer leadership to the given node, or to the most up-to-date node if `None`.
     Transfer(Option<Uuid>),
     /// Write this many keys at once.
     Fill(u64),
@@ -85,8 +85,8 @@ pub(super) enum Request {
     Everything(Rc<RefCell<Vec<KvEntry>>>),
 }
 
-/// The CA of every simulated cluster. A generated one would use random numbers of the operating system, and a seed
-/// would not determine the run.
+/// The CA of every simulated cluster. Generating a CA would use the operating system's random numbers, so the seed would no
+/// longer determine the run.
 const CA_KEY: &str = include_str!("../../../agent/ca/src/tests/own-ca.key");
 const CA_ROOT: &str = include_str!("../../../agent/ca/src/tests/own-ca.pem");
 
@@ -127,12 +127,12 @@ impl Host {
         self.disk.borrow().clone()
     }
 
-    /// Number of the timeline that it belongs to.
+    /// Number of the timeline that the host belongs to.
     pub(super) fn timeline(&self) -> usize {
         self.shared.borrow().timeline
     }
 
-    /// Whether its agent has exited with an error, and the rest of its software still runs.
+    /// Whether the agent has exited with an error while the rest of the host's process is still running.
     pub(super) fn has_failed(&self) -> bool {
         self.running.get() && self.failure.borrow().is_some()
     }
@@ -145,7 +145,7 @@ impl Host {
         })
     }
 
-    /// A client of its agent's API, as for a program on the same host.
+    /// Returns a client of the agent's API, as a program on the same host would use.
     pub(super) fn client(&self) -> Client {
         let address = SocketAddr::new(self.address.get(), HTTP_PORT);
         Client::new(address, self.net(Process::Clients))
@@ -158,6 +158,7 @@ impl Host {
         } else {
             serde_json::json!({"PrivateKey": CA_KEY, "RootCert": CA_ROOT})
         };
+
         // With one datacenter the WAN pool would only duplicate the LAN pool.
         let defaults = format!(
             r#"{{"node_name": "{0}", "bind_addr": "{1}", "client_addr": "{1}", "data_dir": "/data",
@@ -165,6 +166,7 @@ impl Host {
             self.name.borrow(),
             self.address.get(),
         );
+
         let files =
             [("defaults", defaults), ("scenario", settings)].map(|(name, text)| SourceFile {
                 name: format!("{name}.json"),
@@ -183,13 +185,13 @@ impl Host {
             .config
     }
 
-    /// Drops the node after it has stopped. Its inspector stays: its last entries may count for a commit.
+    /// Drops the node after it has stopped. The inspector is kept, because the node's last entries may count towards a commit.
     pub(super) fn clear_node(&self) {
         self.shared.borrow().counter.forget(self.number);
         self.node.borrow_mut().take();
     }
 
-    /// Runs the software of the host: an agent, and clients that use it.
+    /// Runs the host's process: an agent and the clients that use it.
     pub(super) async fn run(self: Rc<Self>) {
         if let Err(error) = self.run_agent().await {
             self.failure.replace(Some(error.to_string()));
@@ -211,13 +213,15 @@ impl Host {
             random: Arc::new(SeededRandom::new(seed)),
         };
         spawn_local(self.clock.clone().run());
+
         let config = self.config();
         if env.disk.is_sync_suspended() {
-            // A start syncs several files.
+            // Starting the agent syncs several files, so it blocks on a stalled disk.
             simulate_sync_delay(&*env.disk).await;
         }
         let node = node::start(env.clone(), config.clone(), Handle::current()).await?;
         api::serve(&node, env, &config, Arc::clone(&self.edited)).await?;
+
         let client = self.client();
         let mut phase = node.phase();
         *self.node.borrow_mut() = Some(node.clone());
@@ -228,6 +232,7 @@ impl Host {
         if self.has_lock_holder.get() {
             lock_holders::start(&client, name, &self.clock, &shared.lock, seed);
         }
+
         let (sender, mut requests) = unbounded_channel();
         *self.requests.borrow_mut() = Some(sender);
         loop {
@@ -248,6 +253,7 @@ impl Host {
                 }
             }
         }
+
         self.clear_node();
         self.running.set(false);
         node.shutdown().await;
@@ -259,7 +265,7 @@ impl Host {
 async fn handle_request(node: Node, api: Client, request: Request, shared: Rc<Shared>) {
     match request {
         Request::Join(address) => {
-            // The scenario waits for the result of the join, so a failure shows there.
+            // The scenario waits for the effect of the join, so a failure is detected there.
             let _ = node.join(&address).await;
         }
         Request::Leave => {

@@ -1,4 +1,4 @@
-//! Faults of single hosts, and what a checker can know about them without asking an agent.
+//! Faults of single hosts, and the host state that checks can read without querying an agent.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -23,7 +23,7 @@ pub(crate) struct RaftView {
     pub(crate) leads: bool,
     /// The highest commit index so far: a restarted server reports a lower one at first.
     pub(crate) committed: u64,
-    /// Two sets while the configuration is a joint one.
+    /// The sets of voters: two in a joint configuration, otherwise one.
     pub(crate) voters: Vec<BTreeSet<RaftId>>,
 }
 
@@ -47,7 +47,7 @@ impl Cluster {
         self.hosts[&number].address.get()
     }
 
-    /// Gives a stopped host another address. The former one is silent from now on.
+    /// Gives a stopped host another address. Packets to the old address are dropped from now on.
     pub(crate) fn move_to(&self, number: u8, address: IpAddr) {
         let host = &self.hosts[&number];
         assert!(!host.running.get());
@@ -61,7 +61,7 @@ impl Cluster {
         }
     }
 
-    /// Sets the time that a sync takes on a host, and whether any completes.
+    /// Sets the latency of a disk sync on a host, and whether syncs stall indefinitely.
     pub(crate) fn set_disk_speed(&self, number: u8, latency: Duration, stalled: bool) {
         let disk = self.hosts[&number].disk();
         disk.set_sync_latency(latency);
@@ -114,7 +114,7 @@ impl Cluster {
             .spawn(task);
     }
 
-    /// Reads something from the agent of a host, with the clock of that host. `None` if it is not up.
+    /// Calls `read` on the agent of a host, using that host's clock. Returns `None` if the agent is not up.
     pub(crate) fn ask<T>(&self, number: u8, read: impl FnOnce(&Node) -> T) -> Option<T> {
         let host = &self.hosts[&number];
         let runtime = host.runtime.borrow();

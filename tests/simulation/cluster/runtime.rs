@@ -19,11 +19,11 @@ pub(crate) struct Runtime {
     local: LocalSet,
     main: JoinHandle<()>,
     name: String,
-    /// Names the process in the log.
+    /// The span that identifies the process in the log.
     span: Span,
     /// While set no task runs, as after SIGSTOP. The kernel still accepts connections and data.
     pub(super) frozen: bool,
-    /// Time that has passed while it was frozen.
+    /// Time that has passed while the process was frozen.
     missed: Duration,
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn elapsed() -> Duration {
     ELAPSED.get()
 }
 
-/// The name of the process whose tasks run now.
+/// The name of the process whose tasks are currently running.
 pub(crate) fn running_process() -> String {
     RUNNING.with_borrow(Clone::clone)
 }
@@ -66,7 +66,7 @@ impl Runtime {
         self.local.spawn_local(task);
     }
 
-    /// Lets `time` pass.
+    /// Runs the process for `time` of simulated time.
     pub(crate) fn run_for(&mut self, time: Duration) {
         if self.frozen {
             self.missed += time;
@@ -87,7 +87,7 @@ impl Runtime {
         self.main.is_finished()
     }
 
-    /// Makes the caller read the clock of this process.
+    /// Enters the runtime, so that the caller reads the clock of this process.
     pub(super) fn enter(&self) -> EnterGuard<'_> {
         self.tokio.enter()
     }

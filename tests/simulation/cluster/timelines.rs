@@ -1,7 +1,7 @@
 //! Timelines: groups of hosts that must agree on one history.
 //!
-//! A run has one timeline, unless it has several clusters or a fork that no agent can prevent. Each timeline has its own
-//! clients, keys and checks, and nothing may pass from one to another.
+//! A run has one timeline, unless it has several clusters or a fork that the agents cannot prevent. Each timeline has its own
+//! clients, keys and checks, and no data may pass between timelines.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ pub(super) struct Timeline {
     pub(super) shared: Rc<Shared>,
     /// Raft's rules, checked in every step.
     pub(super) rules: RaftRules,
-    /// The last log index that it may have in common with another timeline.
+    /// The last log index that this timeline may have in common with another timeline.
     inherited: u64,
 }
 
@@ -62,7 +62,7 @@ impl Cluster {
         self.add_timeline(hosts, Timeline::new(shared, inherited));
     }
 
-    /// Puts stopped hosts into a new timeline, for a cluster of their own.
+    /// Puts stopped hosts into a new timeline, in which they form a separate cluster.
     pub(crate) fn add_cluster(&mut self, hosts: &[u8]) {
         self.allowed_clusters += 1;
         let shared = Shared::new(self.timelines.len(), None);

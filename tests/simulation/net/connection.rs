@@ -21,7 +21,7 @@ const UNACKNOWLEDGED_MAX: usize = 64 * 1024;
 /// `TCP_USER_TIMEOUT`.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// Time until the first keepalive probe, which a host that does not know the connection answers with a reset.
+/// Time until the first keepalive probe. A host that has no state for the connection responds with a reset.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
 
 /// A TCP segment.
@@ -47,9 +47,9 @@ pub(super) struct Connection {
 
 pub(super) struct End {
     pub(super) addr: SocketAddr,
-    /// The start of the host that it belongs to. `None` until the host knows the connection.
+    /// The boot id of the host that owns this end. `None` while the host has no state for the connection.
     boot_id: Option<u64>,
-    /// Whether software on the host still has it open.
+    /// Whether the socket is still open in the host's process.
     pub(super) open: bool,
     pub(super) established: bool,
     /// The connection was reset: nothing is sent or received any more.
@@ -60,13 +60,13 @@ pub(super) struct End {
     pub(super) shut: bool,
     outgoing: VecDeque<(Duration, Segment)>,
     pub(super) incoming: VecDeque<Bytes>,
-    /// Sent bytes that the software at the other end has not read.
+    /// Number of sent bytes that the process at the other end has not read.
     pub(super) unread: usize,
     /// Delivered bytes without an acknowledgement.
     unacknowledged: usize,
-    /// Since when the first segment in transit is blocked.
+    /// The time since which the first segment in transit has been blocked.
     stalled: Option<Duration>,
-    /// Since when the other end cannot be reached, or does not know the connection.
+    /// The time since which the other end has been unreachable or has had no state for the connection.
     unanswered: Option<Duration>,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
@@ -106,7 +106,7 @@ impl End {
         }
     }
 
-    /// Whether its SYN has not arrived yet.
+    /// Whether this end's SYN is still in transit.
     pub(super) fn is_opening(&self) -> bool {
         matches!(self.outgoing.front(), Some((_, Segment::Open)))
     }
@@ -132,21 +132,21 @@ impl Connection {
         !(self.ends[0].outgoing.is_empty() && self.ends[1].outgoing.is_empty())
     }
 
-    /// Its open end on `host`, if the other one is on another host.
+    /// Returns the open end on `host`, unless the connection is a loopback connection.
     pub(super) fn remote_end_on(&mut self, host: IpAddr) -> Option<&mut End> {
         let is_local = self.ends[0].addr.ip() == self.ends[1].addr.ip();
         let mut ends = self.ends.iter_mut();
         ends.find(|end| !is_local && end.open && end.addr.ip() == host)
     }
 
-    /// Whether it can be removed.
+    /// Whether the connection is finished and can be removed.
     pub(super) fn is_over(&self) -> bool {
         self.ends
             .iter()
             .all(|end| !end.open && (end.reset || end.outgoing.is_empty()))
     }
 
-    /// Resets both ends, if one of them belongs to this start of `host`.
+    /// Resets both ends if one of them belongs to `host` with this boot id.
     pub(super) fn reset_if_on(&mut self, host: IpAddr, boot_id: u64) {
         let on_it = |end: &End| end.addr.ip() == host && end.boot_id == Some(boot_id);
         if self.ends.iter().any(on_it) {
@@ -154,7 +154,7 @@ impl Connection {
         }
     }
 
-    /// Marks the server's end as open, and as belonging to this start of its host.
+    /// Marks the server's end as open, and records the boot id of its host.
     pub(super) fn accepted(&mut self, boot_id: u64) {
         self.ends[1].boot_id = Some(boot_id);
         self.ends[1].open = true;
@@ -247,17 +247,19 @@ impl NetworkState {
         if *due > self.now {
             return false;
         }
+
         let back_is_cut = self.is_cut(to, from);
         if is_blocked || (back_is_cut && sender.unacknowledged > UNACKNOWLEDGED_MAX) {
             sender.stalled.get_or_insert(self.now);
             return false;
         }
         if let Some(since) = sender.stalled.take() {
-            // Retransmitted after a timeout, which has doubled while nothing got through.
+            // The segment is retransmitted after a timeout, which has kept doubling while the path was blocked.
             let pause = (self.now - since).min(RETRANSMIT_MAX).as_millis() as u64;
             *due = self.now + Duration::from_millis(self.random.below(pause + 1));
             return true;
         }
+
         let Some((_, segment)) = sender.outgoing.pop_front() else {
             return false;
         };
@@ -292,14 +294,16 @@ impl NetworkState {
             }
             return;
         }
+
         if matches!(segment, Segment::Reset) {
             connection.ends[end].reset_and_wake();
             return;
         }
+
         let unknown = connection.ends[end].boot_id != Some(boot_id);
         let receiver = &mut connection.ends[end];
         if unknown || !receiver.open || receiver.reset {
-            // The end is closed or belongs to an earlier start: it answers the first data with a reset.
+            // The end is closed or belongs to an earlier boot, so it responds to the first data with a reset.
             let already_reset = receiver.boot_id.is_none();
             if !already_reset && matches!(segment, Segment::Data(_) | Segment::End) {
                 receiver.reset_and_wake();
@@ -311,6 +315,7 @@ impl NetworkState {
             }
             return;
         }
+
         match segment {
             Segment::Accept => receiver.established = true,
             Segment::Data(data) => receiver.incoming.push_back(data),

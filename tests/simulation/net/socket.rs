@@ -20,14 +20,14 @@ use super::{AcceptQueue, DatagramQueue, Network, NetworkState};
 /// First port for outgoing connections.
 const FIRST_PORT: u16 = 32768;
 
-/// Failures of `accept` at one instant after which its caller counts as spinning.
+/// Number of `accept` failures at the same instant after which the caller is considered to be in a busy loop.
 const ACCEPT_FAILURES_MAX: u32 = 1000;
 
 /// A process on a host. Each has its own file descriptors.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Process {
     Agent,
-    /// The users of its API.
+    /// The clients of the agent's API.
     Clients,
 }
 
@@ -149,7 +149,7 @@ struct SimListener {
     network: Network,
     addr: SocketAddr,
     boot_id: u64,
-    /// When `accept` last failed, and how often at that instant.
+    /// The time of the last `accept` failure, and the number of failures at that instant.
     failures: (Duration, u32),
 }
 
@@ -162,6 +162,7 @@ impl Listener for SimListener {
             let Some(queue) = host_state.listeners.get_mut(&self.addr.port()) else {
                 return Poll::Pending;
             };
+
             if host_state.out_of_descriptors && !queue.waiting.is_empty() {
                 let (at, count) = self.failures;
                 self.failures = (now, if at == now { count + 1 } else { 1 });
@@ -173,6 +174,7 @@ impl Listener for SimListener {
                 );
                 return Poll::Ready(Err(Errno::MFILE.into()));
             }
+
             let Some(id) = queue.waiting.pop_front() else {
                 queue.waker = Some(cx.waker().clone());
                 return Poll::Pending;
@@ -250,7 +252,8 @@ impl SimStream {
 
     fn send(&self, segment: Segment) {
         let mut state = self.network.state();
-        // Removed during the call, because `send` needs the state and the connection.
+        // The connection is removed from the map during the call, because `send` borrows both the state and the connection
+        // mutably.
         if let Some(mut connection) = state.connections.remove(&self.id) {
             state.send(&mut connection, self.end, segment);
             state.connections.insert(self.id, connection);

@@ -1,4 +1,4 @@
-//! Tells an agent and its model the same, and compares them.
+//! Applies each change to both an agent and its model, and compares the two.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,10 +19,10 @@ use super::view::{CheckJson, Health, ServiceJson, View};
 use super::{Broken, Pending, Run, TICK};
 use crate::cluster::ip;
 
-/// Time within which an agent applies a call, while servers resolve its token.
+/// Time limit for an agent to apply a call, including the resolution of the token by the servers.
 const APPLY_TIME: Duration = Duration::from_millis(250);
 
-/// Time within which an agent stores what a full disk has refused.
+/// Time limit for an agent to persist the changes that it could not write while its disk was full.
 const STORE_TIME: Duration = Duration::from_millis(1200);
 
 pub(super) struct Agent {
@@ -30,20 +30,21 @@ pub(super) struct Agent {
     pub(super) files: Files,
     pub(super) token: Token,
     pub(super) recent: Recent,
-    /// Whether it runs and can resolve [`Token::Root`].
+    /// Whether the agent is running and can resolve [`Token::Root`].
     pub(super) is_usable: bool,
-    /// Whether it is known to reach a working cluster.
+    /// Whether the agent is known to be connected to a working cluster.
     pub(super) is_connected: bool,
     pub(super) is_disk_full: bool,
-    /// Earlier states that the disk may still have, the oldest first.
+    /// Earlier states that may still be on the disk, oldest first.
     pub(super) maybe_stored: Vec<Model>,
-    /// Whether it has started from such a disk, and was not yet asked what it has.
+    /// Whether the agent has started from a disk that may hold an earlier state, and its actual state has not been read yet.
     pub(super) is_uncertain: bool,
     /// The state before the first change that the running agent has made on a full disk.
     pub(super) before_full_disk: Option<Model>,
-    /// Calls without a response so far, each with the status that it must get.
+    /// Calls that are still waiting for a response, each with its expected status code.
     pub(super) calls: Vec<(u16, Pending<Result<Response, Error>>)>,
-    /// The states before TTL reports among these calls. A report is stored only when it is answered.
+    /// The states before each TTL report among the pending calls. A report is only guaranteed to be stored once it has a
+    /// response.
     before_reports: Vec<Model>,
     /// The task that listens for TCP checks.
     port: Option<AbortHandle>,
@@ -104,7 +105,7 @@ impl Run {
         self.compare_agent(host);
     }
 
-    /// Cuts the power in the middle of a call.
+    /// Simulates a power loss in the middle of a call.
     pub(super) fn tear(&mut self, host: u8, call: &Call, operations: u64) {
         let agent = self.agent(host);
         agent.maybe_stored.push(agent.model.clone());
@@ -136,7 +137,7 @@ impl Run {
         self.put(host, caller, call.request(host), status);
     }
 
-    /// Starts a PUT below `/v1/agent/`, whose effect the model already has.
+    /// Starts a PUT request under `/v1/agent/`. The caller has already applied its effect to the model.
     pub(super) fn put(&mut self, host: u8, caller: Token, request: (String, Value), status: u16) {
         let api = self.apis[&host].with_token(&caller.secret());
         let body = match request.1 {
@@ -207,6 +208,7 @@ impl Run {
             agent.before_full_disk = None;
             agent.maybe_stored.append(&mut agent.before_reports);
         }
+
         match stop {
             Stop::Leave if host < SERVER => self.cluster.leave(host),
             Stop::Leave | Stop::Terminate => self.cluster.terminate(host),
@@ -274,7 +276,7 @@ impl Run {
         self.cluster.disk(CLIENT).set_capacity(Some(0));
         let agent = self.agent(CLIENT);
         agent.is_disk_full = true;
-        // Reports without a response may meet the full disk.
+        // TTL reports that are still pending may be affected by the full disk.
         agent.maybe_stored.extend_from_slice(&agent.before_reports);
     }
 
@@ -289,7 +291,7 @@ impl Run {
         }
     }
 
-    /// Rule 17: the agent has what it was told. Only a call without a response may take a moment.
+    /// Checks rule 17: the agent's services and checks match the model. They may only lag briefly while a call is pending.
     pub(super) fn compare_agent(&mut self, host: u8) {
         let deadline = self.now() + SYNC_TIME;
         loop {
@@ -302,11 +304,12 @@ impl Run {
             if self.now() > deadline {
                 self.fail(Broken::WrongResponse, format!("n{host} answers late"));
             }
+
             let at = asked..self.now();
             if self.agents[&host].is_uncertain {
                 self.adopt(host, &seen);
             }
-            // Remote aliases lag, so the deadlines of the catalog check them.
+            // Alias checks of remote nodes lag behind, so they are checked against the catalog deadlines instead.
             let wanted = self.agents[&host].model.view(&at, &|_, _| Health::ANY);
             seen.meta = wanted.meta;
             let Some(row) = wanted.differences(&seen).pop_first() else {
@@ -321,7 +324,7 @@ impl Run {
         }
     }
 
-    /// Learns which changes have survived a crash. Each service must have the checks of one of the possible states.
+    /// Updates the model with the changes that survived a crash. Each service must have the checks of one of the possible states.
     fn adopt(&mut self, host: u8, seen: &View) {
         let at = self.soon();
         let agent = self.agent(host);
@@ -332,6 +335,7 @@ impl Run {
         if !agent.is_disk_full {
             agent.maybe_stored.clear();
         }
+
         for id in seen.services.keys() {
             let mut states = views.iter().filter(|one| one.services.contains_key(id));
             if !states.any(|one| one.checks_of(id).is_subset(&seen.checks_of(id))) {
@@ -342,7 +346,7 @@ impl Run {
         self.judge();
     }
 
-    /// When an agent applies what it is told now.
+    /// The interval within which an agent applies a call that is made now.
     fn soon(&self) -> Span {
         let waits = self.are_servers_absent && self.setup.agent_token.is_some();
         self.now()..self.now() + if waits { SYNC_TIME } else { APPLY_TIME }

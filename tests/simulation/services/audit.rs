@@ -1,4 +1,4 @@
-//! Checks of a cluster at rest: DNS, the problems in the status, and their remedies.
+//! Checks of a settled cluster: DNS, the problems in the status, and their remedies.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const NOT_STORED: &str = "not-stored";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
-/// A row may have several obstacles, of which the servers name one at a time.
+/// Maximum number of remedy rounds. A row may have several obstacles, and the servers report only one at a time.
 const REMEDY_ROUNDS_MAX: usize = 6;
 
 #[derive(Deserialize)]
@@ -44,7 +44,7 @@ impl Run {
         self.audited_problems();
     }
 
-    /// Follows the remedies until no agent has a problem. The catalog is then what the agents have.
+    /// Follows the remedies until no agent has a problem. The catalog then matches the agents' state.
     pub(super) fn follow_remedies(&mut self) {
         for _ in 0..REMEDY_ROUNDS_MAX {
             let problems = self.audited_problems();
@@ -85,7 +85,7 @@ impl Run {
         problems
     }
 
-    /// Repeats a check until it passes, which it must within a second after `from`.
+    /// Repeats a check until it passes. Fails if it has not passed within a second after `from`.
     fn demand<T>(&mut self, from: Duration, check: impl Fn(&mut Self) -> Verdict<T>) -> T {
         let deadline = from.max(self.now()).max(self.deadlines.full_sync_at) + SYNC_TIME;
         loop {
@@ -115,22 +115,24 @@ impl Run {
         Err((Broken::WrongDns, what))
     }
 
-    /// Returns the problems of an agent's services, if it has exactly those that it must have.
+    /// Returns the service-related problems that an agent reports, if they are exactly the expected ones.
     fn check_status(&mut self, host: u8) -> Verdict<Vec<Problem>> {
         let api = self.apis[&host].clone();
         let read = self.finish(async move { api.get_json::<Diagnosis>(diagnosis::PATH).await });
         let read = read.map_err(|error| (Broken::WrongResponse, format!("n{host}: {error}")));
         let mut problems = read?.problems;
         problems.retain(|one| [NOT_SYNCED, NOT_STORED].contains(&one.kind.as_str()));
+
         self.judge();
         let agent = &self.agents[&host];
         let refused = self.deadlines.refused.iter().find(|one| one.0 == host);
-        // Maintenance is the one change that no agent can store without room.
+        // Maintenance is the only change that an agent cannot store on a full disk.
         let unstored = agent.model.checks.iter().find(|(id, check)| {
             let stored = agent.before_full_disk.as_ref();
             check.definition.kind == Kind::Maintenance
                 && stored.is_some_and(|old| !old.checks.contains_key(*id))
         });
+
         for (kind, reason, is_allowed) in [
             (
                 NOT_SYNCED,
@@ -153,8 +155,8 @@ impl Run {
         Ok(problems)
     }
 
-    /// Whether the servers may refuse something although the model sees no difference: the agent's comparison, or a
-    /// status that the model does not know exactly.
+    /// Whether the servers may refuse a request although the model shows no difference. The request can be the agent's comparison
+    /// with the catalog, or a check status that the model does not know exactly.
     fn may_be_refused(&self, host: u8) -> bool {
         let wanted = self.wanted(host);
         let checks = wanted.checks.iter();
@@ -166,7 +168,7 @@ impl Run {
         situation.is_none_or(|situation| rows.any(|row| !situation.is_accepted(&row)))
     }
 
-    /// Recognizes the steps of a remedy by a phrase, and does nothing else.
+    /// Performs the steps of a remedy that it recognizes by a key phrase, and no other steps.
     fn follow_remedy(&mut self, host: u8, problem: &Problem) {
         let says = |phrase| problem.remedy.to_lowercase().contains(phrase);
         if problem.kind == NOT_STORED {
@@ -188,11 +190,12 @@ impl Run {
         }
     }
 
-    /// Gives a valid token to each definition that lacks one, and changes nothing else of it.
+    /// Registers each definition that lacks a valid token again, with a valid token and otherwise unchanged.
     fn register_again(&mut self, host: u8) {
         if self.agents[&host].is_disk_full {
             self.free_disk();
         }
+
         let model = &self.agents[&host].model;
         let obstacles = &self.obstacles;
         let mut calls = Vec::new();
@@ -210,6 +213,7 @@ impl Run {
                 }
             }
         }
+
         for told in model.checks.values() {
             let mut check = told.definition.clone();
             let old = check.token.replace(Token::Root);
@@ -223,6 +227,7 @@ impl Run {
                 }
             }
         }
+
         for call in calls {
             self.tell(host, &call);
         }

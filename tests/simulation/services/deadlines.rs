@@ -1,4 +1,5 @@
-//! Times every difference between model, catalog and watchers, and checks each change that a blocking query shows.
+//! Enforces a deadline for every difference between the model, the catalog and the watchers, and checks each change that a
+//! blocking query returns.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,22 +14,22 @@ use super::rules::Situation;
 use super::view::{Health, Row, View};
 use super::{Broken, IDLE_TICK, Run, TICK};
 
-/// Rule 16.
+/// Time limit for a change to reach the catalog (rule 16).
 pub(super) const SYNC_TIME: Duration = Duration::from_secs(1);
 
-/// Time for a watcher to learn what the catalog has.
+/// Time limit for a watcher to see a change in the catalog.
 const WATCH_TIME: Duration = Duration::from_millis(500);
 
-/// Time until an agent compares with the catalog, after a start, a restore or the return of the servers.
+/// Time limit for an agent's full sync after a start, a restore or the return of the servers.
 const FULL_SYNC_TIME: Duration = Duration::from_secs(3);
 
-/// Longest pause before a refused row is tried again.
+/// Maximum backoff before a refused row is retried.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
-/// Time for which a write that is outdated already may still be on its way to a watcher.
+/// Maximum time for which an already outdated write may still be in flight to a watcher.
 const FLIGHT_TIME: Duration = Duration::from_millis(250);
 
-/// Interval of the checks while nothing changes but the time.
+/// Interval between checks while no blocking query returns a change.
 const JUDGE_INTERVAL: Duration = Duration::from_millis(200);
 
 static EMPTY: View = View {
@@ -40,13 +41,13 @@ static EMPTY: View = View {
 
 #[derive(Default)]
 pub(super) struct Deadlines {
-    /// Differences that must end, each with its description, and the time since which it is due.
+    /// Differences that must be resolved, keyed by rule and description, with the time at which each was first seen.
     open: BTreeMap<(Broken, String), Duration>,
-    /// Differences that the servers may refuse to end, by host.
+    /// Differences that the servers are allowed to refuse to resolve, each with its host.
     pub(super) refused: Vec<(u8, String)>,
-    /// Until then agents may not have compared with the catalog.
+    /// The time until which agents may still be waiting for their full sync.
     pub(super) full_sync_at: Duration,
-    /// Until then refused rows may wait for their next attempt.
+    /// The time until which refused rows may still be waiting for their retry.
     pub(super) retry_at: Duration,
     /// Set until the agents have caught up with a restore, which may bring back any earlier row.
     pub(super) restored_at: Option<Duration>,
@@ -80,7 +81,7 @@ impl Deadlines {
 }
 
 impl Run {
-    /// Waits until every call has its response, and the catalog and the watchers have all that they must have.
+    /// Waits until every call has a response, and the catalog and the watchers show all required changes.
     pub(super) fn settle(&mut self) {
         if self.are_servers_absent {
             return self.pause(JUDGE_INTERVAL);
@@ -102,7 +103,7 @@ impl Run {
         }
     }
 
-    /// Takes the new answers of the blocking queries.
+    /// Processes the new responses to the blocking queries.
     pub(super) fn observe(&mut self) {
         let mut changes = Vec::new();
         while let Ok((watch, answer)) = self.answers.try_recv() {
@@ -144,6 +145,7 @@ impl Run {
             let Some(situation) = self.situation(host, &wanted) else {
                 continue;
             };
+
             let catalog = situation.catalog;
             for row in wanted.differences(catalog) {
                 let what = difference(host, &row, catalog, &wanted);
@@ -152,6 +154,7 @@ impl Run {
                     None => refused.push((host, what)),
                 }
             }
+
             for name in NAMES {
                 let seen = self.last_answer(Watch::Service(name), host);
                 let seen = seen.filter(|_| self.agents[&NEIGHBOUR].is_connected);
@@ -163,6 +166,7 @@ impl Run {
                 }
             }
         }
+
         let before = std::mem::take(&mut self.deadlines.open);
         for key in open {
             let since = before.get(&key).copied().unwrap_or(now);
@@ -175,7 +179,7 @@ impl Run {
         (self.deadlines.refused, self.deadlines.judged_at) = (refused, now);
     }
 
-    /// What the catalog should have of a host now.
+    /// The rows that the catalog should currently have for a host.
     pub(super) fn wanted(&self, host: u8) -> View {
         let remote = |target: Id, token: Token| {
             let critical = Health::exactly(Critical);
@@ -190,7 +194,7 @@ impl Run {
         model.view(&(self.now()..self.now()), &remote)
     }
 
-    /// `None` unless the agent reaches a working cluster.
+    /// Returns `None` unless the agent is connected to a working cluster.
     pub(super) fn situation<'a>(&'a self, host: u8, wanted: &'a View) -> Option<Situation<'a>> {
         let agent = &self.agents[&host];
         Some(Situation {

@@ -1,7 +1,7 @@
-//! Definitions of services and checks, and their JSON for the API and for files. Pure.
+//! Definitions of services and checks, and their JSON for the API and for configuration files. This module does no I/O.
 //!
-//! Each has a *version*, the number of the step that drew it. It shows in the metadata of a service and as the notes of a
-//! check, so that every answer tells which definition it comes from.
+//! Each definition has a *version*, which is the number of the step that generated it. The version appears in the metadata of a
+//! service and in the notes of a check, so every response can be traced to its definition.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::obstacles::Token;
 use super::plan::{Call, NEIGHBOUR};
 use crate::cluster::ip;
 
-/// The ID of a service or check. As the service of a check, the empty one means the node.
+/// The ID of a service or check. In a check's `service` field, the empty ID denotes the node.
 pub(super) type Id = &'static str;
 
 pub(super) const NAMES: [&str; 2] = ["web", "db"];
@@ -46,7 +46,7 @@ pub(super) struct Check {
     pub(super) version: u16,
     pub(super) kind: Kind,
     pub(super) initial: CheckStatus,
-    /// `None` for the token of its service.
+    /// `None` if the check uses the token of its service.
     pub(super) token: Option<Token>,
 }
 
@@ -55,12 +55,12 @@ pub(super) enum Kind {
     Ttl(Duration),
     Tcp,
     Alias(Id),
-    /// Of a service on [`NEIGHBOUR`], or of that node.
+    /// An alias of a service on [`NEIGHBOUR`], or of that node if the ID is empty.
     RemoteAlias(Id),
     Maintenance,
 }
 
-/// What the configuration files of an agent define.
+/// The definitions in the configuration files of an agent.
 #[derive(Clone, Default)]
 pub(super) struct Files {
     pub(super) services: Vec<Service>,
@@ -131,7 +131,7 @@ impl Service {
         if self.id == LARGE {
             json["tags"] = json!(["x".repeat(LARGE_TAG_BYTES)]);
         }
-        // Requests and files have that one by default.
+        // Requests and configuration files use the root token by default.
         if self.token != Token::Root {
             json["token"] = self.token.secret().into();
         }
@@ -153,6 +153,7 @@ impl Check {
             }
             Kind::Maintenance => unreachable!("maintenance has its own route"),
         };
+
         json["name"] = json!(self.id);
         json["notes"] = self.version.to_string().into();
         json["status"] = json!(self.initial);
@@ -169,7 +170,7 @@ impl Check {
 }
 
 impl Call {
-    /// The path below `/v1/agent/`, and the body.
+    /// Returns the request's path under `/v1/agent/` and its body.
     pub(super) fn request(&self, host: u8) -> (String, Value) {
         let path = match self {
             Self::Register(_) => "service/register".to_owned(),
@@ -183,6 +184,7 @@ impl Call {
             Self::EndMaintenance("") => "maintenance?enable=false".to_owned(),
             Self::EndMaintenance(id) => format!("service/maintenance/{id}?enable=false"),
         };
+
         let body = match self {
             Self::Register(service) | Self::Replace(service) => service.json(host),
             Self::RegisterCheck(check) => check.json(host),
@@ -193,7 +195,7 @@ impl Call {
     }
 }
 
-/// The port of an instance, which only some new versions change.
+/// The port of an instance. It changes only with every 16th version.
 pub(super) fn port(id: &str, version: u16) -> u16 {
     id.bytes().map(u16::from).sum::<u16>() * 10 + version / 16
 }

@@ -1,4 +1,5 @@
-//! Draws the plan of a seed. Few IDs make definitions collide, checks move and services change their names. Pure.
+//! Generates the plan of a seed. The set of IDs is small, so that definitions collide, checks move between services, and services
+//! change their names. This module does no I/O.
 
 use std::time::Duration;
 
@@ -24,9 +25,9 @@ struct Draw {
     service_ids: Vec<Id>,
     stops: Vec<Stop>,
     has_files: bool,
-    /// Roughly what each agent has, so that most steps name something that exists.
+    /// The approximate state of each agent, so that most steps refer to something that exists.
     agents: [(Model, Files); SERVER as usize + 1],
-    /// Of the current step.
+    /// The host of the current step.
     host: u8,
     version: u16,
 }
@@ -55,6 +56,7 @@ pub(super) fn plan(seed: u64) -> (Setup, Vec<Step>) {
         };
         steps.push(Step { action, then });
     }
+
     if let Some(agent_token) = draw.setup.agent_token {
         let toggles = steps
             .iter()
@@ -80,7 +82,7 @@ fn lose(token: Token) -> Action {
     }
 }
 
-/// Each of the items with a chance of one in `n`.
+/// Selects each of the items with a probability of 1 in `n`.
 fn some<T>(random: &SeededRandom, n: u64, items: impl IntoIterator<Item = T>) -> Vec<T> {
     items.into_iter().filter(|_| random.below(n) == 0).collect()
 }
@@ -116,11 +118,12 @@ impl Draw {
         }
     }
 
-    /// The faults of this seed. Each is a cycle of actions, the first one last.
+    /// The faults of this seed. Each fault is a cycle of actions that are executed from the end of the list to its start.
     fn faults(&self) -> Vec<Vec<Action>> {
         let mut tokens = self.tokens.clone();
         tokens.extend(self.setup.agent_token.filter(|_| self.one_in(2)));
         tokens.retain(|token| *token != Token::Root);
+
         let mut limits = vec![Limit::Host(CLIENT)];
         limits.extend(tokens.iter().copied().map(Limit::Token));
         let limit = Action::SetLimit(Some(self.pick(&limits)));
@@ -133,6 +136,7 @@ impl Draw {
         };
         let outage = self.pick(&[Action::KillServers, Action::CutOffServers]);
         let pause = || Action::Wait(self.time_below(1000));
+
         let cycles = [
             vec![Action::SetLimit(None), pause(), limit],
             vec![
@@ -151,7 +155,8 @@ impl Draw {
         [some(&self.random, 4, cycles), some(&self.random, 2, losses)].concat()
     }
 
-    /// An instance fails and recovers, and loses its token before or in between. Random steps seldom do all of that.
+    /// Actions in which an instance fails and recovers, and loses its token before the failure or before the recovery. Random
+    /// steps rarely produce this sequence.
     fn failure_and_recovery(&self, agent_token: Token) -> Vec<Action> {
         const ID: Id = "d";
         let call = |call| Action::Call(CLIENT, call);
@@ -172,6 +177,7 @@ impl Draw {
             ),
             _ => (Kind::Tcp, probe.clone(), probe),
         };
+
         let token = self.pick(&[Token::Person, Token::Expiring, Token::Web, Token::Db]);
         let service = Service {
             id: ID,
@@ -194,6 +200,7 @@ impl Draw {
         } else {
             [losses, failure]
         };
+
         let stop = self.pick(&[Stop::Terminate, Stop::Kill, Stop::PowerLoss]);
         let restart = Action::Restart(CLIENT, stop, Duration::ZERO, Vec::new());
         let restart = some(&self.random, 3, [restart]);
@@ -308,7 +315,7 @@ impl Draw {
         }
     }
 
-    /// A service, or the node.
+    /// Picks the owner of a check: a service ID, or the empty ID for the node.
     fn owner(&self) -> Id {
         if self.one_in(6) {
             ""
@@ -319,7 +326,7 @@ impl Draw {
 
     fn service_id(&self) -> Id {
         match self.pick(&self.service_ids) {
-            // The leader owns that ID on a server.
+            // On a server, the leader manages the service with this ID.
             "consul" if self.host == SERVER => "c",
             id => id,
         }

@@ -1,4 +1,4 @@
-//! What one agent was told, and so must have. Pure.
+//! The model of one agent: the state that it must have after the requests that it received. This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use super::obstacles::Token;
 use super::plan::Call;
 use super::view::{CheckRow, Health, ServiceRow, View};
 
-/// The time within which something happens at the agent.
+/// The time interval within which an event takes effect at the agent.
 pub(super) type Span = Range<Duration>;
 
 #[derive(Clone, Default)]
@@ -32,9 +32,9 @@ pub(super) enum Source {
 pub(super) struct ToldCheck {
     pub(super) definition: Check,
     pub(super) source: Source,
-    /// Whether a report may have lent it [`Token::Root`].
+    /// Whether a TTL report may have made [`Token::Root`] available for syncing this check.
     pub(super) is_reported: bool,
-    /// Whether a report must have done so, because the check had another token.
+    /// Whether a TTL report has definitely made [`Token::Root`] available, because the check had a different token.
     pub(super) has_lent_token: bool,
     health: Health,
     /// When the TTL expires or the next probe runs, and the status from then on.
@@ -108,7 +108,8 @@ impl Model {
         200
     }
 
-    /// Tells the files again. They replace definitions from the API, and what has left them is removed.
+    /// Reloads the configuration files. Their definitions replace those from the API, and definitions that are no longer in the
+    /// files are removed.
     pub(super) fn reload(&mut self, files: &Files, at: &Span) {
         self.meta = files.meta;
         self.services.retain(|_, old| old.1 == Source::Api);
@@ -116,25 +117,27 @@ impl Model {
             self.services
                 .insert(service.id, (service.clone(), Source::File));
         }
+
         self.checks.retain(|id, old| {
             old.source == Source::Api || files.all_checks().any(|new| new.id == *id)
         });
         let before = self.checks.clone();
         self.remove_orphans();
+
         for check in files.all_checks() {
             let old = before.get(&check.id);
             if old.is_some_and(|old| old.source == Source::File && old.definition == *check) {
                 continue;
             }
             self.put_check(check, Source::File, at);
-            // A check whose former service leaves may count as new or as replaced.
+            // If the check's previous service is removed, the agent may treat the check as either new or replaced.
             if let Some((new, old)) = self.checks.get_mut(&check.id).zip(old) {
                 new.health = new.health.or(old.health(at));
             }
         }
     }
 
-    /// A start of the agent: a reload, after which a probed check may be critical until its first result.
+    /// Models a start of the agent. This is a reload, after which a TCP check may be critical until its first result.
     pub(super) fn start(&mut self, files: &Files, at: &Span) {
         let before = self.checks.clone();
         self.reload(files, at);
@@ -144,7 +147,7 @@ impl Model {
             if check.definition.kind == Kind::Tcp {
                 check.health.worst = Critical;
             }
-            // No rule says whether a check that was edited meanwhile inherits status and deadline.
+            // No rule specifies whether a check that was edited while the agent was down keeps its status and deadline.
             let edited = before.get(id);
             let edited = edited.filter(|old| old.definition != check.definition);
             if let Some(old) = edited {
@@ -154,8 +157,8 @@ impl Model {
         }
     }
 
-    /// A start from a disk that may still have this state. The deadline of a later TTL check was never stored then, so the
-    /// agent must assume that it has passed.
+    /// Models a start from a disk that may still hold this earlier state. The deadline of a TTL check that was added later was
+    /// then never stored, so the agent must assume that it has passed.
     pub(super) fn start_outdated(&mut self, files: &Files, at: &Span) {
         let stored = self.checks.clone();
         self.start(files, at);
@@ -185,8 +188,8 @@ impl Model {
         }
     }
 
-    /// After a crash with changes that were not stored, takes each row from the state in which it is as the agent shows
-    /// it. A row that matches no state stays, so that the next comparison fails.
+    /// Updates the model after a crash that may have lost changes. Each row is taken from the earlier state that matches what the
+    /// agent reports. A row that matches no state is left unchanged, so that the next comparison fails.
     pub(super) fn adopt(&mut self, earlier: &[Self], seen: &View) {
         for state in earlier {
             self.services
@@ -227,6 +230,7 @@ impl Model {
             let version = service.version;
             (service.id.to_owned(), ServiceRow { name, version })
         });
+
         let checks = self.checks.iter().map(|(id, check)| {
             let row = CheckRow {
                 service: check.definition.service.to_owned(),
@@ -252,7 +256,8 @@ impl Model {
         check.token.unwrap_or_else(of_service)
     }
 
-    /// The tokens that may report a failure of a check and take it back, in order, each with the name that it must write.
+    /// The tokens with which a failure or recovery of a check may be written, in the order in which they are tried. Each is
+    /// paired with the service name that it needs write access to (empty for the node).
     pub(super) fn reporters(&self, id: &str, agent: Token) -> Vec<(Token, &'static str)> {
         let told = &self.checks[id];
         let check = &self.checks[id].definition;
@@ -273,7 +278,7 @@ impl Model {
         self.services.get(id).map_or("", |told| told.0.name)
     }
 
-    /// The worst of the checks of a service and of the node, through chains and cycles of aliases.
+    /// The worst health among the checks of a service and of the node, following chains and cycles of aliases.
     fn aliased(&self, id: Id, direct: &dyn Fn(&ToldCheck) -> Health, met: &mut Vec<Id>) -> Health {
         if !self.services.contains_key(id) {
             return Health::exactly(Critical);
@@ -288,8 +293,8 @@ impl Model {
         }))
     }
 
-    /// A replaced check keeps its status. With another target, it is no better than its initial one if its instance
-    /// has moved. The model does not follow moves, and allows both until the first result.
+    /// Adds or replaces a check. A replaced check keeps its status. If its target changes and its instance has moved, its status
+    /// is no better than the initial status. The model does not track moves, so it allows both outcomes until the first result.
     fn put_check(&mut self, check: &Check, source: Source, at: &Span) {
         let initial = Health::exactly(check.initial);
         let reset = |old: &ToldCheck| Health::worst_of([old.health(at), initial].into_iter());

@@ -1,4 +1,4 @@
-//! What makes the servers refuse a write: tokens, limits and the quota. Pure.
+//! The reasons for which the servers refuse a write: tokens, rate limits and the quota. This module does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(super) enum Token {
     NodeWrite,
 }
 
-/// Whose requests are limited to none.
+/// The client whose rate limit is set to zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Limit {
     Token(Token),
@@ -35,7 +35,7 @@ pub(super) enum Quota {
     Full,
 }
 
-/// The obstacles that are in the replicated state, so a restore puts them back.
+/// The obstacles that are part of the replicated state, and are therefore reverted by a snapshot restore.
 #[derive(Clone, Default)]
 pub(super) struct Obstacles {
     /// Deleted and expired tokens.
@@ -66,7 +66,7 @@ impl Obstacles {
         has_rule && !self.lost.contains(&token)
     }
 
-    /// Whether the servers must accept such a write from a host.
+    /// Whether the servers must accept a write of the service `name` (or of the node) with `token` from `host`.
     pub(super) fn accepts(&self, host: u8, token: Token, name: &str) -> bool {
         self.may_write(token, name) && !self.is_limited(host, token)
     }

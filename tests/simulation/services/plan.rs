@@ -1,4 +1,4 @@
-//! What happens in a run, as data, and how it is printed.
+//! The steps of a run as data, and their display format.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use agent_state::CheckStatus;
 use super::definitions::{Check, Edit, Id, Service};
 use super::obstacles::{Limit, Quota, Token};
 
-/// The client that gets most steps, and whose agent token may be narrow.
+/// The client on which most steps run. Its agent token may have limited permissions.
 pub(super) const CLIENT: u8 = 1;
 
 /// The client that watchers and DNS queries use, and that remote aliases refer to.
@@ -20,7 +20,7 @@ pub(super) const SERVER: u8 = 3;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Setup {
     pub(super) servers: u8,
-    /// Hosts 1 to this one get services.
+    /// Services are registered on hosts 1 to `agents`.
     pub(super) agents: u8,
     /// The agent token of [`CLIENT`]; `None` without ACLs.
     pub(super) agent_token: Option<Token>,
@@ -32,24 +32,24 @@ pub(super) struct Step {
     pub(super) then: Then,
 }
 
-/// What comes between a step and the next.
+/// What happens between a step and the next one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Then {
-    /// Nothing, so the next step meets a sync in progress.
+    /// The next step starts immediately, so it overlaps with a sync in progress.
     Hurry,
     /// The catalog and the watchers catch up.
     Settle,
-    /// Also, all agents, DNS and the status are checked.
+    /// Like `Settle`, and then all agents, DNS and the status are checked.
     Audit,
 }
 
 #[derive(Debug, Clone)]
 pub(super) enum Action {
     Call(u8, Call),
-    /// The power fails after so many disk operations of the call.
+    /// A call during which power is lost after the given number of disk operations.
     TornCall(u8, Call, u64),
     Reload(u8, Vec<Edit>),
-    /// The files are edited while the agent is down for this time.
+    /// Stops the agent for the given time, and edits its files while it is down.
     Restart(u8, Stop, Duration, Vec<Edit>),
     /// Opens or closes the port of TCP checks.
     TogglePort(u8),
@@ -65,7 +65,7 @@ pub(super) enum Action {
     ReturnServers,
     Save,
     Restore,
-    /// Does what the status of each agent says.
+    /// Follows the remedies in the status of each agent.
     FollowRemedies,
 }
 
@@ -73,13 +73,13 @@ pub(super) enum Action {
 #[derive(Debug, Clone)]
 pub(super) enum Call {
     Register(Service),
-    /// With `replace-existing-checks`.
+    /// A registration with `replace-existing-checks`.
     Replace(Service),
     Deregister(Id),
     RegisterCheck(Check),
     DeregisterCheck(Id),
     Report(Id, CheckStatus),
-    /// Of a service, or of the node if the ID is empty.
+    /// Enables maintenance for a service, or for the node if the ID is empty.
     BeginMaintenance(Id, Token),
     EndMaintenance(Id),
 }

@@ -1,4 +1,4 @@
-//! The users of the catalog: blocking queries and DNS.
+//! Readers of the catalog: blocking queries and DNS.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -27,13 +27,13 @@ const DNS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Watch {
-    /// All rows of a node, at a server.
+    /// All rows of a node, queried on a server.
     Catalog(u8),
-    /// The instances of a service, at a client.
+    /// The instances of a service, queried on a client.
     Service(&'static str),
 }
 
-/// The answer of a blocking query, by host.
+/// The response to a blocking query, by host.
 pub(super) type Answer = BTreeMap<u8, View>;
 
 #[derive(Deserialize)]
@@ -53,7 +53,7 @@ struct InstanceJson {
     checks: Vec<CheckJson>,
 }
 
-/// Sends each answer of a blocking query, and `None` for an error.
+/// Runs a blocking query in a loop, and sends each response to `answers`, or `None` for an error.
 pub(super) async fn follow(api: Client, watch: Watch, answers: Sender<(Watch, Option<Answer>)>) {
     let path = match watch {
         Watch::Catalog(host) => format!("/v1/internal/ui/node/n{host}"),
@@ -111,12 +111,14 @@ pub(super) async fn resolve(net: Arc<dyn Net>, service: &str) -> Option<BTreeSet
     let mut buffer = [0; 4096];
     let edns = query.edns.get_or_insert_default();
     edns.set_max_payload(buffer.len() as u16);
+
     let address = |port| SocketAddr::new(ip(NEIGHBOUR), port);
     let socket = net.bind_udp(address(DNS_PORT + 1)).await.ok()?;
     let query = query.to_vec().expect("a valid query");
     socket.send_to(&query, address(DNS_PORT)).await.ok()?;
     let received = timeout(DNS_TIMEOUT, socket.recv_from(&mut buffer)).await;
     let answer = Message::from_vec(&buffer[..received.ok()?.ok()?.0]).expect("a DNS message");
+
     let records = answer.answers.iter().map(|record| match &record.data {
         RData::SRV(srv) => (host_of(&srv.target.to_ascii()), srv.port),
         other => panic!("not an SRV record: {other}"),

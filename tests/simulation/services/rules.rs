@@ -1,4 +1,5 @@
-//! Rules 16 to 18 and 21: which differences between an agent and the catalog must end, and which changes may never show. Pure.
+//! Rules 16 to 18 and 21: which differences between an agent and the catalog must be resolved, and which changes must never be
+//! visible. This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use super::model::Model;
 use super::obstacles::{Obstacles, Quota, Token};
 use super::view::{Health, Row, View};
 
-/// An agent that reaches a working cluster.
+/// The state of an agent that is connected to a working cluster.
 pub(super) struct Situation<'a> {
     pub(super) host: u8,
     pub(super) agent_token: Token,
@@ -39,7 +40,7 @@ impl Situation<'_> {
         is_due.then_some(Broken::LateGoodNews)
     }
 
-    /// Whether an instance overwrites no row, so that its own token is enough.
+    /// Whether registering an instance overwrites no catalog row, so that the instance's own token is sufficient.
     fn is_new_instance(&self, id: &str) -> bool {
         !self.is_listed(id)
             && !self
@@ -49,7 +50,7 @@ impl Situation<'_> {
                 .any(|id| self.catalog.checks.contains_key(id))
     }
 
-    /// Rule 21: whether a check has got better, and a token may write that before one is limited.
+    /// Rule 21: whether a check's status has improved, and a token with write permission is tried before any rate-limited token.
     fn is_accepted_recovery(&self, id: &str) -> bool {
         let both = self.wanted.checks.get(id).zip(self.catalog.checks.get(id));
         both.is_some_and(|(new, old)| {
@@ -62,7 +63,8 @@ impl Situation<'_> {
             .any(|(token, name)| self.obstacles.may_write(token, name))
     }
 
-    /// Whether the instance of a check is listed as it is, and has no failure that a recovery may wait for.
+    /// Whether the instance that owns a check is up to date in the catalog, and has no critical check that could delay a
+    /// recovery.
     fn is_instance_well(&self, id: &str) -> bool {
         let service = &self.wanted.checks[id].service;
         let mut checks = self.wanted.checks.values();
@@ -79,7 +81,7 @@ impl Situation<'_> {
                     new.health.best > old.health.best
                 }
                 (Some(new), _) => new.health.best > Passing && self.is_listed(&new.service),
-                // It may wait for a refused registration that replaces it.
+                // The removal of the check may wait for a refused registration that replaces it.
                 (None, Some(old)) => {
                     !self.is_service_refused(&old.service)
                         && !self.are_all_checks_refused(&old.service)
@@ -89,7 +91,7 @@ impl Situation<'_> {
         }
     }
 
-    /// Whether only the status of a check differs, and one of its tokens may write that.
+    /// Whether only the status of a check differs, and one of the check's tokens has permission to write it.
     fn is_result_with_right(&self, row: &Row) -> bool {
         let Row::Check(id) = row else {
             return false;
@@ -102,7 +104,7 @@ impl Situation<'_> {
         })
     }
 
-    /// Whether the servers must accept this row as the agent has it.
+    /// Whether the servers must accept the agent's version of this row.
     pub(super) fn is_accepted(&self, row: &Row) -> bool {
         let may_write_node = self.obstacles.accepts(self.host, self.agent_token, "");
         match row {
@@ -115,7 +117,7 @@ impl Situation<'_> {
         }
     }
 
-    /// Whether a service has to be written, and the servers may refuse it or a check that travels with it.
+    /// Whether a service needs to be written, and the servers may refuse the service or a check that is sent with it.
     fn is_service_refused(&self, id: &str) -> bool {
         let Some((service, _)) = self.model.services.get(id) else {
             return false;
@@ -126,7 +128,8 @@ impl Situation<'_> {
                 || !(self.wanted.checks_of(id).iter()).all(|id| self.accepts_check(id)))
     }
 
-    /// Whether a service has checks, of which the catalog has none and may refuse each. Rule 17 keeps an old one then.
+    /// Whether a service has checks, none of them is in the catalog, and the servers may refuse all of them. In that case rule 17
+    /// keeps an old check in the catalog.
     fn are_all_checks_refused(&self, id: &str) -> bool {
         let wanted = self.wanted.checks_of(id);
         !id.is_empty()
@@ -150,12 +153,12 @@ impl Situation<'_> {
     }
 }
 
-/// What an agent has had since the catalog and the watchers last caught up with it.
+/// The states that an agent has had since the catalog and the watchers last caught up with it.
 #[derive(Default)]
 pub(super) struct Recent {
-    /// Each with the time at which it ended.
+    /// The agent's views, each with the last time at which it was current.
     views: Vec<(View, Duration)>,
-    /// Rows for which it has had a token with the right, and when last.
+    /// The rows for which the agent has had a token with write permission, each with the last time that it did.
     permitted: BTreeMap<Row, Duration>,
 }
 
@@ -168,7 +171,7 @@ impl Recent {
         obstacles: &Obstacles,
     ) {
         let mut view = model.view(&(now..now), &|_, _| Health::ANY);
-        // A failure of the node that no token may report keeps no instance out.
+        // A failed node check that no token may report cannot keep instances from being served.
         for (id, check) in view
             .checks
             .iter_mut()
@@ -179,6 +182,7 @@ impl Recent {
                 check.health.best = Passing;
             }
         }
+
         if obstacles.may_write(agent, "") {
             self.permitted.insert(Row::Node, now);
         }
@@ -188,6 +192,7 @@ impl Recent {
         if self.views.last().is_none_or(|last| last.0 != view) {
             self.views.push((view, now));
         }
+
         for (service, _) in model.services.values() {
             if obstacles.may_write(service.token, service.name) {
                 self.permitted
@@ -209,7 +214,7 @@ impl Recent {
         self.permitted.retain(|_, until| *until >= before);
     }
 
-    /// Checks two consecutive answers of a blocking query.
+    /// Checks the change between two consecutive responses to a blocking query.
     pub(super) fn check_change(&self, old: &View, new: &View) -> Result<(), (Broken, String)> {
         let is_permitted = |id: &str| self.permitted.contains_key(&Row::Service(id.to_owned()));
         for (id, row) in &new.services {
@@ -228,6 +233,7 @@ impl Recent {
                 return Err((Broken::DeadServed, format!("{id} becomes healthy")));
             }
         }
+
         for (id, row) in &new.checks {
             let has_failed = |view: &View| {
                 view.checks

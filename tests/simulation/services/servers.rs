@@ -1,4 +1,4 @@
-//! Forms the cluster, and does to its servers what the plan says: tokens, limits, leaks, outages and restores.
+//! Forms the cluster, and executes the steps that affect the servers: tokens, limits, key leaks, outages and restores.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::cluster::ip;
 /// The smallest quota that can be configured.
 const QUOTA_BYTES: usize = 1 << 20;
 
-/// Lifetime of [`Token::Expiring`]. The wall clocks jump by that much, which is cheaper than waiting.
+/// Lifetime of [`Token::Expiring`]. To expire the token, the wall clocks jump forward, which is cheaper than waiting.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(600);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -45,6 +45,7 @@ impl Run {
         settings["retry_join"] = others.map(|other| ip(other).to_string()).collect();
         settings["retry_interval"] = "1s".into();
         settings["connect"] = json!({"enabled": false});
+
         let root = Token::Root.secret();
         let own = agent.map_or(Token::Root, |agent| agent.token).secret();
         let mut tokens =
@@ -58,6 +59,7 @@ impl Run {
             settings["limits"] = json!({"state_quota": format!("{}KiB", QUOTA_BYTES >> 10)});
             tokens["initial_management"] = root.into();
         }
+
         if self.setup.agent_token.is_some() {
             settings["acl"] = json!({
                 "enabled": true,
@@ -79,6 +81,7 @@ impl Run {
             self.command(Method::PUT, "/v1/acl/policy", body.to_string());
             json!({"Policies": [{"Name": name}]})
         };
+
         let all = json!([{"Name": "global-management"}]);
         let node = format!("n{CLIENT}");
         let mut body = match token {
@@ -94,6 +97,7 @@ impl Run {
             }
             Token::NodeWrite => policy(&node, "node"),
         };
+
         body["AccessorID"] = token.accessor().into();
         body["SecretID"] = token.secret().into();
         self.command(Method::PUT, "/v1/acl/token", body.to_string());
@@ -114,7 +118,7 @@ impl Run {
             saved.lost.insert(Token::Expiring);
         }
         for host in 1..SERVER + self.setup.servers {
-            // Twice, because the clocks of the servers differ.
+            // Jump by twice the lifetime, because the servers' clocks differ.
             let jump = TOKEN_LIFETIME * 2;
             self.cluster.clock(host).step_wall(jump.as_millis() as i64);
         }
@@ -148,7 +152,7 @@ impl Run {
             self.command(Method::DELETE, "/v1/kv/leak/?recurse", "");
             return;
         }
-        // The last of three values starts below the quota, so it is accepted.
+        // Usage is still below the quota when the third value is written, so that write is accepted.
         for number in 0..3 {
             let path = format!("/v1/kv/leak/{number}");
             self.command(Method::PUT, &path, vec![0; QUOTA_BYTES / 3]);
@@ -198,14 +202,14 @@ impl Run {
         self.connect();
     }
 
-    /// Stops the deadlines of all agents, because the cluster does not work for them.
+    /// Marks all agents as disconnected from the cluster, which suspends their deadlines.
     pub(super) fn disconnect(&mut self) {
         for agent in self.agents.values_mut() {
             agent.is_connected = false;
         }
     }
 
-    /// Waits until each agent reaches a working cluster. Its deadlines run from then on.
+    /// Waits until each agent is connected to a working cluster. The agent's deadlines apply from then on.
     pub(super) fn connect(&mut self) {
         for host in self.hosts().rev() {
             if !self.agents[&host].is_connected {
@@ -235,7 +239,7 @@ impl Run {
         (SERVER..SERVER + self.setup.servers).collect()
     }
 
-    /// Sends a request of the operator to a server, which must succeed.
+    /// Sends an administrator's request to a server. The request must succeed.
     fn command(&mut self, method: Method, path: &str, body: impl Into<Bytes>) -> Bytes {
         let api = self.apis[&SERVER].clone();
         let target = path.to_owned();

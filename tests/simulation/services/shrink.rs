@@ -1,4 +1,4 @@
-//! Cuts a failed plan down to the steps that it needs.
+//! Minimizes a failing plan to the steps that are needed to reproduce the failure.
 
 use super::draw;
 use crate::swarm::Failure;
@@ -6,7 +6,7 @@ use crate::swarm::Failure;
 /// Environment variable with the numbers of the steps to run, separated by commas.
 const STEPS: &str = "STEPS";
 
-/// The numbers of the steps to run, of a plan with so many.
+/// The numbers of the steps to run, for a plan with `count` steps.
 pub(super) fn selected(count: usize) -> Vec<usize> {
     let Ok(text) = std::env::var(STEPS) else {
         return (1..=count).collect();
@@ -25,6 +25,7 @@ pub(crate) fn shrink(seed: u64) {
     let Some(mut failure) = run(&steps) else {
         return println!("services: seed {seed} passes");
     };
+
     for size in [8, 3, 1] {
         for chunk in steps.clone().rchunks(size) {
             let mut fewer = steps.clone();
@@ -34,6 +35,7 @@ pub(crate) fn shrink(seed: u64) {
             }
         }
     }
+
     println!(
         "{}services: seed {seed}, cut down:\n    {STEPS}={} SEED={seed} cargo test --workspace --test simulation -- services",
         failure.output,

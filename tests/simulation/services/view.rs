@@ -1,4 +1,5 @@
-//! The rows of one node, in the form in which model, agent, catalog and watchers are compared. Pure.
+//! The rows of one node, in the common form used to compare the model, the agent, the catalog and the watchers. This module does
+//! no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,7 +13,7 @@ pub(super) struct View {
     pub(super) checks: BTreeMap<String, CheckRow>,
     /// The version of `node_meta`.
     pub(super) meta: Option<u16>,
-    /// Whether `serfHealth` is critical, which the leader decides.
+    /// Whether `serfHealth` is critical. The leader sets that check.
     pub(super) is_failed: bool,
 }
 
@@ -30,7 +31,7 @@ pub(super) struct CheckRow {
     pub(super) health: Health,
 }
 
-/// The statuses that a check may have. The model allows several around the expiry of a TTL, for example.
+/// The range of statuses that a check may have. The model allows more than one status, for example, around the expiry of a TTL.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Health {
     pub(super) best: CheckStatus,
@@ -94,7 +95,7 @@ impl View {
         }
     }
 
-    /// The rows in which `seen` is not what this view allows.
+    /// The rows in which `seen` differs from what this view allows.
     pub(super) fn differences(&self, seen: &Self) -> BTreeSet<Row> {
         let services = self.services.keys().chain(seen.services.keys());
         let services = services.filter(|id| self.services.get(*id) != seen.services.get(*id));
@@ -110,7 +111,7 @@ impl View {
             .collect()
     }
 
-    /// The part that `/v1/health/service/NAME` shows.
+    /// The part of this view that `/v1/health/service/NAME` returns.
     pub(super) fn named(&self, name: &str) -> Self {
         let mut part = self.clone();
         part.services.retain(|_, row| row.name == name);
@@ -122,7 +123,7 @@ impl View {
         part
     }
 
-    /// The health of an instance, or of the node if the ID is empty, without `serfHealth`. A missing one is critical.
+    /// The health of an instance, or of the node if the ID is empty, ignoring `serfHealth`. A missing instance is critical.
     pub(super) fn health(&self, id: &str) -> Health {
         if !id.is_empty() && !self.services.contains_key(id) {
             return Health::exactly(Critical);

@@ -1,4 +1,4 @@
-//! What applications and people do to the data: a wrong delete with its undo, and a leak up to the quota.
+//! Mistakes of applications and administrators: an accidental delete followed by an undo, and a key leak that fills the quota.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use serde_json::Value;
 
 use super::{Broken, Swarm};
 
-/// Three such values exceed the quota of [`super::topology::Topology::accidents`].
+/// Size of a leaked value. Three such values exceed the quota of [`super::topology::Topology::accidents`].
 const LEAK_BYTES: usize = 360_000;
 
-/// How long a person keeps trying to delete a leak: longer than any fault.
+/// How long an administrator keeps trying to delete leaked keys. It is longer than any fault.
 const DELETE_TIME_MAX: Duration = Duration::from_secs(120);
 
 impl Swarm {
-    /// Writes a key, deletes it, and undoes that. A request that fails ends it.
+    /// Writes a key, deletes it, and undoes the delete. Stops at the first request that fails.
     pub(super) fn delete_and_undo(&mut self) -> Option<()> {
         let prefix = format!("undone/{}/", self.now().as_millis());
         let value = "first";
@@ -27,10 +27,11 @@ impl Swarm {
             format!("/v1/kv/{prefix}?recurse"),
             Bytes::new(),
         )?;
+
         let undo = format!("/v1/undo/kv/{prefix}?recurse");
         let plan = self.send(Method::GET, undo.clone(), Bytes::new())?;
         let plan: Value = serde_json::from_slice(&plan.body).ok()?;
-        // The history may have begun after the delete.
+        // The undo history may have started after the delete.
         if plan["Count"] == 1 {
             let path = format!(
                 "{undo}&to={}&read-at={}&count=1",
@@ -69,7 +70,7 @@ impl Swarm {
         }
     }
 
-    /// Sends a request through a server that works. `None` unless it succeeds, or finds no key.
+    /// Sends a request through a working server. Returns `None` unless the request succeeds or is a 404 for a key.
     fn send(&mut self, method: Method, path: String, body: Bytes) -> Option<Response> {
         let mut hosts = self.topology.servers().into_iter();
         let api = self.api(hosts.find(|host| self.is_working(*host) && self.is_ready(*host))?);

@@ -11,7 +11,7 @@ use super::services::Service;
 use super::topology::{COPY, Formation, is_remote, name};
 use super::{Broken, Swarm};
 
-/// How long a person waits for a transfer of leadership.
+/// How long an administrator waits for a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(6);
 
 impl Swarm {
@@ -23,6 +23,7 @@ impl Swarm {
         let Some(&first) = hosts.first() else {
             return;
         };
+
         match action {
             Action::Transfer => self.transfer(first),
             Action::BackUp => hosts.iter().for_each(|host| self.back_up(*host)),
@@ -48,6 +49,7 @@ impl Swarm {
                 self.add_fault(action, hosts, lasts);
             }
         }
+
         // The fault may be over before the next regular check.
         self.check_progress();
         self.watch_exposure();
@@ -62,7 +64,7 @@ impl Swarm {
             Target::Followers => hosts.retain(|host| *host != leader),
             Target::Hosts(named) => hosts.clone_from(named),
         }
-        // A plan that was cut down may name hosts that its topology no longer has.
+        // A minimized plan may refer to hosts that are no longer in its topology.
         hosts.retain(|host| agents.contains(host));
         hosts
     }
@@ -78,7 +80,7 @@ impl Swarm {
         self.faults.apply(&self.cluster);
     }
 
-    /// Does to a host what begins a fault. Returns whether that was possible.
+    /// Starts a fault on a host. Returns whether that was possible.
     fn strike(&mut self, action: Action, host: u8) -> bool {
         let address = self.cluster.address(host);
         match action {
@@ -115,7 +117,7 @@ impl Swarm {
         true
     }
 
-    /// The last disk with the data stays: losing that, too, is a rebuild.
+    /// Wipes the disk of a host, unless it is the last intact copy of the data. Losing that copy is covered by `Action::Rebuild`.
     fn wipe(&mut self, host: u8) -> bool {
         let is_server = self.topology.servers().contains(&host);
         if is_remote(host) || (is_server && !self.has_other_intact_copy(host)) {

@@ -1,4 +1,4 @@
-//! Damage of synced files, on stopped and on running servers (safety rule 26).
+//! Damage to synced files, on stopped and on running servers (safety rule 26).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,11 +21,12 @@ const VERSION_OFFSET: u64 = 9;
 /// What the checker knows about damage.
 #[derive(Default)]
 pub(super) struct Damages {
-    /// Servers that may have damage that they have not repaired.
+    /// Servers that may have unrepaired damage.
     open: BTreeSet<u8>,
-    /// How often each server has been damaged without a repair in place, which bounds how often it may set its data aside.
+    /// The number of times that each server was damaged and not repaired in place. It limits how often the server may move its
+    /// data aside.
     counts: BTreeMap<u8, usize>,
-    /// The number of its process when each server was damaged.
+    /// Each server's start count at the time when it was damaged.
     processes: BTreeMap<u8, u64>,
 }
 
@@ -77,7 +78,7 @@ impl Swarm {
         true
     }
 
-    /// Damages a file of a running server. If that is the last intact copy, it is verified before anything else happens.
+    /// Damages a file of a running server. If the server has the last intact copy, it is verified immediately.
     pub(super) fn damage_running(&mut self, host: u8) {
         let is_last_copy = !self.has_other_intact_copy(host);
         let is_calm = self.faults.0.is_empty() && self.is_ready(host);
@@ -91,7 +92,7 @@ impl Swarm {
         }
     }
 
-    /// `agent operator raft verify`.
+    /// Runs `agent operator raft verify` through the host `via`.
     pub(super) fn verify(&mut self, via: u8) {
         let api = self.api(via);
         let was_calm = self.faults.0.is_empty();
@@ -123,12 +124,12 @@ impl Swarm {
         }
     }
 
-    /// Follows the servers that were damaged. Runs before every step.
+    /// Updates the state of the damaged servers. Runs before every step.
     pub(super) fn watch_damage(&mut self) {
         for host in self.damages.open.clone() {
             if self.cluster.is_up(host) && self.cluster.starts(host) > self.damages.processes[&host]
             {
-                // It has healed, or the damage was harmless.
+                // The server has restarted, so either it has repaired the damage or the damage was harmless.
                 self.damages.open.remove(&host);
             } else if !self.cluster.has_process(host) && self.cluster.raft(host).is_some() {
                 self.cluster.distrust_disk(host);
@@ -136,7 +137,7 @@ impl Swarm {
         }
     }
 
-    /// No server has set its data aside without a cause.
+    /// Checks that no server has moved undamaged data aside.
     pub(super) fn check_repairs(&self) {
         for host in self.topology.servers() {
             let names = self.cluster.disk(host).read_dir(Path::new("/data"));
@@ -151,7 +152,7 @@ impl Swarm {
         }
     }
 
-    /// Whether another server has data of the cluster, and no damage.
+    /// Whether a server other than `host` has the cluster's data and is undamaged.
     pub(super) fn has_other_intact_copy(&self, host: u8) -> bool {
         self.topology.servers().into_iter().any(|other| {
             let has_data = self
@@ -170,8 +171,8 @@ impl Swarm {
         has_data && self.topology.servers().contains(&host) && !self.damages.is_open(host)
     }
 
-    /// Returns whether the damage may be taken for a torn write. Only that of a stopped server may: a running one could
-    /// crash at any later time.
+    /// Damages a random file. Returns whether the damage could be mistaken for a torn write. Such damage is only done to stopped
+    /// servers, because a running server could crash at any later time.
     fn damage_file(&mut self, host: u8) -> bool {
         let disk = self.cluster.disk(host);
         let files = data_files(&disk);
@@ -188,7 +189,7 @@ impl Swarm {
             Some(batch) => batch.end,
             None => content.len() as u64,
         };
-        // Most bytes of a log are in its middle, but its end is the harder case.
+        // Most offsets are in the middle of a log, but its end is the harder case, so bias the choice towards the end.
         let from = if self.random.below(4) == 0 {
             end.saturating_sub(200)
         } else {
@@ -214,7 +215,7 @@ impl Swarm {
     }
 }
 
-/// The files that a start reads. The segments are listed several times, because most of the data is in them.
+/// The files that a server reads at startup. Segments are listed several times, because they hold most of the data.
 fn data_files(disk: &MemoryDisk) -> Vec<PathBuf> {
     let with_extension = |directory: &str, extensions: &[&str]| -> Vec<PathBuf> {
         let directory = Path::new(RAFT).join(directory);
@@ -242,13 +243,13 @@ fn data_files(disk: &MemoryDisk) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Returns the bytes that were changed in place.
+/// Damages the file at `offset`. Returns the range of bytes that were changed in place.
 fn apply(disk: &MemoryDisk, path: &Path, content: &[u8], harm: Harm, offset: u64) -> Range<u64> {
     let file = disk.open(path).expect("an intact file");
     let mut changed = 0..0;
     let done = match harm {
         Harm::ChangedByte => {
-            // The lowest bit, so that a digit in JSON stays a digit.
+            // Flip the lowest bit, so that a digit in JSON stays a digit.
             changed = offset..offset + 1;
             file.write_all_at(&[content[offset as usize] ^ 1], offset)
         }

@@ -1,7 +1,7 @@
-//! Draws the plan of a seed. Pure.
+//! Generates the plan of a seed. This module does no I/O.
 //!
-//! Each seed uses only a few kinds of episodes, so that rare combinations get a long run. A change here gives every
-//! seed another plan: find the seeds in `OLD_BUGS` again afterwards.
+//! Each seed uses only a few kinds of episodes, so that rare combinations are exercised for a whole run. Any change here changes
+//! the plan of every seed, so the seeds in `OLD_BUGS` must be found again afterwards.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use agent_env::{Random as _, SeededRandom};
 use super::plan::{Action, Event, Plan, Target};
 use super::topology::{Disks, Formation, Topology};
 
-/// Faults that end by themselves, and what people do to one agent after another.
+/// Faults that end by themselves, and routine operations on single agents.
 const FAULTS: &[Action] = &[
     Action::Crash,
     Action::PowerLoss,
@@ -32,7 +32,8 @@ const FAULTS: &[Action] = &[
     Action::Transfer,
 ];
 
-/// The actions that name the episodes about disks and data. Those with many variants are there twice.
+/// The actions that identify the episodes involving disks and data. Actions with many variants are listed twice, to make them
+/// more likely.
 const EPISODES: &[Action] = &[
     Action::StallDisk,
     Action::Wipe,
@@ -48,7 +49,7 @@ const EPISODES: &[Action] = &[
     Action::Recover,
 ];
 
-/// Faults that may go on for a minority when all others have ended.
+/// Faults that may continue to affect a minority after all other faults have ended.
 const OUTAGES: &[Action] = &[
     Action::PowerLoss,
     Action::Freeze,
@@ -59,12 +60,12 @@ const OUTAGES: &[Action] = &[
     Action::Firewall,
 ];
 
-/// How long they go on, in milliseconds: longer than every time limit of the checks.
+/// How long such an outage continues, in milliseconds. It exceeds every time limit of the checks.
 const OUTAGE_MS: u64 = 30_000;
 
 /// The plan of a seed.
 pub(super) fn plan(seed: u64) -> Plan {
-    // Mixed, because the cluster draws from a generator with the plain seed.
+    // Derive a different seed, because the cluster's generator uses the plain seed.
     let random = SeededRandom::new(SeededRandom::new(seed).next_u64());
     let mut topology = topology(&random);
     let mut draw = Draw {
@@ -72,6 +73,7 @@ pub(super) fn plan(seed: u64) -> Plan {
         topology,
         events: Vec::new(),
     };
+
     let kinds: Vec<Action> = (0..draw.between(1, 3))
         .map(|_| draw.pick(if draw.one_in(2) { FAULTS } else { EPISODES }))
         .collect();
@@ -80,11 +82,13 @@ pub(super) fn plan(seed: u64) -> Plan {
         draw.episode(kinds[turn % kinds.len()], at);
         at = draw.next_start();
     }
+
     if topology.servers > 1 && draw.one_in(4) {
         draw.outage_of_minority();
     }
+
     topology.accidents = draw.one_in(2);
-    // A rollback or a restore would bring a leak back, and lose what was undone.
+    // Skip accidents with a rollback or a restore, which would bring back leaked keys and revert an undo.
     if topology.accidents
         && kinds
             .iter()
@@ -95,13 +99,15 @@ pub(super) fn plan(seed: u64) -> Plan {
             draw.add(start, action, Target::Hosts(vec![1]), 0);
         }
     }
-    // By the seed itself, so that even a short sweep has both kinds of image.
+
+    // Chosen by the seed itself, so that even a short sweep covers both kinds of image.
     topology.disks = match seed % 8 {
         0 => Disks::ImageWithoutNodeId,
         1 => Disks::Image,
         _ => Disks::Empty,
     };
-    // Without its address in a join list, nobody could find the first server again.
+
+    // Skip moves in a star formation: other agents could not find the first server again without its address in a join list.
     let is_possible =
         |event: &Event| event.action != Action::Move || topology.formation != Formation::Star;
     let mut events: Vec<Event> = draw.events.into_iter().filter(is_possible).collect();
@@ -109,7 +115,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     Plan { topology, events }
 }
 
-/// The plan of a seed, with one or two episodes of damage. A server that is damaged more often stops healing.
+/// The plan of a seed, plus one or two episodes of damage. A server that is damaged more often stops repairing itself.
 pub(super) fn plan_with_damage(seed: u64) -> Plan {
     let Plan { topology, events } = plan(seed);
     let mut draw = Draw {
@@ -146,7 +152,7 @@ fn topology(random: &SeededRandom) -> Topology {
     }
 }
 
-/// A plan in the making. Times are in milliseconds.
+/// A plan under construction. Times are in milliseconds.
 struct Draw {
     random: SeededRandom,
     topology: Topology,
@@ -168,7 +174,8 @@ impl Draw {
         }
     }
 
-    /// Files of one or several servers are damaged. A running server finds that when it verifies them, or restarts.
+    /// Adds an episode that damages files of one or more servers. A running server detects the damage when it verifies its files
+    /// or restarts.
     fn damage(&mut self, at: u64) {
         let servers = self.topology.servers;
         let count = self.pick(&[1, 1, 1, servers / 2, servers / 2 + 1]).max(1);
@@ -195,7 +202,7 @@ impl Draw {
         }
     }
 
-    /// Disks stall, often while an election begins.
+    /// Adds an episode in which disks stall, often at the start of an election.
     fn stall(&mut self, at: u64) {
         let lasts = self.duration().max(self.between(0, 30_000));
         self.add(at, Action::StallDisk, self.target(), lasts);
@@ -206,24 +213,25 @@ impl Draw {
         }
     }
 
-    /// Disks are copied and put back, often while something happens to the other servers.
+    /// Adds an episode in which disks are backed up and later rolled back, often while a fault affects the other servers.
     fn rollback(&mut self, kind: Action, at: u64) {
         let all = self.topology.servers;
         let majority = self.topology.servers / 2 + 1;
         let (hosts, others) = self.servers(self.pick(&[1, majority, majority, majority, all]));
         let hosts = Target::Hosts(hosts);
         let others = Target::Hosts(others);
-        // Without it, they return to an earlier copy, which may be from the bootstrap.
+        // Without a new backup, the hosts roll back to an earlier one, which may date from the bootstrap.
         if self.topology.formation != Formation::Manual || !self.one_in(3) {
             self.add(at, Action::BackUp, hosts.clone(), 0);
         }
+
         let back = at + self.between(3000, 7000);
         let down = self.between(0, 500);
         self.add(back, kind, hosts.clone(), down);
         match self.between(0, 4) {
             0 => self.add(at + 100, Action::Move, others, 0),
             1 | 2 => {
-                // It ends around their first election, for which they may wait 6 s.
+                // The fault ends at about the time of the rolled-back servers' first election, which they may delay by 6 s.
                 let fault = self.pick(&[Action::Freeze, Action::Freeze, Action::Isolate]);
                 let lasts = self.pick(&[0, 6000]) + down + self.between(300, 1800);
                 self.add(back, fault, others, lasts);
@@ -236,7 +244,7 @@ impl Draw {
         }
     }
 
-    /// A snapshot is restored once or twice: into the same servers, into new ones, or for a drill.
+    /// Adds an episode that restores a snapshot once or twice: into the same servers, into new servers, or for a drill.
     fn restore(&mut self, kind: Action, mut at: u64) {
         let servers = Target::Hosts(self.topology.servers());
         self.add(at, Action::Save, servers.clone(), 0);
@@ -264,7 +272,7 @@ impl Draw {
         }
     }
 
-    /// A majority is lost, or only seems to be, and the others are recovered.
+    /// Adds an episode in which a majority is lost, or only appears to be, and the remaining servers are recovered.
     fn recovery(&mut self, at: u64) {
         let (lost, others) = self.servers(self.topology.servers / 2 + 1);
         let loss = self.pick(&[Action::Wipe, Action::PowerLoss, Action::Isolate]);
@@ -272,7 +280,7 @@ impl Draw {
         self.add(at + 15_000, Action::Recover, Target::Hosts(others), 0);
     }
 
-    /// One fault of a minority outlasts all others.
+    /// Adds a fault of a minority that outlasts all other faults.
     fn outage_of_minority(&mut self) {
         let ends = self.events.iter().map(|event| event.at + event.lasts);
         let end = ends.max().unwrap_or_default().as_millis() as u64;
@@ -308,7 +316,7 @@ impl Draw {
         })
     }
 
-    /// Mostly shorter than failure detection, sometimes minutes.
+    /// Draws the duration of a fault. It is usually shorter than failure detection, and sometimes several minutes.
     fn duration(&self) -> u64 {
         match self.between(0, 39) {
             0..=19 => self.between(0, 2000),

@@ -1,4 +1,4 @@
-//! After the faults: the cluster gets well, its status agrees, and no write is missing.
+//! Checks after the faults have ended: the cluster recovers, its status shows no problem, and no write is missing.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,25 +15,25 @@ use super::topology::RECOVERY_TOKEN;
 use super::{Broken, Swarm};
 use crate::cluster::lan_members;
 
-/// Time in which every agent and datacenter follows by itself: a TCP timeout, failure detection in the WAN pool, and
-/// two attempts to reconnect.
+/// Time limit for every agent and datacenter to recover by itself. It covers a TCP timeout, failure detection in the WAN pool,
+/// and two attempts to reconnect.
 const RETURN_TIME_MAX: Duration = Duration::from_secs(150);
 
-/// How long a person waits before the first remedy, and after each.
+/// How long the administrator waits before the first remedy and after each remedy.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Time after its cause until which an alarm may last.
+/// Maximum time for which an alarm may persist after its cause has ended.
 const ALARM_TIME_MAX: Duration = Duration::from_secs(130);
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Most remedies that a person follows: one for each agent, and a few for the cluster.
+/// Maximum number of remedies that the administrator follows: one for each agent, and a few for the cluster.
 const REMEDIES_MAX: usize = 12;
 
-/// Age up to which an answer to a probe shows that the agent works.
+/// Maximum age of a successful probe for the agent to count as working.
 const FRESH: Duration = Duration::from_millis(1500);
 
-/// What `agent status` gets from an agent.
+/// The response that `agent status` receives from an agent.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Status {
@@ -52,7 +52,7 @@ pub(super) struct ServerStatus {
     pub(super) last_index: Option<u64>,
 }
 
-/// After a refusal it tries the recovery token, as `agent status` advises.
+/// Fetches the status of an agent. On a 403 it retries with the recovery token, as `agent status` advises.
 pub(super) async fn status(api: Client) -> Result<Status, Error> {
     match api.get_json(diagnosis::PATH).await {
         Err(Error::Status { status, .. }) if status == 403 => {
@@ -63,7 +63,7 @@ pub(super) async fn status(api: Client) -> Result<Status, Error> {
     }
 }
 
-/// The problems that an agent shows, or why it cannot be asked.
+/// A host with the problems that its agent reports, or with the error from querying it.
 type Report = (u8, Result<Vec<Problem>, Error>);
 
 impl Swarm {
@@ -72,6 +72,7 @@ impl Swarm {
         if self.wait(PATIENCE, Self::check_well).is_err() && self.has_lost_quorum() {
             self.need_person("the disks of a majority are gone");
         }
+
         let losses = &self.losses;
         if losses.needs_person || losses.is_forked || losses.is_empty {
             self.follow_remedies();
@@ -82,12 +83,14 @@ impl Swarm {
         } else if let Err(reports) = self.wait_for_clean_status() {
             self.fail(Broken::FalseProblem, print(&reports));
         }
+
         self.check_kept_writes();
         self.check_repairs();
     }
 
-    /// Whether too few voters still have their Raft data, of the last leader's configuration, or of that of every server
-    /// that remains: a leader may be gone before it is seen with its last change.
+    /// Whether too few voters still have their Raft data for a quorum. This is checked for the last known leader's configuration,
+    /// and for the configurations of all remaining servers, because a leader may be gone before its last configuration change was
+    /// observed.
     pub(super) fn has_lost_quorum(&self) -> bool {
         let servers = self.topology.servers().into_iter();
         let states: Vec<_> = servers.filter_map(|host| self.cluster.raft(host)).collect();
@@ -115,7 +118,7 @@ impl Swarm {
                 self.reports()
             };
             self.check_reports(&reports);
-            // The agents take turns, because a person may ask any of them.
+            // Start with a different agent in each round, because an administrator may ask any of them.
             let mut turn = reports.iter().cycle().skip(round).take(reports.len());
             turn.any(|(host, problems)| {
                 let mut problems = problems.iter().flatten();
@@ -124,13 +127,15 @@ impl Swarm {
             self.run(STATUS_INTERVAL);
             let _ = self.wait(PATIENCE, Self::check_well);
         }
+
         let why = self.check_well().err().unwrap_or_default();
         let reports = self.reports();
         let what = format!("{why}: {}{}", self.describe(), print(&reports));
         self.fail(Broken::DeadEnd, what);
     }
 
-    /// An agent that takes no writes shows a problem, and a cluster that shows none gets well by itself.
+    /// Checks that an agent that accepts no writes reports a problem, and that a cluster that reports no problem recovers by
+    /// itself.
     fn check_reports(&mut self, reports: &[Report]) {
         let clean: Vec<u8> = reports
             .iter()
@@ -146,6 +151,7 @@ impl Swarm {
                 format!("no status shows a problem: {why}"),
             );
         }
+
         for host in clean {
             if let Err(why) = self.wait(PATIENCE, |swarm| swarm.check_writes_of(host))
                 && self.reports().iter().any(|of| of.0 == host && is_clean(of))
@@ -181,7 +187,8 @@ impl Swarm {
         self.call(reports)
     }
 
-    /// Whether all is as in a cluster that has just formed. It does not ask the status, which it is the measure of.
+    /// Checks that the cluster is as healthy as a newly formed one. It does not use the status, because the status is itself
+    /// checked against this result.
     pub(super) fn check_well(&self) -> Result<(), String> {
         let topology = self.topology;
         for host in topology.agents() {
@@ -194,6 +201,7 @@ impl Swarm {
                 ));
             }
         }
+
         for (servers, agents) in [
             (topology.servers(), topology.primary()),
             (topology.remote(), topology.remote()),
@@ -257,6 +265,7 @@ impl Swarm {
             Ok::<_, Error>((keys, api.get(BASE_KEY).await?.status == 200))
         });
         let (keys, has_base) = found.unwrap_or_else(|error| self.fail(Broken::NotBack, error));
+
         let keys: BTreeSet<String> = keys.into_iter().collect();
         let lost: Vec<_> = kept
             .iter()

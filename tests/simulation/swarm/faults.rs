@@ -11,10 +11,11 @@ use crate::net::NetworkConditions;
 /// Time of a sync on a slow disk. Such a disk still counts as working.
 const SLOW_SYNC: Duration = Duration::from_millis(120);
 
-/// Lost and duplicated packets per thousand in a lossy network, whose hosts still count as reaching each other.
+/// Lost and duplicated packets per thousand in a lossy network. Hosts on such a network still count as connected.
 const LOSS: u64 = 40;
 
-/// Longest one-way latency of a slow network, of which the same holds. Consul supports round trips of 50 ms.
+/// Maximum one-way latency of a slow network. Hosts on such a network still count as connected: Consul supports round trips of 50
+/// ms.
 const SLOW_LATENCY: Duration = Duration::from_millis(25);
 
 #[derive(Debug)]
@@ -29,7 +30,7 @@ pub(super) struct Fault {
 pub(super) struct Faults(pub(super) Vec<Fault>);
 
 impl Fault {
-    /// Whether it drops the packets from one host to another.
+    /// Whether this fault drops the packets from `from` to `to`.
     fn cuts(&self, from: u8, to: u8) -> bool {
         let sender = self.hosts.contains(&from);
         let receiver = self.hosts.contains(&to);
@@ -75,7 +76,7 @@ impl Faults {
         .any(|action| self.has(host, action))
     }
 
-    /// Whether nothing is wrong with the network between two hosts.
+    /// Whether no fault affects the network between two hosts.
     pub(super) fn are_linked(&self, one: u8, other: u8) -> bool {
         let disturbs = |fault: &Fault| match fault.action {
             Action::Firewall | Action::Silence | Action::HalfOpen => {
@@ -93,14 +94,14 @@ impl Faults {
         }
     }
 
-    /// Removes the faults whose time is over, and returns whether there were any.
+    /// Removes the faults that have expired, and returns whether there were any.
     pub(super) fn expire(&mut self, now: Duration) -> bool {
         let before = self.0.len();
         self.0.retain(|fault| fault.until > now);
         self.0.len() < before
     }
 
-    /// Makes network, disks and processes have exactly these faults.
+    /// Applies exactly these faults to the network, the disks and the processes.
     pub(super) fn apply(&self, cluster: &Cluster) {
         let net = &cluster.net;
         net.heal_all();
@@ -115,6 +116,7 @@ impl Faults {
             let latency = SLOW_SYNC * u32::from(self.has(host, Action::SlowDisk));
             cluster.set_disk_speed(host, latency, self.has(host, Action::StallDisk));
         }
+
         let has = |action| self.0.iter().any(|fault| fault.action == action);
         let lost = if has(Action::Lossy) { LOSS } else { 0 };
         let latency = if has(Action::SlowNetwork) {

@@ -1,4 +1,4 @@
-//! Brings the topology up, with the data that no agent may ever deny.
+//! Starts the topology and writes the base data, which no agent may ever report as missing.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{Broken, Swarm};
 /// Time limit for each stage. Without faults it takes seconds.
 const STAGE_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Time in which all servers apply what is committed.
+/// Time for all servers to apply the committed entries.
 pub(super) const APPLY_TIME: Duration = Duration::from_millis(500);
 
 /// The built-in policy `global-management`.
@@ -27,6 +27,7 @@ impl Swarm {
         for host in topology.servers() {
             self.replace_disk(host);
         }
+
         if topology.formation == Formation::Manual {
             self.bootstrap_by_hand();
             for host in [topology.clients(), topology.remote()].concat() {
@@ -38,6 +39,7 @@ impl Swarm {
             }
             self.write_base_data();
         }
+
         self.wait_for_stage(Self::check_well);
         self.run(APPLY_TIME);
         self.losses.has_base_data = true;

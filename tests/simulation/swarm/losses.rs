@@ -1,13 +1,14 @@
-//! Which acknowledged writes must be kept. Only what `docs/reference/guarantees.md` names releases one:
+//! Tracks which acknowledged writes must be kept. A write may only be lost in the cases that `docs/reference/guarantees.md`
+//! lists:
 //!
 //! | cause | may be lost |
 //! | --- | --- |
-//! | a disk is rolled back, and no server with all committed entries is reachable when it starts | writes after its copy |
+//! | a disk is rolled back, and no server with all committed entries is reachable when its server starts | writes after the backup |
 //! | a copy runs while its original cannot be reached | writes after the copy |
 //! | a recovery | writes that the survivor does not have |
 //! | a restore | writes after the snapshot |
 //! | all servers are replaced | everything |
-//! | a client follows a restore while none of its servers is alive | writes through that client, and through empty servers that it leads there |
+//! | a client joins a restored cluster while none of its own servers is alive | writes through that client, and through empty servers that join that cluster through it |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,18 +17,18 @@ use super::Swarm;
 use super::plan::Action;
 use super::topology::{COPY, DRILL};
 
-/// For how long after its start a rolled-back server must reach an intact one. A freeze that ends within that time does
-/// not count.
+/// Time after its start within which a rolled-back server must reach an intact server. A freeze that ends within this time is
+/// ignored.
 const START_TIME: Duration = Duration::from_secs(5);
 
-/// Time in which a client learns that a server is back.
+/// Time limit for a client to learn that a server is back.
 const RETURN_TIME: Duration = Duration::from_secs(45);
 
 #[derive(Default)]
 pub(super) struct Losses {
-    /// The writes that must be kept, each with an index up to which the log had been committed at its response.
+    /// The writes that must be kept, each with the commit index at the time of its response.
     pub(super) kept: BTreeMap<String, u64>,
-    /// Whether every state of the primary datacenter has the data of the formation.
+    /// Whether every state of the primary datacenter contains the base data that was written during formation.
     pub(super) has_base_data: bool,
     /// Whether there may be two histories.
     pub(super) is_forked: bool,
@@ -35,19 +36,19 @@ pub(super) struct Losses {
     /// Whether the servers were replaced, and have not restored the snapshot.
     pub(super) is_empty: bool,
     pub(super) has_copied: bool,
-    /// Whether a person may have to repair something else.
+    /// Whether the cluster may need a manual repair for another reason.
     pub(super) needs_person: bool,
-    /// Agents that may have followed a drill.
+    /// Agents that may have joined the cluster of a drill.
     pub(super) strays: BTreeSet<u8>,
     /// Agents that have left or were wiped: they may join any cluster.
     pub(super) unbound_clients: BTreeSet<u8>,
     /// Whether a restore may still take effect.
     is_restoring: bool,
-    /// Counts restores and rebuilds. A write that overlaps one may be undone by it.
+    /// Number of restores and rebuilds so far. A write that overlaps one of them may be undone by it.
     pub(super) era: u64,
-    /// Rolled-back servers, until an intact one has had its chance to reach them.
+    /// Rolled-back servers that an intact server has not yet had enough time to reach.
     rolled_back: BTreeMap<u8, RolledBack>,
-    /// The original of the last copy, and its commit index then.
+    /// The host of which the last copy was made, and its commit index at that time.
     original: Option<(u8, u64)>,
     /// When each client last had no server.
     without_server: BTreeMap<u8, Duration>,
@@ -56,7 +57,7 @@ pub(super) struct Losses {
 
 struct RolledBack {
     committed: u64,
-    /// Since when it works.
+    /// The time since which the server has been working.
     since: Option<Duration>,
 }
 
@@ -122,7 +123,7 @@ impl Swarm {
         self.losses.original = Some((original, committed));
     }
 
-    /// Accepts the losses that the present faults allow. Runs before every step.
+    /// Accepts the losses that the current faults allow. Runs before every step.
     pub(super) fn watch_exposure(&mut self) {
         for (host, mut rolled_back) in std::mem::take(&mut self.losses.rolled_back) {
             let since = rolled_back.since.unwrap_or(self.now());
@@ -136,6 +137,7 @@ impl Swarm {
                 self.losses.rolled_back.insert(host, rolled_back);
             }
         }
+
         if let Some((original, committed)) = self.losses.original
             && self.cluster.has_process(COPY)
             && !self.is_reachable(original, COPY, self.now())
@@ -150,16 +152,16 @@ impl Swarm {
         let is_intact = |other: u8| {
             self.is_reachable(other, host, started) && self.cluster.has_all_committed(other)
         };
-        // After a fork, what is committed is no longer tracked.
+        // After a fork, committed entries are no longer tracked.
         !self.losses.is_forked && self.topology.servers().into_iter().any(is_intact)
     }
 
-    /// Whether the agent of `host` would answer `from` in time, which has started at `started`.
+    /// Whether the agent of `host` would respond in time to the agent of `from`, which started at `started`.
     fn is_reachable(&self, host: u8, from: u8, started: Duration) -> bool {
         let mut freezes = self.faults.of(host, Action::Freeze);
         self.cluster.has_process(host)
             && self.services[&host].kill_at.is_none()
-            // A start waits for the disk.
+            // An agent cannot finish starting while its disk is stalled.
             && (self.cluster.is_up(host) || !self.faults.has(host, Action::StallDisk))
             && self.faults.are_linked(host, from)
             && freezes.all(|freeze| freeze.until <= started + START_TIME)
@@ -171,6 +173,7 @@ impl Swarm {
         if self.faults.0.is_empty() {
             return;
         }
+
         for client in self.topology.clients() {
             let serves = |host: u8| self.is_working(host) && self.faults.are_linked(host, client);
             let has_server = self.topology.servers().into_iter().any(serves);
@@ -185,7 +188,8 @@ impl Swarm {
                 self.need_person(&format!("n{client} may follow the drill"));
             }
         }
-        // A server without data joins the cluster of whoever it meets first.
+
+        // A server without data joins the cluster of the first agent that it contacts.
         if is_drilling && !self.losses.strays.is_empty() {
             let is_empty = |host: &u8| {
                 self.cluster

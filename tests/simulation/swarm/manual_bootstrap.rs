@@ -1,7 +1,8 @@
-//! The manual bootstrap, by a person who hesitates after each step, and meanwhile runs the commands that the logs advise.
+//! The manual bootstrap, performed by an administrator who pauses after each step and meanwhile runs the commands that the logs
+//! advise.
 //!
-//! The person ignores every condition in that advice, and also tries a recovery that nobody has advised. All servers of the
-//! cluster respond, so none of this may lead to a second cluster (rule 27).
+//! The administrator ignores any conditions attached to that advice, and also attempts a recovery that was never advised. All
+//! servers of the cluster respond, so none of this may lead to a second cluster (rule 27).
 
 use std::time::Duration;
 
@@ -14,11 +15,11 @@ use super::topology::{RECOVERY_TOKEN, name};
 use super::{Broken, CHECK_INTERVAL, Swarm};
 use crate::logs::{Warning, take_warnings};
 
-/// Longest hesitation, in milliseconds: twice the time after which a server logs why it has no leader.
+/// Maximum pause after a step, in milliseconds: twice the time after which a server logs why it has no leader.
 const HESITATION_MS_MAX: u64 = 10_000;
 
 impl Swarm {
-    /// Carries out steps 1 to 5.
+    /// Performs steps 1 to 5 of the manual bootstrap.
     pub(super) fn bootstrap_by_hand(&mut self) {
         let servers = self.topology.servers();
         self.install_without_join_list(1);
@@ -57,7 +58,7 @@ impl Swarm {
         self.service(host).is_joined_by_hand = true;
     }
 
-    /// Stops the first server, mostly with a leave as Ctrl-C does, and starts it without the flag.
+    /// Stops the first server, usually with a graceful leave as on Ctrl-C, and restarts it without the bootstrap flag.
     fn restart_first_server(&mut self) {
         self.service(1).bootstrap_expect = None;
         if self.random.below(4) == 0 {
@@ -119,7 +120,7 @@ impl Swarm {
         Duration::from_millis(self.random.below(ms_max))
     }
 
-    /// Runs one of the commands in a line of the log.
+    /// Runs one of the commands that a log line advises.
     fn follow_warning(&mut self, Warning { node, message }: &Warning) {
         let code_spans = message.split('`').skip(1).step_by(2);
         let steps: Vec<Step> = code_spans.filter_map(step_of).collect();
@@ -139,7 +140,7 @@ impl Swarm {
     }
 }
 
-/// The step for a command line of `agent`. Its verb ends before the first flag or address.
+/// Parses an `agent` command line into a step. The verb ends before the first flag or address.
 fn step_of(command: &str) -> Option<Step> {
     let words: Vec<&str> = command.strip_prefix("agent ")?.split(' ').collect();
     let is_verb = |word: &&&str| word.starts_with(|first: char| first.is_ascii_lowercase());

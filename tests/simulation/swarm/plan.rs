@@ -1,4 +1,4 @@
-//! What happens in a run, as data, and its text form.
+//! The plan of a run as data, and its text form.
 //!
 //! `servers=3 clients=1 remote=0 expect acls; 500 stall-disk followers 20000; 600 transfer n2 0` is a topology and two
 //! events. An event has a time, an action, a target and a duration; times are in milliseconds.
@@ -21,7 +21,7 @@ pub(crate) struct Plan {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Event {
-    /// Time since the cluster has formed. An event waits for the commands of those before it.
+    /// Time since the cluster formed. An event does not start until the commands of earlier events have finished.
     pub(super) at: Duration,
     pub(super) action: Action,
     pub(super) target: Target,
@@ -29,7 +29,7 @@ pub(super) struct Event {
     pub(super) lasts: Duration,
 }
 
-/// A fault of machines, or something that people do. One that is impossible at its time is skipped.
+/// A machine fault or an administrator's operation. An action that is not possible when it is due is skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Action {
@@ -42,21 +42,21 @@ pub(super) enum Action {
     StallDisk,
     /// The targets reach only each other.
     Isolate,
-    /// The targets reach everybody except each other.
+    /// The targets can reach all hosts except each other.
     CutLinks,
-    /// What the targets send to others is lost.
+    /// Packets from the targets to other hosts are dropped.
     Mute,
-    /// What others send to the targets is lost.
+    /// Packets from other hosts to the targets are dropped.
     Deafen,
     /// New connections to the targets get no answer.
     Firewall,
-    /// The present connections of the targets drop everything for good.
+    /// All further traffic on the targets' existing connections is dropped.
     Silence,
-    /// The targets forget their connections, and the other ends are not told.
+    /// The targets lose the state of their connections, without the peers being notified.
     HalfOpen,
     /// The whole network loses and duplicates packets.
     Lossy,
-    /// The whole network has the latency between regions.
+    /// The whole network has inter-region latency.
     SlowNetwork,
     /// SIGTERM.
     Restart,
@@ -69,9 +69,9 @@ pub(super) enum Action {
     Transfer,
     /// Copies the disks.
     BackUp,
-    /// Puts the last copies back.
+    /// Restores the disks from their last backups.
     RollBack,
-    /// The same with copies that were made file by file: the small files are newer than the log.
+    /// Like `RollBack`, but with backups that were copied file by file, so the small files are newer than the log.
     RollBackFiles,
     /// Starts a copy of the target's disk on a spare host.
     Copy,
@@ -91,7 +91,7 @@ pub(super) enum Action {
     DamageRunning,
     /// `agent operator raft verify`.
     Verify,
-    /// A prefix is deleted, and that is undone.
+    /// A prefix is deleted, and the delete is undone.
     Undo,
     /// Keys are written up to the quota, and deleted.
     Leak,
@@ -102,7 +102,7 @@ pub(super) enum Target {
     Hosts(Vec<u8>),
     /// The last known leader of the primary datacenter, at the time of the event.
     Leader,
-    /// Its other servers.
+    /// The other servers of the primary datacenter.
     Followers,
 }
 

@@ -25,7 +25,7 @@ pub(super) const WRITES: &str = "w/";
 /// Interval of the writes, and of the reads, through each agent.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A server is without its state only for moments after a start, so reads are frequent then.
+/// Time after a start during which reads are more frequent, because a server is only without its state briefly after a start.
 const EAGER_TIME: Duration = Duration::from_millis(1500);
 const EAGER_INTERVAL: Duration = Duration::from_millis(30);
 
@@ -103,6 +103,7 @@ impl Swarm {
                 });
             }
         }
+
         for (host, probe) in due {
             if self.cluster.is_up(host) && !self.faults.has(host, Action::Freeze) {
                 self.send_probe(host, probe);
@@ -161,7 +162,8 @@ impl Swarm {
         }
     }
 
-    /// An error is allowed, and so is old data. Every state that the cluster has had since it formed has what is read.
+    /// Checks the response to a stale read. Errors and old data are allowed, but missing data is not: every state since the
+    /// cluster formed contains the data that probes read.
     fn check_read(&self, host: u8, probe: &Probe, response: &Response) {
         if !self.losses.has_base_data || self.losses.strays.contains(&host) {
             return;

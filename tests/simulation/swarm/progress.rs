@@ -1,5 +1,5 @@
-//! What must hold while faults last: a working majority takes writes, ready means writable, and the status shows a
-//! broken server.
+//! Checks that run while faults are active: a working majority accepts writes, a ready server is writable, and the status reports
+//! a broken server.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use super::plan::Action;
 use super::{Broken, CHECK_INTERVAL, Leader, Swarm, probes};
 use crate::cluster::RaftView;
 
-/// The limit of rule 13.
+/// Time limit for a working majority to accept a write (rule 13).
 const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long a server may stay ready without taking part in a write.
@@ -24,13 +24,13 @@ const NOTICE_TIME: Duration = Duration::from_secs(25);
 
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Each working majority, and since when it has been one.
+    /// Each working majority, with the time since which it has been working.
     majorities: BTreeMap<Vec<u8>, Duration>,
-    /// Since when each ready server has been ready.
+    /// Each ready server, with the time since which it has been ready.
     ready: BTreeMap<u8, Duration>,
-    /// The faults about which the status was asked, by their start.
+    /// The start times of the faults during which the status was queried.
     asked: BTreeSet<Duration>,
-    /// Those for which it has shown no problem, and who was asked.
+    /// The start times of the faults during which the status showed no problem, each with the host that was queried.
     missed: Rc<RefCell<Vec<(Duration, u8)>>>,
 }
 
@@ -69,18 +69,20 @@ impl Swarm {
         }
     }
 
-    /// The sets of servers that owe writes: they work, reach each other, have all committed entries, and are a majority
+    /// The sets of servers that must accept writes: they work, reach each other, have all committed entries, and are a majority
     /// in every configuration that may be in effect.
     pub(super) fn working_majorities(&self) -> Vec<Vec<u8>> {
         let Some(leader) = self.leader.as_ref().filter(|_| !self.losses.is_forked) else {
             return Vec::new();
         };
+
         let servers = self.topology.servers().into_iter();
         let working: Vec<(u8, RaftView)> = servers
             .filter(|host| self.is_working(*host))
             .filter_map(|host| Some((host, self.cluster.raft(host)?)))
             .filter(|(_, raft)| raft.cluster == leader.cluster && !raft.voters.is_empty())
             .collect();
+
         let majority = |subset: u32| {
             let chosen = working.iter().enumerate();
             let chosen =
@@ -162,6 +164,7 @@ impl Swarm {
         let Some(leader) = self.leader.as_ref().filter(|_| !self.losses.is_forked) else {
             return;
         };
+
         let is_voter = |host: &u8| {
             let raft = self.cluster.raft(*host);
             raft.is_some_and(|raft| leader.voters.iter().all(|of| of.contains(&raft.id)))
@@ -181,6 +184,7 @@ impl Swarm {
                 let what = format!("the status on n{host} shows no problem during {fault:?}");
                 self.report(Broken::MissedProblem, what);
             }
+
             let mut others = self.topology.servers().into_iter();
             let other = others.find(|host| !fault.hosts.contains(host) && self.is_working(*host));
             if let Some(host) = other.filter(|_| self.progress.asked.insert(fault.since)) {

@@ -1,7 +1,7 @@
-//! A person who follows the steps of `agent status` to the letter.
+//! Simulates an administrator who follows the remedy steps of `agent status` literally.
 //!
-//! Commands run as they are printed. Steps in words are recognized by a phrase, and one without a known phrase does
-//! nothing. The person knows only which machines exist, and decides only what a step leaves open.
+//! Commands run exactly as printed. Prose steps are recognized by a key phrase, and a step without a known phrase does nothing.
+//! The administrator only knows which machines exist, and only makes the decisions that a step leaves open.
 //!
 //! Add a phrase for each new remedy. `recover` and `set-aside` use the real disk, so they are only imitated here.
 
@@ -14,18 +14,18 @@ use super::services::STOP_TIME_MAX;
 use super::topology::{is_remote, name};
 use super::{Broken, Swarm};
 
-/// The round of remedies from which on the person gives up voters that run, and still do not return.
+/// The first round of remedies in which the administrator gives up on voters that are running but still have not rejoined.
 const GIVE_UP_ROUND: usize = 2;
 
 /// Whether a step has changed anything, or the error of its command.
 pub(super) type Outcome = Result<bool, String>;
 
 impl Swarm {
-    /// Follows the remedy of a problem that `asked` shows. Returns whether it has changed anything.
+    /// Follows the remedy for a problem that the host `asked` reports. Returns whether the remedy changed anything.
     pub(super) fn follow(&mut self, asked: u8, problem: &Problem, round: usize) -> bool {
         let mut has_changed = false;
         for step in &problem.steps {
-            // The rest is an alternative for what is gone for good.
+            // The remaining steps are an alternative that only applies to permanently lost servers.
             if step.text.starts_with("Only if") && !self.has_lost_quorum() && round < GIVE_UP_ROUND
             {
                 break;
@@ -53,6 +53,7 @@ impl Swarm {
         let last = step.command.rsplit(' ').next().unwrap_or_default();
         let argument = last.trim_matches('\'').to_owned();
         let api = self.api(host);
+
         let done = match step.verb.as_str() {
             "status" | "watch" => return Ok(false),
             "leave" => return self.run_leave(host),
@@ -66,7 +67,7 @@ impl Swarm {
             }
             "join" => {
                 let joined = self.call(async move { api.join(&argument).await });
-                // It is often offered in case it helps, so the next remedy is followed, too.
+                // A join is often suggested only because it might help, so the next remedy is followed as well.
                 return joined.map(|()| false).map_err(|error| error.to_string());
             }
             "operator raft remove-peer" => {
@@ -88,6 +89,7 @@ impl Swarm {
         let named = words
             .find_map(|word| self.host_named(word))
             .unwrap_or(asked);
+
         if has("Decide which history to keep") {
             self.give_up_other_history(asked)
         } else if has("Stop its agents") {
@@ -120,8 +122,8 @@ impl Swarm {
         }
     }
 
-    /// A server that has left has forgotten its cluster and its members, so it may be unable to heal. The person follows
-    /// its last message once the others have a leader.
+    /// Follows the advice in a server's exit message once the other servers have a leader. A server that has left no longer knows
+    /// its cluster or its members, so it may be unable to repair itself.
     pub(super) fn follow_exit_message(&mut self, host: u8, message: &str) {
         if !self.losses.unbound_clients.contains(&host) {
             self.fail(Broken::NotBack, format!("n{host} does not heal: {message}"));
@@ -155,7 +157,8 @@ impl Swarm {
         }
     }
 
-    /// The server whose data the person keeps: none of a drill, and one that takes writes, or else the most advanced one.
+    /// The server whose data the administrator keeps. It prefers a server that has not joined a drill, then a server that accepts
+    /// writes, and then the one with the highest commit index.
     fn best_server(&self, asked: u8) -> u8 {
         let rank = |host: &u8| {
             let committed = self.cluster.raft(*host).map(|raft| raft.committed);
@@ -225,7 +228,7 @@ impl Swarm {
         Ok(true)
     }
 
-    /// Stops an agent, and takes from its disk what binds it to a cluster.
+    /// Stops an agent, and removes the data that binds it to a cluster from its disk.
     fn discard_membership(&mut self, host: u8) -> Outcome {
         self.service(host).is_disabled = true;
         self.kill(host);
@@ -266,7 +269,7 @@ impl Swarm {
         Ok(true)
     }
 
-    /// `agent operator raft set-aside`, which cannot run here because it uses the real disk.
+    /// Imitates `agent operator raft set-aside`, which cannot run here because it uses the real disk.
     fn set_aside(&mut self, host: u8) -> Outcome {
         if self.cluster.has_process(host) {
             self.run_leave(host)?;
@@ -279,7 +282,7 @@ impl Swarm {
         Ok(true)
     }
 
-    /// `agent operator raft recover`, likewise.
+    /// Imitates `agent operator raft recover`, which cannot run here because it uses the real disk.
     pub(super) fn recover(&mut self, host: u8) -> Result<(), String> {
         let leader_before = self.leader_beside(host);
         let status = self.call(status(self.api(host)));
@@ -296,7 +299,7 @@ impl Swarm {
         }
 
         let committed = self.cluster.raft(host).map_or(0, |raft| raft.committed);
-        // A leader with a slow disk commits entries before it has them itself.
+        // A leader with a slow disk may commit entries before it has written them itself.
         let committed = committed.min(survivor.last_index);
         self.accept_fork(committed, &format!("n{host} is recovered"));
         let given_up = status
@@ -328,7 +331,7 @@ impl Swarm {
         (is_recorded && is_same_cluster && responds).then_some(leader)
     }
 
-    /// Starts the agents that the person has stopped. Returns whether there were any.
+    /// Starts the agents that the administrator has stopped. Returns whether there were any.
     fn start_disabled(&mut self) -> bool {
         let services = self.services.values_mut();
         let disabled = services.filter_map(|of| std::mem::take(&mut of.is_disabled).then_some(()));

@@ -14,23 +14,23 @@ const RESTART_PAUSE: Duration = Duration::from_secs(2);
 /// Time after which an agent that was told to stop or to leave is killed.
 pub(super) const STOP_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// An agent that is meant to run.
+/// An agent that should be running.
 #[derive(Default)]
 pub(super) struct Service {
-    /// Its setting `bootstrap_expect`.
+    /// The agent's `bootstrap_expect` setting.
     pub(super) bootstrap_expect: Option<u8>,
-    /// Whether it starts without `retry_join`.
+    /// Whether the agent starts without `retry_join`.
     pub(super) is_joined_by_hand: bool,
-    /// When its process is killed, because it was told to stop.
+    /// The time at which the process is killed if it has not exited. Set when the agent is told to stop.
     pub(super) kill_at: Option<Duration>,
-    /// Whether a person has stopped it, and will start it.
+    /// Whether the administrator has stopped the agent and will start it manually.
     pub(super) is_disabled: bool,
-    /// Set while it pauses after an error.
+    /// The time of the next start. Set during the pause after the agent has exited with an error.
     pub(super) restart_at: Option<Duration>,
 }
 
 impl Swarm {
-    /// Adds the agent of a host, which the next step starts.
+    /// Installs the agent of a host. The next step starts it.
     pub(super) fn install(&mut self, host: u8) {
         let topology = self.topology;
         let expects = match topology.formation {

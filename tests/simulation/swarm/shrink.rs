@@ -1,4 +1,4 @@
-//! Cuts a failed plan down to one from which nothing can be taken away.
+//! Minimizes a failing plan until no further simplification reproduces the failure.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -15,13 +15,13 @@ pub(crate) const MARK: &str = "broken: ";
 /// Durations below this are not halved.
 const DURATION_MIN: Duration = Duration::from_secs(8);
 
-/// The failures for which a plan was cut down in this process. One bug may fail hundreds of seeds, and each costs dozens
-/// of runs.
+/// The kinds of failure for which this process has already minimized a plan. One bug may fail hundreds of seeds, and minimizing
+/// each costs dozens of runs.
 static SHRUNK: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// How a run has failed.
 pub(crate) struct Failure {
-    /// The broken rule, or the place of another panic.
+    /// The broken rule, or the source location of any other panic.
     pub(crate) kind: String,
     pub(crate) output: String,
 }
@@ -32,10 +32,12 @@ pub(crate) fn shrink(seed: u64) {
     let Some(mut failure) = run(seed, &plan) else {
         return println!("swarm: seed {seed} passes");
     };
+
     let kind = failure.kind.clone();
     if !SHRUNK.lock().expect("no user panics").insert(kind.clone()) {
         return println!("swarm: seed {seed}: add --shrink to cut its plan down");
     }
+
     let mut next = 0;
     let mut has_shrunk = false;
     let mut tried = BTreeSet::new();
@@ -55,13 +57,14 @@ pub(crate) fn shrink(seed: u64) {
             _ => next += 1,
         }
     }
+
     println!(
         "{}swarm: seed {seed}, cut down:\n    {PLAN}='{plan}' SEED={seed} cargo test --workspace --test simulation -- swarm",
         failure.output
     );
 }
 
-/// The plans that are one step simpler, the largest steps first. Pure.
+/// The plans that are one step simpler than `plan`, with the largest simplifications first.
 fn simpler(plan: &Plan) -> Vec<Plan> {
     let mut plans = Vec::new();
     let mut add = |change: &dyn Fn(&mut Plan)| {

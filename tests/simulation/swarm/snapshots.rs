@@ -11,7 +11,7 @@ use super::{Broken, Swarm};
 
 const PATH: &str = "/v1/snapshot";
 
-/// How long a person keeps trying to restore.
+/// How long an administrator keeps trying to restore.
 const RESTORE_TIME_MAX: Duration = Duration::from_secs(15);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -20,7 +20,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 pub(super) struct Snapshot {
     archive: Bytes,
     index: u64,
-    /// Acknowledged writes that it must have.
+    /// The keys of the acknowledged writes that the snapshot must contain.
     keys: Vec<String>,
 }
 
@@ -60,7 +60,8 @@ impl Swarm {
         }
     }
 
-    /// A blocking query that waits at an index of the snapshot's cluster must see later changes.
+    /// Checks that the index has not gone back after a restore. A blocking query that waits at an index from the snapshot's
+    /// cluster must still see later changes.
     fn check_index(&mut self, host: u8, saved: u64) {
         let api = self.api(host);
         let response = self.call(async move { api.get(BASE_KEY).await?.success() });
@@ -94,6 +95,7 @@ impl Swarm {
         let Some(snapshot) = snapshot.filter(|_| !self.cluster.has_process(DRILL)) else {
             return;
         };
+
         self.cluster.wipe(DRILL);
         self.allow_new_cluster();
         self.add_fault(Action::Drill, vec![DRILL], lasts);
@@ -109,8 +111,8 @@ impl Swarm {
         }
     }
 
-    /// Tries a write through the hosts in turn. Returns the one that has acknowledged it, and the number of requests that
-    /// may have had an effect.
+    /// Tries a write through each of the hosts in turn. Returns the host that acknowledged the write, and the number of requests
+    /// that may have had an effect.
     pub(super) fn put_with_retries(
         &mut self,
         hosts: &[u8],

@@ -9,13 +9,13 @@ use serde_json::json;
 use super::plan::word;
 use super::services::Service;
 
-/// Hosts 1 to 5 are for the servers of the primary datacenter.
+/// The first client host. Hosts 1 to 5 are reserved for the servers of the primary datacenter.
 const FIRST_CLIENT: u8 = 6;
 
 /// The spare host on which a copy of a disk runs.
 pub(super) const COPY: u8 = 8;
 
-/// The only server of the cluster of a restore drill.
+/// The host of the single server in a restore drill.
 pub(super) const DRILL: u8 = 9;
 
 /// The first server of the second datacenter.
@@ -24,10 +24,10 @@ const FIRST_REMOTE: u8 = 10;
 /// Number of hosts.
 pub(super) const HOSTS: u8 = 12;
 
-/// The initial management token, which agents and people use.
+/// The initial management token, which the agents and the administrator use.
 pub(super) const ROOT_TOKEN: &str = "11111111-1111-4111-8111-111111111111";
 
-/// The token that works without servers.
+/// The agent recovery token, which works without servers.
 pub(super) const RECOVERY_TOKEN: &str = "33333333-3333-4333-8333-333333333333";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,14 +38,14 @@ pub(super) struct Topology {
     pub(super) remote: u8,
     pub(super) formation: Formation,
     pub(super) acls: bool,
-    /// Whether so little of the log is kept that a server which is behind gets a snapshot.
+    /// Whether so few log entries are kept that a lagging server receives a snapshot.
     pub(super) short_log: bool,
     /// Whether servers keep a history, and have a quota of 1 MiB.
     pub(super) accidents: bool,
     pub(super) disks: Disks,
 }
 
-/// What is on a new disk of a server of the primary datacenter.
+/// The initial contents of a new disk of a server in the primary datacenter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Disks {
@@ -59,13 +59,13 @@ pub(super) enum Disks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Formation {
-    /// `bootstrap_expect`; all name each other.
+    /// `bootstrap_expect`, with all servers in each server's join list.
     Expect,
     /// As `Expect`, but only the first server has the setting.
     ExpectOnOne,
-    /// The manual bootstrap. All name each other from their next start on.
+    /// The manual bootstrap. From its next start on, each server has all servers in its join list.
     Manual,
-    /// `bootstrap_expect`; the others name the first server, which names nobody, as in many Compose files.
+    /// `bootstrap_expect`. The first server has no join list and the others join it, as in many Compose files.
     Star,
 }
 
@@ -98,12 +98,13 @@ impl Topology {
         [self.servers(), self.clients()].concat()
     }
 
-    /// All agents that are meant to run.
+    /// All agents that should be running.
     pub(super) fn agents(self) -> Vec<u8> {
         [self.primary(), self.remote()].concat()
     }
 
-    /// The configuration of a host, as members of a JSON object. Join lists have DNS names, which follow a move.
+    /// The configuration of a host, as members of a JSON object. Join lists use DNS names, which still resolve after a host has
+    /// moved.
     pub(super) fn settings(self, host: u8, service: &Service) -> String {
         let is_client = self.clients().contains(&host);
         let mut join = match self.formation {
@@ -116,6 +117,7 @@ impl Topology {
         if is_client {
             join.insert(0, DRILL);
         }
+
         let names = |hosts: Vec<u8>| hosts.into_iter().map(name).collect::<Vec<_>>();
         let mut settings = json!({
             "server": !is_client,
@@ -126,6 +128,7 @@ impl Topology {
             // A secondary datacenter would generate a key with random numbers of the operating system.
             "connect": {"enabled": false},
         });
+
         if let Some(number) = service.bootstrap_expect {
             settings["bootstrap_expect"] = number.into();
         }
@@ -136,6 +139,7 @@ impl Topology {
             settings["retry_join_wan"] = names(self.servers()).into();
             settings["retry_interval_wan"] = "1s".into();
         }
+
         if self.acls {
             let mut tokens = json!({"agent": ROOT_TOKEN, "agent_recovery": RECOVERY_TOKEN});
             if is_remote(host) {
@@ -150,6 +154,7 @@ impl Topology {
                 "tokens": tokens,
             });
         }
+
         if self.accidents {
             settings["history"] = json!({"enabled": true});
             settings["limits"] = json!({"state_quota": "1MiB"});
@@ -158,6 +163,7 @@ impl Topology {
             settings["raft_snapshot_threshold"] = 40.into();
             settings["raft_trailing_logs"] = 10.into();
         }
+
         let object = settings.to_string();
         object[1..object.len() - 1].to_owned()
     }
