@@ -41,7 +41,7 @@ impl Process for SimProcess {
     }
 
     fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
-        if let Some(config) = &*self.edited.lock().expect("no user panics") {
+        if let Some(config) = &*self.edited.lock().expect("the lock is not poisoned") {
             self.node.reload(config)?;
         }
         Ok(())
@@ -146,7 +146,7 @@ impl Client {
     /// Creates a client for the agent whose API listens on `address`.
     pub(crate) fn new(address: SocketAddr, net: Arc<dyn Net>) -> Self {
         let client = agent_client::Client::with_net(&address.to_string(), net);
-        Self(client.expect("an address is one"))
+        Self(client.expect("a socket address is a valid agent address"))
     }
 
     pub(crate) async fn change(&self, key: &str, change: Change<'_>) -> WriteOutcome {

@@ -130,7 +130,7 @@ pub(crate) fn second_process(seed: u64) -> u64 {
         if cluster.is_up(copy) || !cluster.is_running(copy) {
             Ok(())
         } else {
-            Err("it still starts".to_owned())
+            Err("the copy is still starting".to_owned())
         }
     });
 

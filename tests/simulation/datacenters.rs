@@ -41,7 +41,7 @@ pub(crate) fn datacenters(seed: u64) -> u64 {
         let time = cluster.time_up_to(seconds(90));
         cluster.run(time);
         for (name, servers) in DATACENTERS {
-            cluster.wait_until(&format!("{name} is led"), |cluster| {
+            cluster.wait_until(&format!("{name} has a leader"), |cluster| {
                 cluster.check_leader(&servers)
             });
             cluster.wait_for_voters(&servers);

@@ -91,7 +91,7 @@ fn wait_for_exit(cluster: &mut Cluster, servers: &[u8]) {
         seconds(20),
         "the servers have left",
         |cluster| match servers.iter().find(|server| cluster.has_process(**server)) {
-            Some(server) => Err(format!("n{server} runs")),
+            Some(server) => Err(format!("n{server} is still running")),
             None => Ok(()),
         },
     );

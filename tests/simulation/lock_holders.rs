@@ -88,7 +88,7 @@ impl LockHolder {
                     // The leader measures the TTL, and its clock may be the fastest.
                     assert!(
                         lived >= safe_part(TTL),
-                        "a session of {} with a TTL of {TTL:?} was over after {lived:?}",
+                        "a session of {} with a TTL of {TTL:?} expired after {lived:?}",
                         self.name
                     );
                     return;

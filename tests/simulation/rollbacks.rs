@@ -47,7 +47,7 @@ fn last_index(backups: &[Backup]) -> u64 {
 
 /// Waits until `server` has every committed entry. Entries that exist only on lost disks could not be preserved in any case.
 fn wait_until_complete(cluster: &mut Cluster, server: u8) {
-    cluster.wait_until("it has every committed entry", |cluster| {
+    cluster.wait_until("the server has every committed entry", |cluster| {
         let last = cluster.server_info(server).map(|info| info.last_index);
         if last >= Some(cluster.committed()) {
             Ok(())

@@ -36,7 +36,7 @@ pub(crate) fn formed_on(mut cluster: Cluster, extra_settings: &str) -> Cluster {
     cluster.wait_for_voters(&[1]);
     for server in [2, 3] {
         cluster.start(server, &format!(r#""server": true{extra_settings}"#));
-        cluster.wait_until("it is up", |cluster| check_is_up(cluster, server));
+        cluster.wait_until("the server is up", |cluster| check_is_up(cluster, server));
         let time = cluster.time_up_to(seconds(1));
         cluster.run(time);
         assert!(!cluster.server_info(server).is_some_and(|info| info.leads));
@@ -432,7 +432,7 @@ pub(crate) fn separate_clusters_meet(seed: u64) -> u64 {
         cluster.run(time);
     }
     for server in [1, 2] {
-        cluster.wait_until("it leads", |cluster| {
+        cluster.wait_until("the server is the leader", |cluster| {
             cluster
                 .server_info(server)
                 .filter(|info| info.leads)
@@ -445,7 +445,7 @@ pub(crate) fn separate_clusters_meet(seed: u64) -> u64 {
     for _ in 0..100 {
         cluster.run(Duration::from_millis(100));
         for server in [1, 2] {
-            let info = cluster.server_info(server).expect("it is up");
+            let info = cluster.server_info(server).expect("the server is up");
             assert!(info.leads && info.voters == 1, "n{server}: {info:?}");
         }
     }

@@ -129,7 +129,7 @@ pub(crate) fn services(seed: u64) -> u64 {
             Then::Audit => run.audit(),
         }
     }
-    run.note("the end: absent servers return, and remedies are followed");
+    run.note("final phase: absent servers return, and remedies are followed");
     run.return_servers();
     run.follow_remedies();
     run.cluster.digest()
@@ -192,7 +192,7 @@ impl Run {
             Action::FillDisk => self.fill_disk(),
             Action::FreeDisk => self.free_disk(),
             Action::ReturnServers => self.return_servers(),
-            _ if self.are_servers_absent => self.note("    skipped: it needs the servers"),
+            _ if self.are_servers_absent => self.note("    skipped: the step needs the servers"),
             Action::DeleteToken(token) => self.delete_token(*token),
             Action::ExpireToken => self.expire_token(),
             Action::SetLimit(limit) => self.set_limit(*limit),

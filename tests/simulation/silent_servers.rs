@@ -68,7 +68,11 @@ pub(crate) fn leader_pauses(seed: u64) -> u64 {
     change(&cluster, CLIENT, "key", &later);
     wait_for_all(&mut cluster, Duration::from_millis(2400), &later);
     cluster.run(end - cluster.now());
-    assert_eq!(in_flight.get(), 2, "a write has not met the pause");
+    assert_eq!(
+        in_flight.get(),
+        2,
+        "a write completed although the leader was frozen"
+    );
 
     cluster.set_frozen(leader, false);
     wait_for_all(&mut cluster, seconds(3), &in_flight);
@@ -122,7 +126,10 @@ pub(crate) fn server_is_busy(seed: u64) -> u64 {
     cluster.run(seconds(3));
     // This write waits for a ping first.
     write(&cluster, CLIENT, "later".to_owned(), &writes);
-    assert!(watchers.get() > 0, "all queries have left at once");
+    assert!(
+        watchers.get() > 0,
+        "all queries moved to other servers at the same time"
+    );
     wait_for_all(&mut cluster, seconds(10), &watchers);
 
     cluster.net.heal_all();

@@ -165,7 +165,7 @@ fn run_jobs(jobs: impl Iterator<Item = Job> + Send) -> ExitCode {
         for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
                 loop {
-                    let job = queue.lock().expect("no user panics").next();
+                    let job = queue.lock().expect("the lock is not poisoned").next();
                     let passed = match job {
                         None => break,
                         Some(Job::Seed {

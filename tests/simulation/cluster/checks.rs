@@ -232,7 +232,7 @@ impl Cluster {
         self.send_request(server, Request::CheckCluster);
         self.run(Duration::from_millis(300));
         let answer: Rc<RefCell<Vec<KvEntry>>> = Rc::default();
-        self.wait_until("it answers a stale read", |cluster| {
+        self.wait_until("the server answers a stale read", |cluster| {
             cluster.send_request(server, Request::Everything(Rc::clone(&answer)));
             if answer.borrow().is_empty() {
                 Err(format!("n{server} shows no key"))

@@ -34,7 +34,7 @@ impl Backup {
         let removed = self.disk.remove_file(&data_dir().join("node-id"));
         removed
             .and_then(|()| self.disk.sync_dir(&data_dir()))
-            .expect("a simulated disk that is not faulty");
+            .expect("the simulated disk has no fault");
         self
     }
 
@@ -53,7 +53,7 @@ impl Backup {
                 let content = later.disk.read(&path);
                 content
                     .and_then(|content| write_atomic(&disk, &path, &content))
-                    .expect("a simulated disk that is not faulty");
+                    .expect("the simulated disk has no fault");
             }
         }
         let name = self.name.clone();
@@ -142,7 +142,7 @@ impl Cluster {
             ..Env::real()
         };
         agent_raft::recovery::write_peers(&env, &data_dir().join("raft"), survivor, given_up)
-            .expect("a simulated disk that is not faulty");
+            .expect("the simulated disk has no fault");
     }
 
     /// Removes the gossip snapshot of a stopped agent, which stores its cluster and the known members.
@@ -161,7 +161,7 @@ impl Cluster {
         host.raft.take();
         disk.rename(&data_dir().join("raft"), &aside)
             .and_then(|()| disk.sync_dir(&data_dir()))
-            .expect("a simulated disk that is not faulty");
+            .expect("the simulated disk has no fault");
     }
 
     /// Writes a `peers.json` that makes a stopped server the only voter.
@@ -169,12 +169,12 @@ impl Cluster {
         let host = &self.hosts[&number];
         assert!(!host.running.get());
         let disk = host.disk();
-        let id = self.node_id(number).expect("it has run before");
+        let id = self.node_id(number).expect("the host has run before");
         let peers = format!(
             r#"[{{"id": "{id}", "address": "{}:8300"}}]"#,
             host.address.get()
         );
         write_atomic(&disk, &data_dir().join("raft/peers.json"), peers.as_bytes())
-            .expect("a simulated disk that is not faulty");
+            .expect("the simulated disk has no fault");
     }
 }

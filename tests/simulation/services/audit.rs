@@ -143,7 +143,7 @@ impl Run {
         ] {
             match (problems.iter().find(|one| one.kind == kind), reason) {
                 (None, Some(reason)) => {
-                    let what = format!("n{host} has no problem {kind}: {reason}");
+                    let what = format!("n{host} does not report the problem {kind}: {reason}");
                     return Err((Broken::MissedProblem, what));
                 }
                 (Some(problem), None) if !is_allowed => {

@@ -107,7 +107,7 @@ impl fmt::Display for Step {
             other => write!(f, "{other:?}"),
         }?;
         if self.then == Then::Hurry {
-            write!(f, ", and at once")?;
+            write!(f, ", then immediately the next step")?;
         }
         Ok(())
     }

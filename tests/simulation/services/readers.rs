@@ -70,7 +70,9 @@ pub(super) async fn follow(api: Client, watch: Watch, answers: Sender<(Watch, Op
             404 => Some(Answer::new()),
             _ => None,
         });
-        answers.send((watch, answer)).expect("the run goes on");
+        answers
+            .send((watch, answer))
+            .expect("the run is still in progress");
         if index == 0 {
             sleep(RETRY_PAUSE).await;
         }

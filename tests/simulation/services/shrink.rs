@@ -37,7 +37,7 @@ pub(crate) fn shrink(seed: u64) {
     }
 
     println!(
-        "{}services: seed {seed}, cut down:\n    {STEPS}={} SEED={seed} cargo test --workspace --test simulation -- services",
+        "{}services: seed {seed}, minimized:\n    {STEPS}={} SEED={seed} cargo test --workspace --test simulation -- services",
         failure.output,
         list(&steps)
     );

@@ -180,7 +180,10 @@ impl Swarm {
         let result =
             self.call(async move { api.raft_transfer_leader(Some(&id.to_string())).await });
         if result.is_ok() && was_stopped && !self.cluster.has_process(to) {
-            let what = format!("a transfer to {} succeeds, which is stopped", name(to));
+            let what = format!(
+                "a transfer to {} succeeds although that server is stopped",
+                name(to)
+            );
             self.report(Broken::FalseSuccess, what);
         }
     }

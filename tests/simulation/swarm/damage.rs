@@ -265,7 +265,7 @@ fn apply(disk: &MemoryDisk, path: &Path, content: &[u8], harm: Harm, offset: u64
         Harm::Unreadable => disk.make_unreadable(path, offset),
     };
     done.and_then(|()| file.sync_data())
-        .expect("a simulated disk that has power");
+        .expect("the simulated disk has power");
     changed
 }
 

@@ -158,7 +158,7 @@ impl Swarm {
             {
                 self.fail(
                     Broken::MissedProblem,
-                    format!("its status shows no problem: {why}"),
+                    format!("the agent's status shows no problem: {why}"),
                 );
             }
         }
@@ -223,7 +223,7 @@ impl Swarm {
             .cluster
             .failure(host)
             .or_else(|| self.probes.errors.get(&host).cloned());
-        Err(format!("n{host} takes no writes ({error:?})"))
+        Err(format!("n{host} accepts no writes ({error:?})"))
     }
 
     pub(super) fn check_voters(&self, servers: &[u8]) -> Result<(), String> {

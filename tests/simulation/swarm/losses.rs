@@ -100,7 +100,7 @@ impl Swarm {
     }
 
     pub(super) fn need_person(&mut self, why: &str) {
-        self.note(format!("a person may be needed: {why}"));
+        self.note(format!("a manual repair may be needed: {why}"));
         self.losses.needs_person = true;
     }
 

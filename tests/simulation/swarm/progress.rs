@@ -126,7 +126,7 @@ impl Swarm {
             let since = before.get(&hosts).copied().unwrap_or(now);
             if now - since > WRITE_TIME_MAX + probes::INTERVAL {
                 let what = format!(
-                    "the majority {hosts:?} works since {since:?}, and takes no write: {}",
+                    "the majority {hosts:?} has been working since {since:?}, but accepts no write: {}",
                     self.describe()
                 );
                 self.report(Broken::NoWrites, what);

@@ -137,7 +137,7 @@ impl Swarm {
             .any(|other| self.is_ready(other));
         if has_leader && self.cluster.has_raft_folder(host) {
             self.note(format!(
-                "the person sets the data of n{host} aside: {message}"
+                "the administrator sets the data of n{host} aside: {message}"
             ));
             self.cluster.move_raft_folder_aside(host);
         }
@@ -261,7 +261,7 @@ impl Swarm {
         self.expect_exit(host);
         self.wait(STOP_TIME_MAX * 2, |swarm| {
             if swarm.cluster.has_process(host) {
-                Err("it does not exit".to_owned())
+                Err("the agent does not exit".to_owned())
             } else {
                 Ok(())
             }
@@ -275,7 +275,7 @@ impl Swarm {
             self.run_leave(host)?;
         }
         if !self.cluster.has_raft_folder(host) {
-            return Err("it has no Raft data".to_owned());
+            return Err("the server has no Raft data".to_owned());
         }
         self.cluster.move_raft_folder_aside(host);
         self.service(host).bootstrap_expect = None;
@@ -290,7 +290,7 @@ impl Swarm {
         let survivor = status
             .survivor
             .filter(|survivor| survivor.name == name(host));
-        let survivor = survivor.ok_or("it is not the survivor")?;
+        let survivor = survivor.ok_or("the server is not the survivor")?;
         if let Some(leader) =
             leader_before.filter(|leader| self.leader_beside(host) == Some(*leader))
         {

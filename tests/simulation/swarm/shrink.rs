@@ -34,8 +34,12 @@ pub(crate) fn shrink(seed: u64) {
     };
 
     let kind = failure.kind.clone();
-    if !SHRUNK.lock().expect("no user panics").insert(kind.clone()) {
-        return println!("swarm: seed {seed}: add --shrink to cut its plan down");
+    if !SHRUNK
+        .lock()
+        .expect("the lock is not poisoned")
+        .insert(kind.clone())
+    {
+        return println!("swarm: seed {seed}: add --shrink to minimize its plan");
     }
 
     let mut next = 0;
@@ -59,7 +63,7 @@ pub(crate) fn shrink(seed: u64) {
     }
 
     println!(
-        "{}swarm: seed {seed}, cut down:\n    {PLAN}='{plan}' SEED={seed} cargo test --workspace --test simulation -- swarm",
+        "{}swarm: seed {seed}, minimized:\n    {PLAN}='{plan}' SEED={seed} cargo test --workspace --test simulation -- swarm",
         failure.output
     );
 }
