@@ -15,7 +15,7 @@ pub(crate) fn client_follows_new_leader(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     cluster.wait_for_writes(4);
     let old = cluster.leader().expect("writes need a leader");
-    let others: Vec<u8> = SERVERS.into_iter().filter(|one| *one != old).collect();
+    let others: Vec<u8> = SERVERS.into_iter().filter(|host| *host != old).collect();
     cluster.partition(&[old], &[others[0], others[1], 4]);
     cluster.wait_for_leader(&others);
     wait_for_response(&mut cluster, 4, seconds(2), "/v1/catalog/nodes", |_| true);
@@ -36,7 +36,7 @@ pub(crate) fn removed_client_returns(seed: u64) -> u64 {
     cluster.set_frozen(4, true);
     cluster.wait_until("the client has failed", |cluster| {
         let members = cluster.ask(1, lan_members).unwrap_or_default();
-        let has_failed = members.iter().any(|one| one.status == Status::Failed);
+        let has_failed = members.iter().any(|member| member.status == Status::Failed);
         has_failed.then_some(()).ok_or(format!("{members:?}"))
     });
 

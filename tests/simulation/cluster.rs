@@ -401,15 +401,19 @@ impl Cluster {
         for timeline in &mut self.timelines {
             timeline.rules.check_quorums()?;
         }
-        match self.clusters() {
-            number if number > self.allowed_clusters => Err(format!("too many clusters: {number}")),
-            _ => Ok(()),
+        let clusters = self.clusters();
+        if clusters > self.allowed_clusters {
+            return Err(format!("too many clusters: {clusters}"));
         }
+        Ok(())
     }
 
     /// Number of clusters that have formed in this run.
     pub(crate) fn clusters(&self) -> usize {
-        let ids = self.timelines.iter().flat_map(|of| of.rules.clusters());
+        let ids = self
+            .timelines
+            .iter()
+            .flat_map(|timeline| timeline.rules.clusters());
         ids.collect::<BTreeSet<_>>().len()
     }
 

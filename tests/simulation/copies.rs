@@ -24,7 +24,10 @@ fn copies_of(hosts: &[u8]) -> Vec<u8> {
 
 /// Copies the disks of `originals` to the hosts that run the copies. Returns the highest log index on any of the disks.
 fn copy_disks(cluster: &mut Cluster, originals: &[u8]) -> u64 {
-    let backups: Vec<Backup> = originals.iter().map(|of| cluster.back_up(*of)).collect();
+    let backups: Vec<Backup> = originals
+        .iter()
+        .map(|host| cluster.back_up(*host))
+        .collect();
     for (original, backup) in originals.iter().zip(&backups) {
         cluster.restore(copy_of(*original), backup);
     }

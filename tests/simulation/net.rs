@@ -134,16 +134,16 @@ impl Network {
     }
 
     /// Cuts both directions.
-    pub(crate) fn cut(&self, one: IpAddr, other: IpAddr) {
-        self.cut_oneway(one, other);
-        self.cut_oneway(other, one);
+    pub(crate) fn cut(&self, first: IpAddr, second: IpAddr) {
+        self.cut_oneway(first, second);
+        self.cut_oneway(second, first);
     }
 
     /// Restores both directions.
-    pub(crate) fn heal(&self, one: IpAddr, other: IpAddr) {
+    pub(crate) fn heal(&self, first: IpAddr, second: IpAddr) {
         let mut state = self.state();
-        state.cut.remove(&(one, other));
-        state.cut.remove(&(other, one));
+        state.cut.remove(&(first, second));
+        state.cut.remove(&(second, first));
     }
 
     /// Restores all connections.

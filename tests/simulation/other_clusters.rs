@@ -20,12 +20,12 @@ pub(crate) fn wrong_join(seed: u64) -> u64 {
     cluster.run(Duration::from_millis(500));
 
     for _ in 0..1 + cluster.random.below(3) {
-        let one = cluster.choose(1, &first).0[0];
-        let other = cluster.choose(1, &second).0[0];
+        let from_first = cluster.choose(1, &first).0[0];
+        let from_second = cluster.choose(1, &second).0[0];
         if cluster.one_in(2) {
-            cluster.join(one, other)
+            cluster.join(from_first, from_second)
         } else {
-            cluster.join(other, one)
+            cluster.join(from_second, from_first)
         }
         cluster.run_without(Duration::from_millis(300), &first, &second);
     }

@@ -71,7 +71,11 @@ pub(crate) fn rolled_back_server(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let backups = back_up_and_go_on(&mut cluster, &SERVERS);
     // For two of three seeds, exclude the leader: the server is then a follower whose log position the leader remembers.
-    let leader = cluster.leader().filter(|_| seed % 3 != 2);
+    let leader = if seed % 3 == 2 {
+        None
+    } else {
+        cluster.leader()
+    };
     let candidates: Vec<u8> = SERVERS.into_iter().filter(|s| Some(*s) != leader).collect();
     let (rolled_back, _) = cluster.choose(1, &candidates);
     let other = 1 + (rolled_back[0] + cluster.random.below(2) as u8) % 3;

@@ -323,8 +323,8 @@ pub(crate) fn network_outage(seed: u64) -> u64 {
         }
         cluster.run(seconds(1));
     }
-    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
-        cluster.net.cut(ip(one), ip(other));
+    for (first, second) in [(1, 2), (1, 3), (2, 3)] {
+        cluster.net.cut(ip(first), ip(second));
     }
     cluster.run(seconds(10));
     let time = cluster.time_up_to(seconds(10));

@@ -111,7 +111,12 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
             runs_twice: turn.is_multiple_of(10),
         })
     });
-    let more = (first + seeds..first + SERVICES_SEEDS_MIN).filter(|_| is_selected("services"));
+    let services_end = if is_selected("services") {
+        first + SERVICES_SEEDS_MIN
+    } else {
+        first
+    };
+    let more = first + seeds..services_end;
     let must_pass = must_pass.chain(more.map(|seed| Job::Seed {
         name: "services",
         seed,

@@ -100,7 +100,8 @@ async fn watch(api: Client, host: u8, shared: Rc<Shared>, random: SeededRandom) 
             "a {mode:?} blocking query on n{host} is not linearizable: it shows {found:?} after {known:?} was read"
         );
 
-        (index, last) = (answer.index, found);
+        index = answer.index;
+        last = found;
         counter.latest.set(counter.latest.get().max(found));
         if let Some(seen) = counter.seen.borrow_mut().get_mut(&host) {
             *seen = found.value;

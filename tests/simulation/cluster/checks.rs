@@ -112,12 +112,14 @@ impl Cluster {
             let members = node.as_ref().map(lan_members).unwrap_or_default();
             let peers = self.server_info(*host).map(|info| info.configuration);
             for stranger in strangers.iter().map(|number| ip(*number)) {
-                let mut alive = members.iter().filter(|of| of.status == Status::Alive);
+                let mut alive = members
+                    .iter()
+                    .filter(|member| member.status == Status::Alive);
                 if let Some(member) = alive.find(|member| member.addr.ip() == stranger) {
                     return Err(format!("n{host} lists {} at {stranger}", member.name));
                 }
                 let address = format!("Address:{stranger}:");
-                if peers.as_ref().is_some_and(|of| of.contains(&address)) {
+                if peers.as_ref().is_some_and(|peers| peers.contains(&address)) {
                     return Err(format!("n{host} has a peer at {stranger}"));
                 }
             }

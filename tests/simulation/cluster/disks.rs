@@ -41,7 +41,12 @@ impl Backup {
     /// Replaces the JSON files in `raft/` with those of a later backup, as happens when a directory is copied file by file.
     /// Returns `None` if the server's identity changed between the backups.
     pub(crate) fn with_json_files_of(&self, later: &Self) -> Option<Self> {
-        let identity = |of: &Self| of.disk.read(&data_dir().join("raft/identity.json")).ok();
+        let identity = |backup: &Self| {
+            backup
+                .disk
+                .read(&data_dir().join("raft/identity.json"))
+                .ok()
+        };
         if identity(self) != identity(later) {
             return None;
         }
@@ -49,7 +54,10 @@ impl Backup {
         let raft = data_dir().join("raft");
         for name in later.disk.read_dir(&raft).unwrap_or_default() {
             let path = raft.join(name);
-            if path.extension().is_some_and(|of| of == "json") {
+            if path
+                .extension()
+                .is_some_and(|extension| extension == "json")
+            {
                 let content = later.disk.read(&path);
                 content
                     .and_then(|content| write_atomic(&disk, &path, &content))

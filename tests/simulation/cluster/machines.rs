@@ -35,7 +35,7 @@ impl RaftView {
             cluster: observation.cluster,
             term: state.term,
             leads: state.leads,
-            committed: state.committed.max(before.map_or(0, |of| of.committed)),
+            committed: state.committed.max(before.map_or(0, |view| view.committed)),
             voters: state.voters.clone(),
         }
     }

@@ -48,7 +48,10 @@ pub(super) fn observe(
     source: Source,
     observation: &Observation,
 ) -> Result<(), Violation> {
-    for other in timelines.iter().filter(|of| of.shared.timeline != own) {
+    for other in timelines
+        .iter()
+        .filter(|other| other.shared.timeline != own)
+    {
         let rules = &timelines[own].rules;
         rules.check_apart(&other.rules, source, observation)?;
     }

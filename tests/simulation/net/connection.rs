@@ -307,7 +307,8 @@ impl NetworkState {
             let already_reset = receiver.boot_id.is_none();
             if !already_reset && matches!(segment, Segment::Data(_) | Segment::End) {
                 receiver.reset_and_wake();
-                (receiver.reset, receiver.boot_id) = (receiver.open, None);
+                receiver.reset = receiver.open;
+                receiver.boot_id = None;
                 let back = self.now + self.latency(addr.ip(), connection.ends[1 - end].addr.ip());
                 connection.ends[end]
                     .outgoing

@@ -52,7 +52,11 @@ pub(super) struct Agent {
 
 impl Agent {
     pub(super) fn new(host: u8, setup: Setup) -> Self {
-        let token = setup.agent_token.filter(|_| host == CLIENT);
+        let token = if host == CLIENT {
+            setup.agent_token
+        } else {
+            None
+        };
         Self {
             model: Model::default(),
             files: Files::default(),
@@ -158,8 +162,11 @@ impl Run {
                 let Some(response) = pending.take() else {
                     return true;
                 };
-                let response = response.map(|one| (one.status, one.body));
-                if !response.as_ref().is_ok_and(|one| one.0 == *status) {
+                let response = response.map(|response| (response.status, response.body));
+                if !response
+                    .as_ref()
+                    .is_ok_and(|(actual, _)| *actual == *status)
+                {
                     wrong = Some(format!("n{host} answers {response:?} instead of {status}"));
                 }
                 false
@@ -203,7 +210,8 @@ impl Run {
             self.disconnect();
         }
         if let Some(agent) = self.agents.get_mut(&host) {
-            (agent.is_usable, agent.is_connected) = (false, false);
+            agent.is_usable = false;
+            agent.is_connected = false;
             agent.calls.clear();
             agent.before_full_disk = None;
             agent.maybe_stored.append(&mut agent.before_reports);
@@ -238,7 +246,11 @@ impl Run {
         self.judge();
         self.cluster.start(host, &self.settings(host));
         // A start boots the host, which closes its ports.
-        if let Some(task) = self.agents.get_mut(&host).and_then(|one| one.port.take()) {
+        if let Some(task) = self
+            .agents
+            .get_mut(&host)
+            .and_then(|agent| agent.port.take())
+        {
             task.abort();
             self.listen(host);
         }
@@ -328,7 +340,9 @@ impl Run {
     fn adopt(&mut self, host: u8, seen: &View) {
         let at = self.soon();
         let agent = self.agent(host);
-        let views = agent.models().map(|one| one.view(&at, &|_, _| Health::ANY));
+        let views = agent
+            .models()
+            .map(|model| model.view(&at, &|_, _| Health::ANY));
         let views: Vec<View> = views.collect();
         agent.model.adopt(&agent.maybe_stored, seen);
         agent.is_uncertain = false;
@@ -337,8 +351,8 @@ impl Run {
         }
 
         for id in seen.services.keys() {
-            let mut states = views.iter().filter(|one| one.services.contains_key(id));
-            if !states.any(|one| one.checks_of(id).is_subset(&seen.checks_of(id))) {
+            let mut states = views.iter().filter(|view| view.services.contains_key(id));
+            if !states.any(|view| view.checks_of(id).is_subset(&seen.checks_of(id))) {
                 let what = format!("{id} on n{host} lacks a check after the crash: {seen:?}");
                 self.fail(Broken::WithoutChecks, what);
             }

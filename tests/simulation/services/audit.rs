@@ -121,11 +121,11 @@ impl Run {
         let read = self.finish(async move { api.get_json::<Diagnosis>(diagnosis::PATH).await });
         let read = read.map_err(|error| (Broken::WrongResponse, format!("n{host}: {error}")));
         let mut problems = read?.problems;
-        problems.retain(|one| [NOT_SYNCED, NOT_STORED].contains(&one.kind.as_str()));
+        problems.retain(|problem| [NOT_SYNCED, NOT_STORED].contains(&problem.kind.as_str()));
 
         self.judge();
         let agent = &self.agents[&host];
-        let refused = self.deadlines.refused.iter().find(|one| one.0 == host);
+        let refused = self.deadlines.refused.iter().find(|entry| entry.0 == host);
         // Maintenance is the only change that an agent cannot store on a full disk.
         let unstored = agent.model.checks.iter().find(|(id, check)| {
             let stored = agent.before_full_disk.as_ref();
@@ -136,12 +136,12 @@ impl Run {
         for (kind, reason, is_allowed) in [
             (
                 NOT_SYNCED,
-                refused.map(|one| &one.1),
+                refused.map(|(_, reason)| reason),
                 self.may_be_refused(host),
             ),
-            (NOT_STORED, unstored.map(|one| one.0), agent.is_disk_full),
+            (NOT_STORED, unstored.map(|(id, _)| id), agent.is_disk_full),
         ] {
-            match (problems.iter().find(|one| one.kind == kind), reason) {
+            match (problems.iter().find(|problem| problem.kind == kind), reason) {
                 (None, Some(reason)) => {
                     let what = format!("n{host} does not report the problem {kind}: {reason}");
                     return Err((Broken::MissedProblem, what));

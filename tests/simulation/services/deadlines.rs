@@ -156,8 +156,11 @@ impl Run {
             }
 
             for name in NAMES {
-                let seen = self.last_answer(Watch::Service(name), host);
-                let seen = seen.filter(|_| self.agents[&NEIGHBOUR].is_connected);
+                let seen = if self.agents[&NEIGHBOUR].is_connected {
+                    self.last_answer(Watch::Service(name), host)
+                } else {
+                    None
+                };
                 let listed = catalog.named(name);
                 if let Some(seen) = seen.filter(|seen| **seen != listed) {
                     let row = listed.differences(seen).pop_first().unwrap_or(Row::Node);
@@ -176,7 +179,8 @@ impl Run {
             self.deadlines.changed_at = self.deadlines.changed_at.max(since);
             self.deadlines.open.insert(key, since);
         }
-        (self.deadlines.refused, self.deadlines.judged_at) = (refused, now);
+        self.deadlines.refused = refused;
+        self.deadlines.judged_at = now;
     }
 
     /// The rows that the catalog should currently have for a host.
@@ -197,12 +201,15 @@ impl Run {
     /// Returns `None` unless the agent is connected to a working cluster.
     pub(super) fn situation<'a>(&'a self, host: u8, wanted: &'a View) -> Option<Situation<'a>> {
         let agent = &self.agents[&host];
+        if !agent.is_connected {
+            return None;
+        }
         Some(Situation {
             host,
             agent_token: agent.token,
             model: &agent.model,
             wanted,
-            catalog: self.catalog(host).filter(|_| agent.is_connected)?,
+            catalog: self.catalog(host)?,
             obstacles: &self.obstacles,
         })
     }

@@ -97,7 +97,7 @@ impl Files {
             Edit::RemoveCheck(id) => self.remove_check(id),
             Edit::NodeMeta(version) => self.meta = *version,
         }
-        let exists = |id: Id| id.is_empty() || self.services.iter().any(|one| one.id == id);
+        let exists = |id: Id| id.is_empty() || self.services.iter().any(|service| service.id == id);
         self.checks.retain(|check| exists(check.service));
     }
 
@@ -108,8 +108,8 @@ impl Files {
 
     pub(super) fn json(&self, host: u8) -> Value {
         json!({
-            "services": Value::from_iter(self.services.iter().map(|one| one.json(host))),
-            "checks": Value::from_iter(self.checks.iter().map(|one| one.json(host))),
+            "services": Value::from_iter(self.services.iter().map(|service| service.json(host))),
+            "checks": Value::from_iter(self.checks.iter().map(|check| check.json(host))),
             "node_meta": {"version": self.meta.to_string()},
         })
     }
@@ -124,7 +124,7 @@ impl Files {
 
 impl Service {
     fn json(&self, host: u8) -> Value {
-        let checks = Value::from_iter(self.checks.iter().map(|one| one.json(host)));
+        let checks = Value::from_iter(self.checks.iter().map(|check| check.json(host)));
         let mut json = json!({"id": self.id, "name": self.name, "checks": checks});
         json["port"] = port(self.id, self.version).into();
         json["meta"] = json!({"version": self.version.to_string()});

@@ -84,7 +84,13 @@ fn lose(token: Token) -> Action {
 
 /// Selects each of the items with a probability of 1 in `n`.
 fn some<T>(random: &SeededRandom, n: u64, items: impl IntoIterator<Item = T>) -> Vec<T> {
-    items.into_iter().filter(|_| random.below(n) == 0).collect()
+    let mut selected = Vec::new();
+    for item in items {
+        if random.below(n) == 0 {
+            selected.push(item);
+        }
+    }
+    selected
 }
 
 impl Draw {
@@ -98,8 +104,11 @@ impl Draw {
             agent_token: agent_tokens.get(random.below(5) as usize).copied(),
             token_ttl: if one_in(3) { "1s" } else { "1h" },
         };
-        let tokens = [Token::Person, Token::Expiring, Token::Web, Token::Db];
-        let tokens = tokens.into_iter().filter(|_| setup.agent_token.is_some());
+        let tokens = if setup.agent_token.is_some() {
+            vec![Token::Person, Token::Expiring, Token::Web, Token::Db]
+        } else {
+            Vec::new()
+        };
         let alias = Kind::Alias("");
         let remote = Kind::RemoteAlias("");
         let kinds = [Kind::Ttl(SHORT_TTL), Kind::Tcp, alias, remote];
@@ -121,7 +130,11 @@ impl Draw {
     /// The faults of this seed. Each fault is a cycle of actions that are executed from the end of the list to its start.
     fn faults(&self) -> Vec<Vec<Action>> {
         let mut tokens = self.tokens.clone();
-        tokens.extend(self.setup.agent_token.filter(|_| self.one_in(2)));
+        if let Some(agent_token) = self.setup.agent_token
+            && self.one_in(2)
+        {
+            tokens.push(agent_token);
+        }
         tokens.retain(|token| *token != Token::Root);
 
         let mut limits = vec![Limit::Host(CLIENT)];

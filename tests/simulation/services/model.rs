@@ -143,7 +143,8 @@ impl Model {
         self.reload(files, at);
         self.set_port(self.is_port_open, at);
         for (id, check) in &mut self.checks {
-            (check.is_reported, check.has_lent_token) = (false, false);
+            check.is_reported = false;
+            check.has_lent_token = false;
             if check.definition.kind == Kind::Tcp {
                 check.health.worst = Critical;
             }
@@ -208,10 +209,11 @@ impl Model {
                 let mut check = old.clone();
                 let new = self.checks.get(id);
                 if let Some(new) = new.filter(|new| new.definition == old.definition) {
-                    let one = &old.next.0;
-                    let other = &new.next.0;
+                    let old_span = &old.next.0;
+                    let new_span = &new.next.0;
                     check.health = old.health.or(new.health);
-                    check.next.0 = one.start.min(other.start)..one.end.max(other.end);
+                    check.next.0 =
+                        old_span.start.min(new_span.start)..old_span.end.max(new_span.end);
                 }
                 self.checks.insert(id.clone(), check);
             }

@@ -64,7 +64,10 @@ pub(super) async fn follow(api: Client, watch: Watch, answers: Sender<(Watch, Op
     loop {
         let path = format!("{path}?index={index}&wait={WAIT:?}");
         let response = api.get(&path).await.ok();
-        index = response.as_ref().and_then(|one| one.index()).unwrap_or(0);
+        index = response
+            .as_ref()
+            .and_then(|response| response.index())
+            .unwrap_or(0);
         let answer = response.and_then(|response| match response.status.as_u16() {
             200 => Some(parse(watch, &response.body)),
             404 => Some(Answer::new()),

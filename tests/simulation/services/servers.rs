@@ -217,7 +217,8 @@ impl Run {
                 self.compare_agent(host);
                 self.deadlines.allow_full_sync(self.now());
                 let agent = self.agent(host);
-                (agent.is_usable, agent.is_connected) = (true, true);
+                agent.is_usable = true;
+                agent.is_connected = true;
             }
         }
     }
@@ -227,7 +228,7 @@ impl Run {
         self.finish(async move {
             loop {
                 let response = api.get("/v1/kv/missing?consistent").await;
-                if response.is_ok_and(|one| matches!(one.status.as_u16(), 404 | 429)) {
+                if response.is_ok_and(|response| matches!(response.status.as_u16(), 404 | 429)) {
                     return;
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;

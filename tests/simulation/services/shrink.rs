@@ -31,7 +31,8 @@ pub(crate) fn shrink(seed: u64) {
             let mut fewer = steps.clone();
             fewer.retain(|step| !chunk.contains(step));
             if let Some(same) = run(&fewer).filter(|new| new.kind == failure.kind) {
-                (steps, failure) = (fewer, same);
+                steps = fewer;
+                failure = same;
             }
         }
     }

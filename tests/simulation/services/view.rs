@@ -75,7 +75,7 @@ impl View {
         services: impl IntoIterator<Item = ServiceJson>,
         checks: impl IntoIterator<Item = CheckJson>,
     ) {
-        for json in services.into_iter().filter(|one| one.service != "consul") {
+        for json in services.into_iter().filter(|json| json.service != "consul") {
             let name = json.service;
             let version = version_in(json.meta).unwrap_or(0);
             self.services.insert(json.id, ServiceRow { name, version });
@@ -180,9 +180,9 @@ impl Health {
     }
 
     pub(super) fn worst_of(all: impl Iterator<Item = Self>) -> Self {
-        all.fold(Self::exactly(Passing), |one, other| Self {
-            best: one.best.max(other.best),
-            worst: one.worst.max(other.worst),
+        all.fold(Self::exactly(Passing), |so_far, health| Self {
+            best: so_far.best.max(health.best),
+            worst: so_far.worst.max(health.worst),
         })
     }
 }

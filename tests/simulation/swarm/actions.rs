@@ -131,7 +131,8 @@ impl Swarm {
 
     pub(super) fn back_up(&mut self, host: u8) {
         let raft = self.cluster.raft(host).filter(|raft| raft.committed > 0);
-        if let Some(raft) = raft.filter(|_| self.cluster.is_up(host))
+        if let Some(raft) = raft
+            && self.cluster.is_up(host)
             && !self.damages.is_open(host)
         {
             let backup = self.cluster.back_up(host);
@@ -155,11 +156,13 @@ impl Swarm {
     }
 
     fn start_copy(&mut self, original: u8, lasts: Duration) {
-        let raft = self.cluster.raft(original);
         let is_possible = self.cluster.is_up(original)
             && !self.cluster.has_process(COPY)
             && !self.damages.is_open(original);
-        let Some(raft) = raft.filter(|_| is_possible) else {
+        if !is_possible {
+            return;
+        }
+        let Some(raft) = self.cluster.raft(original) else {
             return;
         };
         let backup = self.cluster.back_up(original);

@@ -139,8 +139,8 @@ impl Swarm {
     fn check_reports(&mut self, reports: &[Report]) {
         let clean: Vec<u8> = reports
             .iter()
-            .filter(|of| is_clean(of))
-            .map(|of| of.0)
+            .filter(|report| is_clean(report))
+            .map(|report| report.0)
             .collect();
         if clean.len() == reports.len()
             && let Err(why) = self.wait(RETURN_TIME_MAX, Self::check_well)
@@ -154,7 +154,10 @@ impl Swarm {
 
         for host in clean {
             if let Err(why) = self.wait(PATIENCE, |swarm| swarm.check_writes_of(host))
-                && self.reports().iter().any(|of| of.0 == host && is_clean(of))
+                && self
+                    .reports()
+                    .iter()
+                    .any(|report| report.0 == host && is_clean(report))
             {
                 self.fail(
                     Broken::MissedProblem,
@@ -249,7 +252,9 @@ impl Swarm {
         for other in agents {
             let id = self.cluster.node_id(*other);
             let address = self.cluster.address(*other);
-            let mut alive = members.iter().filter(|of| of.status == MemberStatus::Alive);
+            let mut alive = members
+                .iter()
+                .filter(|member| member.status == MemberStatus::Alive);
             if !alive.any(|member| Some(member.id) == id && member.addr.ip() == address) {
                 return Err(format!("n{host} does not list n{other} as alive"));
             }

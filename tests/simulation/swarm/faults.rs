@@ -77,19 +77,23 @@ impl Faults {
     }
 
     /// Whether no fault affects the network between two hosts.
-    pub(super) fn are_linked(&self, one: u8, other: u8) -> bool {
+    pub(super) fn are_linked(&self, host: u8, other: u8) -> bool {
         let disturbs = |fault: &Fault| match fault.action {
             Action::Firewall | Action::Silence | Action::HalfOpen => {
-                fault.hosts.contains(&one) || fault.hosts.contains(&other)
+                fault.hosts.contains(&host) || fault.hosts.contains(&other)
             }
-            _ => fault.cuts(one, other) || fault.cuts(other, one),
+            _ => fault.cuts(host, other) || fault.cuts(other, host),
         };
-        one == other || !self.0.iter().any(disturbs)
+        host == other || !self.0.iter().any(disturbs)
     }
 
     /// Ends a freeze, because the frozen process is gone.
     pub(super) fn thaw(&mut self, host: u8) {
-        for fault in self.0.iter_mut().filter(|of| of.action == Action::Freeze) {
+        for fault in self
+            .0
+            .iter_mut()
+            .filter(|fault| fault.action == Action::Freeze)
+        {
             fault.hosts.retain(|frozen| *frozen != host);
         }
     }

@@ -89,7 +89,9 @@ impl Losses {
         self.era += 1;
         self.kept.clear();
         self.rolled_back.clear();
-        (self.is_rebuilt, self.is_empty, self.has_base_data) = (true, true, false);
+        self.is_rebuilt = true;
+        self.is_empty = true;
+        self.has_base_data = false;
     }
 }
 
@@ -194,7 +196,7 @@ impl Swarm {
             let is_empty = |host: &u8| {
                 self.cluster
                     .raft(*host)
-                    .is_none_or(|of| of.cluster.is_none())
+                    .is_none_or(|raft| raft.cluster.is_none())
             };
             let empty: Vec<u8> = self
                 .topology

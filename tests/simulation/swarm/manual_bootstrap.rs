@@ -124,7 +124,10 @@ impl Swarm {
     fn follow_warning(&mut self, Warning { node, message }: &Warning) {
         let code_spans = message.split('`').skip(1).step_by(2);
         let steps: Vec<Step> = code_spans.filter_map(step_of).collect();
-        let Some(host) = self.host_named(node).filter(|_| !steps.is_empty()) else {
+        if steps.is_empty() {
+            return;
+        }
+        let Some(host) = self.host_named(node) else {
             return;
         };
         if steps

@@ -72,7 +72,10 @@ impl Swarm {
     /// The sets of servers that must accept writes: they work, reach each other, have all committed entries, and are a majority
     /// in every configuration that may be in effect.
     pub(super) fn working_majorities(&self) -> Vec<Vec<u8>> {
-        let Some(leader) = self.leader.as_ref().filter(|_| !self.losses.is_forked) else {
+        if self.losses.is_forked {
+            return Vec::new();
+        }
+        let Some(leader) = &self.leader else {
             return Vec::new();
         };
 
@@ -90,10 +93,10 @@ impl Swarm {
             let ids: BTreeSet<RaftId> = chosen.clone().map(|(_, raft)| raft.id).collect();
             let configurations = chosen.clone().flat_map(|(_, raft)| &raft.voters);
             let hosts: Vec<u8> = chosen.map(|(host, _)| *host).collect();
-            let reaches_all = |one: &u8| {
+            let reaches_all = |host: &u8| {
                 hosts
                     .iter()
-                    .all(|other| self.faults.are_linked(*one, *other))
+                    .all(|other| self.faults.are_linked(*host, *other))
             };
             let owes = configurations
                 .chain(&leader.voters)
@@ -161,13 +164,16 @@ impl Swarm {
 
     fn check_status_of_faults(&mut self) {
         let now = self.now();
-        let Some(leader) = self.leader.as_ref().filter(|_| !self.losses.is_forked) else {
+        if self.losses.is_forked {
+            return;
+        }
+        let Some(leader) = &self.leader else {
             return;
         };
 
         let is_voter = |host: &u8| {
             let raft = self.cluster.raft(*host);
-            raft.is_some_and(|raft| leader.voters.iter().all(|of| of.contains(&raft.id)))
+            raft.is_some_and(|raft| leader.voters.iter().all(|voters| voters.contains(&raft.id)))
         };
         let missed = self.progress.missed.take();
         for fault in &self.faults.0 {
@@ -187,7 +193,9 @@ impl Swarm {
 
             let mut others = self.topology.servers().into_iter();
             let other = others.find(|host| !fault.hosts.contains(host) && self.is_working(*host));
-            if let Some(host) = other.filter(|_| self.progress.asked.insert(fault.since)) {
+            if let Some(host) = other
+                && self.progress.asked.insert(fault.since)
+            {
                 let api = self.api(host);
                 let missed = Rc::clone(&self.progress.missed);
                 let since = fault.since;

@@ -207,7 +207,11 @@ impl Swarm {
 
     fn has_only_empty_servers(&self) -> bool {
         let mut servers = self.topology.servers().into_iter();
-        servers.all(|host| self.cluster.raft(host).is_some_and(|of| of.committed == 0))
+        servers.all(|host| {
+            self.cluster
+                .raft(host)
+                .is_some_and(|raft| raft.committed == 0)
+        })
     }
 
     /// Forms a new cluster while the clients are stopped, and restores the snapshot.
@@ -334,7 +338,8 @@ impl Swarm {
     /// Starts the agents that the administrator has stopped. Returns whether there were any.
     fn start_disabled(&mut self) -> bool {
         let services = self.services.values_mut();
-        let disabled = services.filter_map(|of| std::mem::take(&mut of.is_disabled).then_some(()));
+        let disabled =
+            services.filter_map(|service| std::mem::take(&mut service.is_disabled).then_some(()));
         let has_any = disabled.count() > 0;
         if has_any {
             self.run(super::CHECK_INTERVAL);

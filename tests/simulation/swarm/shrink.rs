@@ -56,7 +56,9 @@ pub(crate) fn shrink(seed: u64) {
         let is_new = tried.insert(candidate.to_string());
         match is_new.then(|| run(seed, &candidate)).flatten() {
             Some(same) if same.kind == kind => {
-                (plan, failure, has_shrunk) = (candidate, same, true)
+                plan = candidate;
+                failure = same;
+                has_shrunk = true;
             }
             _ => next += 1,
         }

@@ -26,9 +26,11 @@ pub(super) struct Snapshot {
 
 impl Swarm {
     pub(super) fn save(&mut self) {
+        if self.losses.is_rebuilt {
+            return;
+        }
         let mut hosts = self.topology.servers().into_iter();
-        let host = hosts.find(|host| self.is_working(*host));
-        let Some(host) = host.filter(|_| !self.losses.is_rebuilt) else {
+        let Some(host) = hosts.find(|host| self.is_working(*host)) else {
             return;
         };
         let api = self.api(host);
@@ -91,8 +93,10 @@ impl Swarm {
     }
 
     pub(super) fn start_drill(&mut self, lasts: Duration) {
-        let snapshot = self.snapshot.clone();
-        let Some(snapshot) = snapshot.filter(|_| !self.cluster.has_process(DRILL)) else {
+        if self.cluster.has_process(DRILL) {
+            return;
+        }
+        let Some(snapshot) = self.snapshot.clone() else {
             return;
         };
 
