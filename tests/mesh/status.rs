@@ -211,8 +211,8 @@ fn troubleshoot_names_the_first_failing_check_until_requests_pass() {
         })
     };
 
-    wait_for_way("db", 2, "there is none for db");
-    wait_for_way("api", 2, "api.default.dc1 has none");
+    wait_for_way("db", 2, "there is no listener for db");
+    wait_for_way("api", 2, "api.default.dc1 has no endpoints");
     let listed = shell(&narrow, &format!("agent troubleshoot upstreams {admin}")).stdout;
     assert!(
         listed.contains(&format!("{}:9000  api.default.dc1\n", web.ip)),

@@ -249,7 +249,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value }} services of the catalog sync {{ $labels.namespace }}/{{ $labels.sync }} are not synced as they ask for'
+          summary: '{{ $value }} services of the catalog sync {{ $labels.namespace }}/{{ $labels.sync }} could not be fully synced'
           description: '`.status.failures` of the ConsulCatalogSync has the reasons. All other services are synced.'
       - alert: ConsulOperatorErrors
         expr: sum by (reason) (rate(operator_reconcile_errors_total{reason!~"Conflict|Changed"}[10m])) > 0.05

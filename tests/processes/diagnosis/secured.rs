@@ -145,7 +145,7 @@ fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
     // Start B with its old data, against the advice of the remedy, and then repair it.
     let join = remedy.retry_join(2);
     cluster["B"].start(&["-server", &join]);
-    let diverged = wait_for_problem(&cluster, ("B", ROOT), "give up that of B");
+    let diverged = wait_for_problem(&cluster, ("B", ROOT), "discard the history of B");
     diverged.run(&cluster, 1).success();
     cluster["B"].wait_for_exit();
     set_aside(&cluster, &remedy, 1, "C");

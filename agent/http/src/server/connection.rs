@@ -119,7 +119,7 @@ async fn requests<A: Api>(
             return Ok(());
         };
 
-        if gzip && gzip::is_worth_it(&response) {
+        if gzip && gzip::should_compress(&response) {
             response = Box::pin(gzip::compress(response)).await;
         } else if !gzip && gzip::is_packed(&response) {
             gzip::unpack_body(&mut response);

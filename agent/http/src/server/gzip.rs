@@ -31,7 +31,7 @@ pub(crate) fn accepts(field: &[u8]) -> bool {
 }
 
 /// Whether a response is large enough, and not compressed already.
-pub(crate) fn is_worth_it(response: &Response) -> bool {
+pub(crate) fn should_compress(response: &Response) -> bool {
     let large = match &response.body {
         Body::Whole(bytes) => bytes.len() >= MIN_BYTES,
         Body::List(_) => true,

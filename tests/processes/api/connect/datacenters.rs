@@ -79,7 +79,7 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
     let leader = dc2.leader_among(&SERVERS);
     // Without the primary datacenter, the leader waits and logs the reason. Creating its own root would create a second trust
     // domain.
-    let why = "connect: the CA cannot follow datacenter dc1, will retry, and stays as it is until then: No path to datacenter";
+    let why = "connect: failed to replicate the CA from datacenter dc1; keeping the current CA and retrying: No path to datacenter";
     dc2[leader.as_str()].wait_for_line(why);
     let reply = dc2["A"].get("/v1/agent/connect/ca/leaf/web");
     assert_eq!(reply.status, 500);
@@ -92,7 +92,7 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
     let dc1 = primary();
     join(&dc1, &dc2);
     let both = wait_for_root_of(&dc2["C"], &dc1["A"]);
-    dc2[leader.as_str()].wait_for_line("the CA follows datacenter dc1 again");
+    dc2[leader.as_str()].wait_for_line("replication of the CA from datacenter dc1 resumed");
     let here = leaf(&dc1["A"], "web", "");
     let there = leaf(&dc2["B"], "web", "");
     let domain = both["TrustDomain"].as_str().expect("a name");
@@ -156,7 +156,7 @@ fn the_intermediate_certificate_is_renewed_before_it_expires() {
     let mut known = intermediates(agent);
     for _ in 0..2 {
         agent.wait_for_line(&format!(
-            "{REQUESTS_INTERMEDIATE}half of the current one's validity has passed"
+            "{REQUESTS_INTERMEDIATE}half of the current certificate's validity has passed"
         ));
         known = eventually("another intermediate certificate", || {
             let now = intermediates(agent);

@@ -196,7 +196,7 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
         ),
         (
             unsigned,
-            "it is signed with \"none\", but the auth method only accepts ES256",
+            "the token is signed with \"none\", but the auth method only accepts ES256",
         ),
         ("garbage".to_owned(), "it is not a JWT"),
         (String::new(), "it is not a JWT"),

@@ -74,7 +74,7 @@ fn service_accounts_get_the_permissions_of_matching_rules() {
     }
     let before = count_tokens(&http);
     for (bearer, why) in [
-        ("expired", "Kubernetes rejected it: token is expired"),
+        ("expired", "Kubernetes rejected the token: token is expired"),
         ("prod.a:b", "not a service account"),
         (
             "prod.gone",

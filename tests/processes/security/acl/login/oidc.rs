@@ -212,7 +212,10 @@ fn logins_are_refused_with_a_reason() {
         "unauthorized redirect_uri: https://evil.example/",
     );
     for (claims, why) in [
-        (json!({ "nonce": "other" }), "its nonce does not match"),
+        (
+            json!({ "nonce": "other" }),
+            "the ID token's nonce does not match",
+        ),
         (json!({ "exp": now() - 600 }), "it expired"),
         (
             json!({ "aud": "other" }),
