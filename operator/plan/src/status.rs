@@ -216,9 +216,12 @@ fn continued(before: Option<Phase>, now: Phase, state: &ClusterState<'_>, step: 
     let awaits_server = now == Phase::Healing
         && matches!(step, Step::Wait(_) | Step::Join { .. })
         && state.leader.is_some();
-    before
-        .filter(|before| awaits_server && matches!(before, Phase::Updating | Phase::Scaling))
-        .unwrap_or(now)
+    match before {
+        Some(planned @ (Phase::Rotating | Phase::Updating | Phase::Scaling)) if awaits_server => {
+            planned
+        }
+        _ => now,
+    }
 }
 
 /// The phase that corresponds to the step.

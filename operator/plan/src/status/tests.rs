@@ -112,6 +112,21 @@ fn a_healthy_cluster_is_ready_and_counted() {
 }
 
 #[test]
+fn waiting_for_the_restarted_first_server_is_not_healing() {
+    let mut observed = healthy();
+    observed.servers.get_mut("d-server-2").unwrap().answers = None;
+    let step = Step::Wait(Waiting::Answer("d-server-2".to_owned()));
+    let phase_after = |before| {
+        let mut cluster = resource();
+        cluster.status.get_or_insert_default().phase = Some(before);
+        status(&cluster, &desired(), &observed, &step, START).phase
+    };
+
+    assert_eq!(phase_after(Phase::Rotating), Some(Phase::Rotating));
+    assert_eq!(phase_after(Phase::Running), Some(Phase::Healing));
+}
+
+#[test]
 fn conditions_are_unknown_while_no_server_responds() {
     let mut observed = healthy();
     observed
