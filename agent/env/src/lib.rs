@@ -64,6 +64,8 @@ pub struct Env {
     pub random: Arc<dyn Random>,
     /// Where tasks run.
     pub threads: Threads,
+    /// The ID of the agent's process, which the API reports.
+    pub process_id: u32,
 }
 
 impl Env {
@@ -76,6 +78,7 @@ impl Env {
             disk: Arc::new(RealDisk),
             random: Arc::new(OsRandom),
             threads: Threads::default(),
+            process_id: std::process::id(),
         }
     }
 }

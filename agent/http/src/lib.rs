@@ -60,9 +60,6 @@ pub use server::{Parts, Server};
 pub use settings::debug_config;
 pub use settings::{Build, Settings};
 
-/// The process ID that the API reports. Only the binary sets it, because a simulation must give the same responses in each run.
-pub static PROCESS_ID: std::sync::OnceLock<u32> = std::sync::OnceLock::new();
-
 /// A function that returns the current value of every gauge.
 pub type GaugeSource = Box<dyn Fn() -> Vec<Gauge> + Send + Sync>;
 

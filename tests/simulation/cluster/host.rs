@@ -208,6 +208,7 @@ impl Host {
             net: self.net(Process::Agent),
             disk: Arc::new(self.disk()),
             random: Arc::new(SeededRandom::new(seed)),
+            process_id: 1,
         };
         spawn_local(self.clock.clone().run());
         let config = self.config();

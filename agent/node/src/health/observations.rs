@@ -38,6 +38,8 @@ pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct ClusterObservations {
     /// Name of this agent; empty if it describes another datacenter.
     pub node: String,
+    /// Process ID of the agent that `node` names.
+    pub process_id: u32,
     /// Datacenter of this agent; empty if it describes another one.
     pub datacenter: String,
     /// `NAMESPACE/NAME` of the ConsulCluster that this agent is a pod of.
@@ -250,6 +252,7 @@ impl Node {
         }
 
         observations.node.clone_from(&self.config().node_name);
+        observations.process_id = self.env().process_id;
         observations.owner = crate::pod::of_process();
         observations.disk_stall = self.env().disk.activity().stall();
         observations.stuck = self.own_health().not_live();

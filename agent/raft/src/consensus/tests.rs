@@ -77,6 +77,7 @@ async fn start_empty(disk: Arc<dyn Disk>, options: Options) -> Consensus {
         net: Arc::new(FakeNet::new(Server::Down, Duration::ZERO)),
         disk,
         random: Arc::new(SeededRandom::new(1)),
+        process_id: 1,
     };
     let (folder, addresses) = (Path::new("/raft"), AddressBook::default());
     let shared = Arc::new(SharedStore::new(Store::default()));

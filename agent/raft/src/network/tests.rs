@@ -101,6 +101,7 @@ fn peer(net: Arc<FakeNet>) -> Peer {
         net,
         disk: Arc::new(MemoryDisk::new()),
         random: Arc::new(SeededRandom::new(1)),
+        process_id: 1,
     };
     let identity = Identity::open(&env, "/".as_ref(), false).unwrap();
     identity.adopt(Uuid::from_u128(1)).unwrap();

@@ -147,11 +147,7 @@ impl<'a> Overview<'a> {
             datacenter,
             node: &observed.node,
             release: agent_types::version::AGENT_VERSION,
-            pid: if observed.node.is_empty() {
-                None
-            } else {
-                crate::PROCESS_ID.get().copied()
-            },
+            pid: (!observed.node.is_empty()).then_some(observed.process_id),
             leader: leader.map_or("", |server| &server.name),
             voters,
             quorum: quorum(voters),
