@@ -101,7 +101,10 @@ impl RequestLimit {
 
     /// Permits another node's request that is not a proposal; `None` over the limit.
     pub(crate) fn request(&self) -> Option<RequestPermit<'_>> {
-        self.requests.take(1).then_some(RequestPermit {
+        if !self.requests.take(1) {
+            return None;
+        }
+        Some(RequestPermit {
             count: &self.requests,
             bytes: None,
         })
@@ -124,7 +127,16 @@ mod tests {
         drop((second, third));
         assert!(limit.proposal(1000).is_some(), "one alone always passes");
         assert!(limit.proposal(100).is_some(), "nothing is left behind");
-        let _request = limit.request().unwrap();
+    }
+
+    #[test]
+    fn refused_request_releases_no_permit() {
+        let limit = RequestLimit::with_limits(1, 1, 1);
+        let permit = limit.request().unwrap();
         assert!(limit.request().is_none());
+        assert!(limit.request().is_none());
+
+        drop(permit);
+        assert!(limit.request().is_some());
     }
 }
