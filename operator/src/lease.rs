@@ -5,7 +5,7 @@
 //! over, and cancels its in-flight requests at that point: see [`Elector::keep`].
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
@@ -13,11 +13,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt as _};
+use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use operator_api::k8s::{annotate, set_label};
 use operator_api::names;
-use operator_runtime::locked;
 
 /// Duration of a Lease without renewal.
 pub(crate) const DURATION: Duration = names::OPERATOR_LEASE_DURATION;
@@ -40,12 +40,12 @@ impl Held {
 
     /// How long this process may still write. None if it may not.
     fn write_time_left(&self) -> Option<Duration> {
-        let left = WRITE_TIME.checked_sub(locked(&self.0).as_ref()?.elapsed())?;
+        let left = WRITE_TIME.checked_sub(self.0.lock().as_ref()?.elapsed())?;
         (!left.is_zero()).then_some(left)
     }
 
     fn set(&self, at: Option<Instant>) {
-        *locked(&self.0) = at;
+        *self.0.lock() = at;
     }
 }
 

@@ -3,9 +3,9 @@
 //! operator starts without it.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use operator_api::crd::{Alarm, ConsulCluster, ConsulClusterStatus, Remedy};
@@ -15,7 +15,7 @@ use operator_kube::relabel::RelabelState;
 use operator_kube::steady_check::SteadyCheck;
 use operator_plan::plan::{Progress, Report, Step};
 use operator_plan::problem::Problem;
-use operator_runtime::{Key, locked};
+use operator_runtime::Key;
 
 /// Age at which supporting objects are read again without a reported change, in case a watch missed
 /// one.
@@ -93,35 +93,35 @@ pub(super) struct ClusterCache(Mutex<HashMap<Key, CacheEntry>>);
 impl ClusterCache {
     /// Number of known clusters.
     pub(super) fn len(&self) -> usize {
-        locked(&self.0).len()
+        self.0.lock().len()
     }
 
     /// Removes the clusters that are not in `found`.
     pub(super) fn retain(&self, found: &BTreeSet<Key>) {
-        locked(&self.0).retain(|key, _| found.contains(key));
+        self.0.lock().retain(|key, _| found.contains(key));
     }
 
     pub(super) fn forget(&self, key: &Key) {
-        locked(&self.0).remove(key);
+        self.0.lock().remove(key);
     }
 
     /// Records a change of a supporting object, possibly by the operator itself.
     pub(super) fn support_object_changed(&self, key: &Key) {
-        if let Some(entry) = locked(&self.0).get_mut(key) {
+        if let Some(entry) = self.0.lock().get_mut(key) {
             entry.support_changes += 1;
         }
     }
 
     /// Records a change of any object of the cluster.
     pub(super) fn object_changed(&self, key: &Key) {
-        if let Some(entry) = locked(&self.0).get_mut(key) {
+        if let Some(entry) = self.0.lock().get_mut(key) {
             entry.object_changes += 1;
         }
     }
 
     /// The current versions, taken before a reconciliation.
     pub(super) fn versions(&self, key: &Key, version: Option<String>) -> Versions {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let object_changes = all.entry(key.clone()).or_default().object_changes;
         Versions {
             version,
@@ -131,7 +131,7 @@ impl ClusterCache {
 
     /// Records whether the cluster was steady in a reconciliation that started at these versions.
     pub(super) fn record_steady(&self, key: &Key, versions: Versions, check: Option<SteadyCheck>) {
-        if let Some(entry) = locked(&self.0).get_mut(key) {
+        if let Some(entry) = self.0.lock().get_mut(key) {
             entry.check = check.map(|check| Steady {
                 check,
                 versions,
@@ -143,7 +143,9 @@ impl ClusterCache {
 
     /// Keeps the quick check valid for the resource version that results from renewing `status.observedTime`.
     pub(super) fn record_renewal(&self, key: &Key, version: Option<String>) {
-        if let Some(steady) = locked(&self.0)
+        if let Some(steady) = self
+            .0
+            .lock()
             .get_mut(key)
             .and_then(|entry| entry.check.as_mut())
         {
@@ -154,14 +156,14 @@ impl ClusterCache {
 
     /// Whether this reconcile was triggered only by the renewal of `status.observedTime`. Returns true at most once per renewal.
     pub(super) fn take_renewal(&self, key: &Key) -> bool {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let steady = all.get_mut(key).and_then(|entry| entry.check.as_mut());
         steady.is_some_and(|steady| std::mem::take(&mut steady.awaits_renewal))
     }
 
     /// The quick check of a steady cluster, if nothing changed since.
     pub(super) fn steady_check(&self, key: &Key, now: &Versions) -> Option<SteadyCheck> {
-        let all = locked(&self.0);
+        let all = self.0.lock();
         let found = all.get(key)?.check.as_ref()?;
         let holds = found.versions == *now && found.since.elapsed() < STEADY_AGE_MAX;
         holds.then(|| found.check.clone())
@@ -173,7 +175,7 @@ impl ClusterCache {
         key: &Key,
         wanted: &SupportState,
     ) -> Option<Vec<Problem>> {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let entry = all.entry(key.clone()).or_default();
         let unchanged = entry.support_changes == entry.applied_changes;
         let trusted = entry.support.as_ref().filter(|applied| {
@@ -197,7 +199,7 @@ impl ClusterCache {
         state: SupportState,
         problems: Vec<Problem>,
     ) {
-        if let Some(entry) = locked(&self.0).get_mut(key) {
+        if let Some(entry) = self.0.lock().get_mut(key) {
             entry.support = Some(AppliedSupport {
                 state,
                 at: Instant::now(),
@@ -208,11 +210,11 @@ impl ClusterCache {
 
     /// The state in which `spec.commonMetadata` was last applied to all objects.
     pub(super) fn relabeled(&self, key: &Key) -> Option<RelabelState> {
-        locked(&self.0).get(key)?.relabeled.clone()
+        self.0.lock().get(key)?.relabeled.clone()
     }
 
     pub(super) fn record_relabeled(&self, key: &Key, state: Option<RelabelState>) {
-        locked(&self.0).entry(key.clone()).or_default().relabeled = state;
+        self.0.lock().entry(key.clone()).or_default().relabeled = state;
     }
 
     /// Calls `record` with the progress towards the current generation of the spec.
@@ -222,7 +224,7 @@ impl ClusterCache {
         cluster: &ConsulCluster,
         record: impl FnOnce(&mut Progress) -> Report,
     ) -> Report {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let progress = &mut all.entry(key.clone()).or_default().progress;
         progress.take_if(|progress| !progress.is_current(cluster));
         record(progress.get_or_insert_with(|| Progress::new(cluster)))
@@ -230,7 +232,7 @@ impl ClusterCache {
 
     /// Whether `status.operator` has changed since the last reconcile.
     pub(super) fn is_new_writer(&self, key: &Key, writer: Option<&str>) -> bool {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let known = &mut all.entry(key.clone()).or_default().writer;
         let before = known.replace(writer.map(str::to_owned));
         before.is_some_and(|before| before.as_deref() != writer)
@@ -247,7 +249,7 @@ impl ClusterCache {
         let pruned = is_pruned.then_some((sent.alarms, sent.remedies));
         let has_reason = stored.is_some_and(|stored| stored.reason.is_some());
 
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let entry = all.entry(key.clone()).or_default();
         entry.pruned = pruned;
         entry.pruned_reason = if has_reason { None } else { sent.reason };
@@ -260,7 +262,7 @@ impl ClusterCache {
         key: &Key,
         mut stored: ConsulClusterStatus,
     ) -> ConsulClusterStatus {
-        let all = locked(&self.0);
+        let all = self.0.lock();
         let Some(entry) = all.get(key) else {
             return stored;
         };
@@ -275,7 +277,7 @@ impl ClusterCache {
 
     /// Records the step. Returns how many times in a row it was planned before.
     pub(super) fn planned(&self, key: &Key, step: &Step) -> u32 {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let entry = all.entry(key.clone()).or_default();
         let repeated = match (&entry.last_step, step) {
             // Any two waits count as the same step, because the numbers in them may change.
@@ -300,7 +302,7 @@ impl ClusterCache {
 
     /// Time since the last reconciliation, unless the cluster was steady, hibernated or stalled.
     pub(super) fn since_last_step(&self, key: &Key) -> Option<Duration> {
-        let all = locked(&self.0);
+        let all = self.0.lock();
         let entry = all.get(key)?;
         match entry.last_step.as_ref()? {
             Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => None,
@@ -309,14 +311,14 @@ impl ClusterCache {
     }
 
     pub(super) fn succeeded(&self, key: &Key) {
-        if let Some(entry) = locked(&self.0).get_mut(key) {
+        if let Some(entry) = self.0.lock().get_mut(key) {
             entry.failures = 0;
         }
     }
 
     /// Records a failure. Returns the number of consecutive failures before it.
     pub(super) fn failed(&self, key: &Key) -> u32 {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let entry = all.entry(key.clone()).or_default();
         let before = entry.failures;
         entry.failures = before.saturating_add(1);
@@ -328,12 +330,12 @@ impl ClusterCache {
 
     /// Number of consecutive failures until now.
     pub(super) fn failures(&self, key: &Key) -> u32 {
-        locked(&self.0).get(key).map_or(0, |entry| entry.failures)
+        self.0.lock().get(key).map_or(0, |entry| entry.failures)
     }
 
     /// Whether this Event was not published before.
     pub(super) fn is_new_event(&self, key: &Key, repeat: Repeat, event: &ClusterEvent) -> bool {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let entry = all.entry(key.clone()).or_default();
         if entry.published.len() >= EVENTS_MAX {
             entry.published.clear();

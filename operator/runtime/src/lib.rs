@@ -7,7 +7,7 @@ pub mod requeue;
 pub mod runner;
 pub mod watch;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kube::runtime::events::Recorder;
 
@@ -46,9 +46,4 @@ pub struct Context {
     pub recorder: Recorder,
     /// Metrics of all controllers.
     pub metrics: Arc<Metrics>,
-}
-
-/// Locks a mutex, ignoring poisoning.
-pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

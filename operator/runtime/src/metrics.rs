@@ -3,9 +3,9 @@
 pub mod catalog_sync;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::{
     Counter, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts,
@@ -14,7 +14,6 @@ use prometheus::{
 use serde::Serialize;
 use serde_json::Value;
 
-use super::locked;
 use catalog_sync::SyncMetrics;
 use operator_api::crd::{
     ConsulClusterStatus, ConsulSnapshotSchedule, ConsulSnapshotScheduleStatus, condition,
@@ -304,17 +303,17 @@ impl Metrics {
     /// Updates the gauges of a cluster.
     pub fn cluster(&self, place: &Place, wanted: i32, status: &ConsulClusterStatus) {
         let all = Vec::from(CLUSTER_GAUGES.map(|(name, _, value)| (name, value(status, wanted))));
-        locked(&self.resources).clusters.insert(place.clone(), all);
+        self.resources.lock().clusters.insert(place.clone(), all);
     }
 
     /// Removes the gauges of a deleted cluster.
     pub fn forget_cluster(&self, place: &Place) {
-        locked(&self.resources).clusters.remove(place);
+        self.resources.lock().clusters.remove(place);
     }
 
     /// Removes the gauges of the clusters that are not in `known`.
     pub fn retain_clusters(&self, known: &BTreeSet<Place>) {
-        let mut resources = locked(&self.resources);
+        let mut resources = self.resources.lock();
         resources.clusters.retain(|place, _| known.contains(place));
     }
 
@@ -329,7 +328,8 @@ impl Metrics {
         let all = Vec::from(SCHEDULE_GAUGES.map(|(name, _, value)| (name, value(status))));
         let cluster = schedule.spec.cluster.clone();
         let place = (namespace.to_owned(), name);
-        locked(&self.resources)
+        self.resources
+            .lock()
             .schedules
             .insert(place, (cluster, all));
     }
@@ -337,12 +337,12 @@ impl Metrics {
     /// Removes the gauges of a deleted schedule.
     pub fn forget_schedule(&self, namespace: &str, name: &str) {
         let place = (namespace.to_owned(), name.to_owned());
-        locked(&self.resources).schedules.remove(&place);
+        self.resources.lock().schedules.remove(&place);
     }
 
     /// Removes the gauges of the schedules that are not in `known`.
     pub fn retain_schedules(&self, known: &BTreeSet<Place>) {
-        let mut resources = locked(&self.resources);
+        let mut resources = self.resources.lock();
         resources.schedules.retain(|place, _| known.contains(place));
     }
 
@@ -373,7 +373,7 @@ impl Metrics {
     /// All metrics in Prometheus' text format.
     pub fn text(&self, leads: bool) -> String {
         self.leader.set(leads.into());
-        let resources = locked(&self.resources);
+        let resources = self.resources.lock();
         self.gauges.values().for_each(GaugeVec::reset);
 
         let set = |gauges: &Gauges, labels: &[&String]| {

@@ -6,7 +6,6 @@ use kube::{Api, Resource as _, ResourceExt as _};
 
 use super::connect::SECRET_MISSING;
 use super::consul::{Consul, escaped, refusal};
-use super::locked;
 use super::task::Task;
 use super::{MISSING_PERMISSIONS, blocker};
 use operator_api::crd::{ConsulCatalogSync, DeletionPolicy};
@@ -29,7 +28,7 @@ impl Task {
             return self.set_finalizer(false).await;
         }
 
-        let status = locked(&self.stored).clone();
+        let status = self.stored.lock().clone();
         if self.spec.deletion_policy == DeletionPolicy::Retain {
             // Only the token is left to remove. Ignore errors, so that they do not block the deletion.
             let _ = self.leave_consul(None, status.owner).await;

@@ -4,14 +4,15 @@
 //! With a separate resource, the cluster needs no finalizer, and a sync that was turned off still exists until it has cleaned up.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ApiResource;
 use kube::{Api, Resource as _, ResourceExt as _};
+use parking_lot::Mutex;
 
-use super::{Worker, locked};
+use super::Worker;
 use operator_api::crd::{
     CatalogSyncSummary, ConsulCatalogSync, ConsulCluster, PodMetadata, UNOBSERVED,
 };
@@ -57,7 +58,7 @@ pub(super) async fn run(
 async fn on_change(object: Arc<ObjectMetadata>, context: Arc<Context>) -> Option<Duration> {
     let uid = object.uid();
     let generation = object.metadata.generation;
-    if locked(&context.without_sync).get(&uid) == Some(&generation) {
+    if context.without_sync.lock().get(&uid) == Some(&generation) {
         return None;
     }
     match reconcile(&context.worker, &Key::of(&*object)).await {
@@ -69,7 +70,7 @@ async fn on_change(object: Arc<ObjectMetadata>, context: Arc<Context>) -> Option
             return Some(INTERVAL / 4);
         }
     }
-    let mut without_sync = locked(&context.without_sync);
+    let mut without_sync = context.without_sync.lock();
     if without_sync.len() >= WITHOUT_SYNC_MAX {
         without_sync.clear();
     }

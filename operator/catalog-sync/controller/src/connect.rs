@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 use super::blocker;
 use super::consul::{Consul, Transport};
-use super::locked;
 use super::report::Meter;
 use super::task::Task;
 use operator_api::crd::{ConsulCluster, DEFAULT_DOMAIN, ExternalCluster, TOKEN_KEY};
@@ -70,7 +69,7 @@ impl Task {
         self.worker.policy.permit(&self.key.namespace, &self.spec)?;
         let credentials = match self.read_credentials(external).await {
             Err(blocker) if blocker.reason == SECRET_MISSING => {
-                let known = locked(&self.credentials).clone();
+                let known = self.credentials.lock().clone();
                 known.filter(|it| it.source == *external).ok_or(blocker)?
             }
             other => other?,
@@ -241,7 +240,7 @@ impl Task {
                 .secret("caSecret", external.ca_secret.as_deref(), "ca.crt")
                 .await?,
         };
-        *locked(&self.credentials) = Some(credentials.clone());
+        *self.credentials.lock() = Some(credentials.clone());
         Ok(credentials)
     }
 

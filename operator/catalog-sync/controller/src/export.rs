@@ -1,20 +1,21 @@
 //! Drives the sync from Kubernetes to the catalog.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::NamespaceResourceScope;
 use kube::{Api, Resource, ResourceExt as _};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::consul::{Consul, refusal};
 use super::heartbeat::Heartbeat;
 use super::report::Meter;
+use super::retry_delay;
 use super::task::Task;
 use super::watch::follow;
-use super::{locked, retry_delay};
 use operator_api::crd::{IngressAddress, ToConsul};
 use operator_catalog_sync::access::{only_namespace, reads_namespace};
 use operator_catalog_sync::catalog::Transaction;
@@ -50,7 +51,7 @@ pub(super) async fn run(task: &Task, settings: &ToConsul, owner: &str, meter: &A
         let mut failures = 0;
         loop {
             let Err(blocker) = export.write(owner, &mut failures).await;
-            locked(&export.planner).forget_catalog();
+            export.planner.lock().forget_catalog();
             meter.set_blocker("Consul", Some(blocker));
             tokio::time::sleep(retry_delay(failures)).await;
             failures += 1;
@@ -98,7 +99,7 @@ impl Export<'_> {
     /// Passes the changes of one kind of object to the planner.
     fn sink<T>(&self, apply: fn(&mut Objects, Change<T>)) -> impl Fn(Change<T>) {
         move |change| {
-            apply(&mut locked(&self.planner).objects, change);
+            apply(&mut self.planner.lock().objects, change);
             self.changed.notify_one();
         }
     }
@@ -107,7 +108,7 @@ impl Export<'_> {
     async fn write(&self, owner: &str, failures: &mut u32) -> Result<Infallible, Blocker> {
         let consul = &self.task.connect(owner, self.meter).await?;
         let node = &self.settings.node_name;
-        let credentials = locked(&self.task.credentials).clone();
+        let credentials = self.task.credentials.lock().clone();
         let mut heartbeat = self
             .settings
             .fail_after_seconds
@@ -123,7 +124,7 @@ impl Export<'_> {
                 verify_at = Instant::now() + VERIFY_INTERVAL;
             }
 
-            let step = locked(&self.planner).step();
+            let step = self.planner.lock().step();
             if step != Step::Done {
                 self.meter.fall_behind();
             }
@@ -135,7 +136,7 @@ impl Export<'_> {
                     let consul = self.meter.retrying(consul);
                     indexes = consul.node_indexes(node).await?;
                     let registered = consul.read_node(node).await?;
-                    locked(&self.planner).observe(registered);
+                    self.planner.lock().observe(registered);
                     continue;
                 }
                 Step::Write(transaction) => {
@@ -167,7 +168,7 @@ impl Export<'_> {
                         wake_at = wake_at.min(heartbeat.due);
                     }
                     *failures = 0;
-                    let planner = locked(&self.planner);
+                    let planner = self.planner.lock();
                     self.meter.set_blocker("Consul", None);
                     self.meter
                         .catch_up(planner.instance_count(), planner.failures());
@@ -183,7 +184,7 @@ impl Export<'_> {
         let planner = Arc::clone(&self.planner);
         consul.retrying(move |blocker| {
             meter.set_blocker("Consul", Some(blocker.clone()));
-            renewal.is_none_or(|due| Instant::now() < due) && locked(&planner).step() == Step::Done
+            renewal.is_none_or(|due| Instant::now() < due) && planner.lock().step() == Step::Done
         })
     }
 
@@ -205,21 +206,21 @@ impl Export<'_> {
         let current = consul.node_indexes(node).await?;
         if current != *indexes {
             let registered = consul.read_node(node).await?;
-            locked(&self.planner).observe(registered);
+            self.planner.lock().observe(registered);
             *indexes = current;
         }
-        locked(&self.planner).retry_refused();
+        self.planner.lock().retry_refused();
         Ok(())
     }
 
     /// Sends health updates one by one. Returns their number.
     async fn write_health(&self, consul: &Consul) -> Result<usize, Blocker> {
-        let updates = locked(&self.planner).health_updates();
+        let updates = self.planner.lock().health_updates();
         for update in &updates {
             self.task.check_leadership()?;
             self.meter.writes.inc();
             consul.put(update.path, &update.body).await?;
-            locked(&self.planner).record_health(update);
+            self.planner.lock().record_health(update);
         }
         Ok(updates.len())
     }
@@ -233,7 +234,7 @@ impl Export<'_> {
                 .begin(&self.retrying_while_idle(consul, None))
                 .await?;
         }
-        let transaction = locked(&self.planner).heartbeat(&heartbeat.name);
+        let transaction = self.planner.lock().heartbeat(&heartbeat.name);
         match transaction {
             Some(transaction) => self.transact(consul, transaction).await,
             None => Ok(()),
@@ -247,7 +248,7 @@ impl Export<'_> {
         if outcome.first_error().is_some() {
             self.meter.errors.inc();
         }
-        let recorded = locked(&self.planner).record(transaction, outcome);
+        let recorded = self.planner.lock().record(transaction, outcome);
         recorded.map_err(|error| refusal(&error.to_string()))
     }
 }

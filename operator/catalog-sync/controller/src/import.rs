@@ -5,13 +5,14 @@ mod catalog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::Patch;
 use kube::{Api, Resource};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
@@ -21,7 +22,7 @@ use super::blocker;
 use super::report::Meter;
 use super::task::Task;
 use super::watch::follow;
-use super::{locked, retry_delay, until_ok};
+use super::{retry_delay, until_ok};
 use catalog::Catalog;
 use operator_api::crd::CommonMetadata;
 use operator_catalog_sync::access::label_value;
@@ -80,7 +81,7 @@ pub(super) async fn run(task: &Task, owner: &str, meter: &Arc<Meter>) {
         let mut failures = 0;
         loop {
             let Err(blocker) = import.read_catalog(owner, &mut failures).await;
-            *locked(&import.catalog) = None;
+            *import.catalog.lock() = None;
             meter.set_blocker("Consul", Some(blocker));
             tokio::time::sleep(retry_delay(failures)).await;
             failures += 1;
@@ -95,7 +96,7 @@ impl Import<'_> {
     }
 
     fn update<T>(&self, table: &Mutex<Option<BTreeMap<Key, T>>>, change: Change<T>) {
-        let mut table = locked(table);
+        let mut table = table.lock();
         match (change, table.as_mut()) {
             (Change::Listed(rows), _) => *table = Some(rows),
             (Change::Lost, _) => *table = None,
@@ -110,7 +111,7 @@ impl Import<'_> {
         let consul = self
             .meter
             .retrying(&self.task.connect(owner, self.meter).await?);
-        let credentials = locked(&self.task.credentials).clone();
+        let credentials = self.task.credentials.lock().clone();
         let mut catalog = Catalog::default();
         let mut checked = Instant::now();
         loop {
@@ -126,7 +127,7 @@ impl Import<'_> {
             }
             *failures = 0;
             let was_blocked = self.meter.clear_blocker("Consul");
-            let mut shared = locked(&self.catalog);
+            let mut shared = self.catalog.lock();
             if was_blocked || shared.as_ref() != Some(&services) {
                 *shared = Some(services);
                 self.changed.notify_one();
@@ -136,7 +137,7 @@ impl Import<'_> {
 
     /// The services of the catalog for which the sync has a Service.
     fn sources(&self) -> Result<BTreeSet<String>, Blocker> {
-        let services = locked(&self.services);
+        let services = self.services.lock();
         let sources = services.as_ref().map(|all| self.planner.sources(all));
         sources.ok_or_else(|| {
             Blocker::waiting(
@@ -148,9 +149,9 @@ impl Import<'_> {
 
     /// The current plan. `None` while a list is incomplete.
     fn plan(&self) -> Option<Plan> {
-        let catalog = locked(&self.catalog);
-        let services = locked(&self.services);
-        let slices = locked(&self.slices);
+        let catalog = self.catalog.lock();
+        let services = self.services.lock();
+        let slices = self.slices.lock();
         Some(
             self.planner
                 .plan(catalog.as_ref()?, services.as_ref()?, slices.as_ref()?),
@@ -225,7 +226,7 @@ impl Import<'_> {
             && self.task.spec.cluster.is_some()
             && let Ok(Some(cluster)) = self.task.cluster().await
         {
-            *locked(&self.common_metadata) = cluster.spec.common_metadata;
+            *self.common_metadata.lock() = cluster.spec.common_metadata;
         }
     }
 
@@ -255,14 +256,14 @@ impl Import<'_> {
     {
         let api = self.api::<K>();
         let key = Key::new(self.planner.namespace(), &write.name);
-        let row = || locked(table).as_ref()?.get(&key).cloned();
+        let row = || table.lock().as_ref()?.get(&key).cloned();
         let before = row();
 
         let result = match &write.verb {
             Verb::Create(object) => {
                 let mut object: K =
                     serde_json::from_value(object.clone()).map_err(kube::Error::SerdeError)?;
-                common_metadata::add(object.meta_mut(), &locked(&self.common_metadata));
+                common_metadata::add(object.meta_mut(), &self.common_metadata.lock());
                 Some(api.create(&post_params(), &object).await?)
             }
             Verb::Patch(patch) => Some(

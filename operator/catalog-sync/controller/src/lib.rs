@@ -14,12 +14,13 @@ mod task;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use kube::api::ApiResource;
 use kube::runtime::events::Recorder;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use connect::Credentials;
@@ -30,7 +31,7 @@ use operator_kube::agents::Reach;
 use operator_kube::{Error, Shared};
 use operator_runtime::runner::{ObjectMetadata, Scope};
 use operator_runtime::watch::changes;
-use operator_runtime::{Context, Metrics, locked};
+use operator_runtime::{Context, Metrics};
 
 /// Reason while the API server forbids a request of the operator.
 const MISSING_PERMISSIONS: &str = "MissingPermissions";

@@ -2,16 +2,17 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
+use parking_lot::Mutex;
 use prometheus::{Gauge, IntCounter};
 use tokio::time::Instant;
 
 use super::consul::Consul;
 use super::task::Task;
-use super::{Metrics, cluster, locked};
+use super::{Metrics, cluster};
 use operator_api::crd::{ConsulCatalogSyncStatus, condition};
 use operator_api::typed;
 use operator_catalog_sync::status::{Progress, status, summary};
@@ -67,12 +68,12 @@ impl Meter {
         };
         self.errors.inc();
         self.fall_behind();
-        locked(&self.blockers).insert(part.to_owned(), blocker);
+        self.blockers.lock().insert(part.to_owned(), blocker);
     }
 
     /// Clears the blocker of a part. Returns whether it had one.
     pub(super) fn clear_blocker(&self, part: &str) -> bool {
-        locked(&self.blockers).remove(part).is_some()
+        self.blockers.lock().remove(part).is_some()
     }
 
     /// A client that retries rate-limited requests and reports them to this meter.
@@ -86,7 +87,8 @@ impl Meter {
 
     /// Records that there is pending work.
     pub(super) fn fall_behind(&self) {
-        locked(&self.progress)
+        self.progress
+            .lock()
             .behind_since
             .get_or_insert_with(Timestamp::now);
     }
@@ -97,7 +99,7 @@ impl Meter {
             failures.iter().map(|failure| &failure.subject).collect();
         self.failed.set(subjects.len() as f64);
         self.objects.set(count as f64);
-        *locked(&self.progress) = Progress {
+        *self.progress.lock() = Progress {
             count: Some(count),
             failures,
             ..Progress::default()
@@ -105,8 +107,8 @@ impl Meter {
     }
 
     fn read(&self, now: Timestamp) -> Progress {
-        let mut progress = locked(&self.progress).clone();
-        let blockers = locked(&self.blockers);
+        let mut progress = self.progress.lock().clone();
+        let blockers = self.blockers.lock();
         progress.blocker = blockers
             .values()
             .min_by_key(|blocker| Reverse(blocker.readiness))
@@ -131,7 +133,7 @@ pub(super) async fn run(task: &Task) {
         let next =
             |before: &ConsulCatalogSyncStatus| status(before, task.generation, progress, now);
 
-        let before = locked(&task.stored).clone();
+        let before = task.stored.lock().clone();
         let after = next(&before);
         let reason = |status: &ConsulCatalogSyncStatus| summary(status).map(|it| it.reason);
         let is_stalled = |status: &ConsulCatalogSyncStatus| {

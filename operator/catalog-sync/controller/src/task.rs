@@ -1,16 +1,17 @@
 //! The task of one `ConsulCatalogSync`, for one version of its spec.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::future::{FutureExt as _, OptionFuture, TryFutureExt as _};
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
+use parking_lot::Mutex;
 
 use super::blocker;
 use super::connect::Credentials;
 use super::report::Meter;
-use super::{Worker, export, import, locked, report, until_ok};
+use super::{Worker, export, import, report, until_ok};
 use operator_api::crd::{ConsulCatalogSync, ConsulCatalogSyncSpec, ConsulCatalogSyncStatus};
 use operator_catalog_sync::access::{owner, target_namespace};
 use operator_catalog_sync::export::Planner;
@@ -130,7 +131,7 @@ impl Task {
         let import = self.spec.to_kubernetes.as_ref();
         let namespace = import.map(|to| target_namespace(to, &self.key.namespace).to_owned());
 
-        let before = locked(&self.stored).clone();
+        let before = self.stored.lock().clone();
         if before.node_name != node
             && let Some(former) = before.node_name
         {
@@ -205,7 +206,7 @@ impl Task {
                 .await
                 .map_err(blocker)?;
         }
-        *locked(&self.stored) = status;
+        *self.stored.lock() = status;
         Ok(())
     }
 }

@@ -1,11 +1,12 @@
 //! A short-lived cache for values that many reconciles need, so that each resource does not read them again.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use k8s_openapi::jiff::Timestamp;
+use parking_lot::Mutex;
 
-use operator_runtime::{Key, locked};
+use operator_runtime::Key;
 
 /// How long a cached value is used. The next reconcile corrects a decision that was based on a stale value.
 const AGE_SECONDS_MAX: i64 = 15;
@@ -25,7 +26,7 @@ fn is_recent(since: Timestamp, now: Timestamp) -> bool {
 
 impl<V> Recent<V> {
     pub(super) fn get(&self, namespace: &str, name: &str, now: Timestamp) -> Option<Arc<V>> {
-        let all = locked(&self.0);
+        let all = self.0.lock();
         let (since, value) = all.get(&(namespace.to_owned(), name.to_owned()))?;
         is_recent(*since, now).then(|| Arc::clone(value))
     }
@@ -33,7 +34,7 @@ impl<V> Recent<V> {
     /// Caches a value, and evicts expired ones.
     pub(super) fn insert(&self, namespace: &str, name: &str, now: Timestamp, value: V) -> Arc<V> {
         let value = Arc::new(value);
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         all.retain(|_, (since, _)| is_recent(*since, now));
         let key = (namespace.to_owned(), name.to_owned());
         all.insert(key, (now, Arc::clone(&value)));
@@ -42,7 +43,7 @@ impl<V> Recent<V> {
 
     /// Evicts a value unless it was read in the current second.
     pub(super) fn expire(&self, namespace: &str, name: &str, now: Timestamp) {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         let key = (namespace.to_owned(), name.to_owned());
         if all
             .get(&key)
@@ -53,6 +54,8 @@ impl<V> Recent<V> {
     }
 
     pub(super) fn forget(&self, namespace: &str, name: &str) {
-        locked(&self.0).remove(&(namespace.to_owned(), name.to_owned()));
+        self.0
+            .lock()
+            .remove(&(namespace.to_owned(), name.to_owned()));
     }
 }
