@@ -3,12 +3,17 @@
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::super::api::{ApiFlags, ServerFlags};
 use super::super::help::Example as _;
 use super::super::verb::{self, Uses as _};
 use super::super::{CommandResult, Failure, Io, Line, escape, flags};
-use super::resource::Resource;
-use super::{Call, FormatFlags, Lines, content, indented, text};
+use super::resource::{CommonFlags, Resource};
+use super::{Lines, content, indented, text};
+
+const METHOD: Resource = Resource {
+    name: "auth method",
+    path: "/v1/acl/auth-method",
+    pretty,
+};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -46,11 +51,7 @@ pub(crate) enum Command {
 #[derive(Args)]
 pub(crate) struct Flags {
     #[command(flatten)]
-    api: ApiFlags,
-    #[command(flatten)]
-    server: ServerFlags,
-    #[command(flatten)]
-    format: FormatFlags,
+    common: CommonFlags,
     /// Name of the auth method
     #[arg(long, default_value = "")]
     name: String,
@@ -91,6 +92,13 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
+    fn required_name(&self) -> Result<&str, Failure> {
+        if self.name.is_empty() {
+            return Err(Failure::Usage("Missing required '-name' flag".into()));
+        }
+        Ok(&self.name)
+    }
+
     fn add_to(&self, row: &mut Map<String, Value>, io: &mut Io<'_>) -> Result<(), Failure> {
         row.insert("Name".to_owned(), json!(self.name));
         let kind = Some(&self.kind).filter(|kind| !kind.is_empty());
@@ -138,50 +146,67 @@ impl Flags {
 
 /// Runs the command.
 pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    const METHOD: Resource = Resource {
-        name: "auth method",
-        path: "/v1/acl/auth-method",
-        pretty,
-    };
     verb::check(line, "", io)?;
 
-    let (Command::Create(flags)
-    | Command::Delete(flags)
-    | Command::List(flags)
-    | Command::Read(flags)
-    | Command::Update(flags)) = &command;
-    flags.format.check()?;
-    let call = Call::new(&flags.api, &flags.server, io)?;
-    let name = &flags.name;
-    let format = &flags.format;
-    if name.is_empty() && !matches!(&command, Command::List(_)) {
-        return Err(Failure::Usage("Missing required '-name' flag".into()));
-    }
     match command {
-        Command::Create(_) => {
-            if flags.kind.is_empty() {
-                return Err(Failure::Usage("Missing required '-type' flag".into()));
-            }
-            let mut row = Map::new();
-            flags.add_to(&mut row, io)?;
-            METHOD.create(row, &call, format, io).await
-        }
-        Command::Delete(_) => METHOD.delete(name, &call, io).await,
-        Command::List(_) => {
-            let path = "/v1/acl/auth-methods";
-            METHOD.list(path, listed, &call, format, io).await
-        }
-        Command::Read(_) => METHOD.read(name, &call, format, io).await,
-        Command::Update(_) => {
-            let mut row = if flags::on(flags.no_merge) {
-                Map::new()
-            } else {
-                METHOD.current(name, &call).await?
-            };
-            flags.add_to(&mut row, io)?;
-            METHOD.update(name, row, &call, format, io).await
-        }
+        Command::Create(flags) => create(&flags, io).await,
+        Command::Delete(flags) => delete(&flags, io).await,
+        Command::List(flags) => list(&flags, io).await,
+        Command::Read(flags) => read(&flags, io).await,
+        Command::Update(flags) => update(&flags, io).await,
     }
+}
+
+async fn create(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    flags.required_name()?;
+    if flags.kind.is_empty() {
+        return Err(Failure::Usage("Missing required '-type' flag".into()));
+    }
+
+    let mut row = Map::new();
+    flags.add_to(&mut row, io)?;
+    METHOD.create(row, &call, &flags.common.format, io).await
+}
+
+async fn delete(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let name = flags.required_name()?;
+    METHOD.delete(name, &call, io).await
+}
+
+async fn list(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    METHOD
+        .list(
+            "/v1/acl/auth-methods",
+            listed,
+            &call,
+            &flags.common.format,
+            io,
+        )
+        .await
+}
+
+async fn read(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let name = flags.required_name()?;
+    METHOD.read(name, &call, &flags.common.format, io).await
+}
+
+async fn update(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let name = flags.required_name()?;
+
+    let mut row = if flags::on(flags.no_merge) {
+        Map::new()
+    } else {
+        METHOD.current(name, &call).await?
+    };
+    flags.add_to(&mut row, io)?;
+    METHOD
+        .update(name, row, &call, &flags.common.format, io)
+        .await
 }
 
 fn head(row: &Value, with_meta: bool) -> Lines {

@@ -3,13 +3,18 @@
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::super::api::{ApiFlags, ServerFlags};
 use super::super::help::Example as _;
 use super::super::verb::{self, Uses as _};
 use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
-use super::resource::Resource;
-use super::{Call, FormatFlags, Lines, text, variable};
+use super::resource::{CommonFlags, Resource};
+use super::{Call, Lines, text, variable};
+
+const RULE: Resource = Resource {
+    name: "binding rule",
+    path: "/v1/acl/binding-rule",
+    pretty,
+};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -39,11 +44,7 @@ pub(crate) enum Command {
 #[derive(Args)]
 pub(crate) struct Flags {
     #[command(flatten)]
-    api: ApiFlags,
-    #[command(flatten)]
-    server: ServerFlags,
-    #[command(flatten)]
-    format: FormatFlags,
+    common: CommonFlags,
     /// ID of the binding rule, or a unique prefix of it
     #[arg(long, default_value = "")]
     id: String,
@@ -71,6 +72,13 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
+    async fn id(&self, call: &Call<'_>) -> Result<String, Failure> {
+        if self.id.is_empty() {
+            return Err(Failure::Usage("Must specify the -id parameter".into()));
+        }
+        call.whole_id(Kind::BindingRule, &self.id).await
+    }
+
     fn add_to(&self, row: &mut Map<String, Value>) -> Result<(), Failure> {
         for (key, value) in [
             ("Description", &self.description),
@@ -101,55 +109,67 @@ impl Flags {
 
 /// Runs the command.
 pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    const RULE: Resource = Resource {
-        name: "binding rule",
-        path: "/v1/acl/binding-rule",
-        pretty,
-    };
     verb::check(line, "", io)?;
 
-    let (Command::Create(flags)
-    | Command::Delete(flags)
-    | Command::List(flags)
-    | Command::Read(flags)
-    | Command::Update(flags)) = &command;
-    flags.format.check()?;
-    let mut call = Call::new(&flags.api, &flags.server, io)?;
-    let format = &flags.format;
-    let id = match (&command, flags.id.as_str()) {
-        (Command::Create(_) | Command::List(_), _) => String::new(),
-        (_, "") => return Err(Failure::Usage("Must specify the -id parameter".into())),
-        (_, id) => call.whole_id(Kind::BindingRule, id).await?,
-    };
     match command {
-        Command::Create(_) => {
-            if flags.method.is_empty() {
-                return Err(Failure::Usage("Missing required '-method' flag".into()));
-            }
-            let mut row = Map::new();
-            row.insert("AuthMethod".to_owned(), json!(flags.method));
-            flags.add_to(&mut row)?;
-            RULE.create(row, &call, format, io).await
-        }
-        Command::Delete(_) => RULE.delete(&id, &call, io).await,
-        Command::List(_) => {
-            if !flags.method.is_empty() {
-                call.params.push(("authmethod", Some(&flags.method)));
-            }
-            let path = "/v1/acl/binding-rules";
-            RULE.list(path, pretty, &call, format, io).await
-        }
-        Command::Read(_) => RULE.read(&id, &call, format, io).await,
-        Command::Update(_) => {
-            let mut row = if flags::on(flags.no_merge) {
-                Map::new()
-            } else {
-                RULE.current(&id, &call).await?
-            };
-            flags.add_to(&mut row)?;
-            RULE.update(&id, row, &call, format, io).await
-        }
+        Command::Create(flags) => create(&flags, io).await,
+        Command::Delete(flags) => delete(&flags, io).await,
+        Command::List(flags) => list(&flags, io).await,
+        Command::Read(flags) => read(&flags, io).await,
+        Command::Update(flags) => update(&flags, io).await,
     }
+}
+
+async fn create(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    if flags.method.is_empty() {
+        return Err(Failure::Usage("Missing required '-method' flag".into()));
+    }
+
+    let mut row = Map::new();
+    row.insert("AuthMethod".to_owned(), json!(flags.method));
+    flags.add_to(&mut row)?;
+    RULE.create(row, &call, &flags.common.format, io).await
+}
+
+async fn delete(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+    RULE.delete(&id, &call, io).await
+}
+
+async fn list(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let mut call = flags.common.call(io)?;
+    if !flags.method.is_empty() {
+        call.params.push(("authmethod", Some(&flags.method)));
+    }
+    RULE.list(
+        "/v1/acl/binding-rules",
+        pretty,
+        &call,
+        &flags.common.format,
+        io,
+    )
+    .await
+}
+
+async fn read(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+    RULE.read(&id, &call, &flags.common.format, io).await
+}
+
+async fn update(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+
+    let mut row = if flags::on(flags.no_merge) {
+        Map::new()
+    } else {
+        RULE.current(&id, &call).await?
+    };
+    flags.add_to(&mut row)?;
+    RULE.update(&id, row, &call, &flags.common.format, io).await
 }
 
 fn pretty(row: &Value, with_meta: bool) -> String {

@@ -3,13 +3,18 @@
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::super::api::{ApiFlags, ServerFlags};
 use super::super::help::Example as _;
 use super::super::verb::{self, Uses as _};
 use super::super::{CommandResult, Failure, Io, Line, escape, flags};
 use super::id::Kind;
-use super::resource::Resource;
-use super::{Call, FormatFlags, Lines, content, datacenters, text};
+use super::resource::{CommonFlags, Resource};
+use super::{Call, Lines, content, datacenters, text};
+
+const POLICY: Resource = Resource {
+    name: "policy",
+    path: "/v1/acl/policy",
+    pretty,
+};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -39,11 +44,7 @@ pub(crate) enum Command {
 #[derive(Args)]
 pub(crate) struct Flags {
     #[command(flatten)]
-    api: ApiFlags,
-    #[command(flatten)]
-    server: ServerFlags,
-    #[command(flatten)]
-    format: FormatFlags,
+    common: CommonFlags,
     /// ID of the policy, or a unique prefix of it
     #[arg(long, default_value = "")]
     id: String,
@@ -88,54 +89,64 @@ impl Flags {
 
 /// Runs the command.
 pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    const POLICY: Resource = Resource {
-        name: "policy",
-        path: "/v1/acl/policy",
-        pretty,
-    };
     let refused = match command {
         Command::Delete(_) => "rules valid-datacenter",
         _ => "",
     };
     verb::check(line, refused, io)?;
 
-    let (Command::Create(flags)
-    | Command::Delete(flags)
-    | Command::List(flags)
-    | Command::Read(flags)
-    | Command::Update(flags)) = &command;
-    flags.format.check()?;
-    let call = Call::new(&flags.api, &flags.server, io)?;
-    let format = &flags.format;
     match command {
-        Command::Create(_) => {
-            if flags.name.is_empty() {
-                return Err(Failure::Usage("Missing required '-name' flag".into()));
-            }
-            let mut row = Map::new();
-            flags.add_to(&mut row, io)?;
-            POLICY.create(row, &call, format, io).await
-        }
-        Command::Delete(_) => POLICY.delete(&flags.id(&call).await?, &call, io).await,
-        Command::List(_) => {
-            let path = "/v1/acl/policies";
-            POLICY.list(path, listed, &call, format, io).await
-        }
-        Command::Read(_) => {
-            let id = flags.id(&call).await?;
-            POLICY.read(&id, &call, format, io).await
-        }
-        Command::Update(_) => {
-            let id = flags.id(&call).await?;
-            let mut row = if flags::on(flags.no_merge) {
-                Map::new()
-            } else {
-                POLICY.current(&id, &call).await?
-            };
-            flags.add_to(&mut row, io)?;
-            POLICY.update(&id, row, &call, format, io).await
-        }
+        Command::Create(flags) => create(&flags, io).await,
+        Command::Delete(flags) => delete(&flags, io).await,
+        Command::List(flags) => list(&flags, io).await,
+        Command::Read(flags) => read(&flags, io).await,
+        Command::Update(flags) => update(&flags, io).await,
     }
+}
+
+async fn create(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    if flags.name.is_empty() {
+        return Err(Failure::Usage("Missing required '-name' flag".into()));
+    }
+
+    let mut row = Map::new();
+    flags.add_to(&mut row, io)?;
+    POLICY.create(row, &call, &flags.common.format, io).await
+}
+
+async fn delete(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+    POLICY.delete(&id, &call, io).await
+}
+
+async fn list(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    POLICY
+        .list("/v1/acl/policies", listed, &call, &flags.common.format, io)
+        .await
+}
+
+async fn read(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+    POLICY.read(&id, &call, &flags.common.format, io).await
+}
+
+async fn update(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+
+    let mut row = if flags::on(flags.no_merge) {
+        Map::new()
+    } else {
+        POLICY.current(&id, &call).await?
+    };
+    flags.add_to(&mut row, io)?;
+    POLICY
+        .update(&id, row, &call, &flags.common.format, io)
+        .await
 }
 
 fn pretty(row: &Value, with_meta: bool) -> String {

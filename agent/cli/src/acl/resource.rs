@@ -1,13 +1,26 @@
 //! Create, read, update, delete and list requests that all ACL resources share.
 
+use clap::Args;
 use serde_json::{Map, Value};
 
+use super::super::api::{ApiFlags, ServerFlags};
 use super::super::{CommandResult, Failure, Io};
 use super::{Call, FormatFlags};
 use agent_client::escape_path;
 
 /// Formats a resource; the second argument is whether to include indexes and hashes.
 pub(super) type Formatter = fn(&Value, bool) -> String;
+
+/// The flags that all commands for a [`Resource`] have.
+#[derive(Args)]
+pub(super) struct CommonFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    #[command(flatten)]
+    pub(super) format: FormatFlags,
+}
 
 /// A kind of ACL resource.
 pub(super) struct Resource {
@@ -17,6 +30,14 @@ pub(super) struct Resource {
     pub(super) path: &'static str,
     /// Formats one resource.
     pub(super) pretty: Formatter,
+}
+
+impl CommonFlags {
+    /// Checks the flags, and builds the client.
+    pub(super) fn call(&self, io: &mut Io<'_>) -> Result<Call<'_>, Failure> {
+        self.format.check()?;
+        Call::new(&self.api, &self.server, io)
+    }
 }
 
 impl Resource {

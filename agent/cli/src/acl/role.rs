@@ -3,13 +3,18 @@
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::super::api::{ApiFlags, ServerFlags};
 use super::super::help::Example as _;
 use super::super::verb::{self, Uses as _};
 use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
-use super::resource::Resource;
-use super::{Call, FormatFlags, GrantFlags, Lines, text};
+use super::resource::{CommonFlags, Resource};
+use super::{Call, GrantFlags, Lines, text};
+
+const ROLE: Resource = Resource {
+    name: "role",
+    path: "/v1/acl/role",
+    pretty,
+};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -45,11 +50,7 @@ pub(crate) enum Command {
 #[derive(Args)]
 pub(crate) struct Flags {
     #[command(flatten)]
-    api: ApiFlags,
-    #[command(flatten)]
-    server: ServerFlags,
-    #[command(flatten)]
-    format: FormatFlags,
+    common: CommonFlags,
     #[command(flatten)]
     grants: GrantFlags,
     /// ID of the role, or a unique prefix of it
@@ -89,11 +90,6 @@ impl Flags {
 
 /// Runs the command.
 pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    const ROLE: Resource = Resource {
-        name: "role",
-        path: "/v1/acl/role",
-        pretty,
-    };
     let refused = match command {
         Command::Delete(_) => {
             "policy-id policy-name service-identity node-identity templated-policy \
@@ -103,46 +99,61 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
     };
     verb::check(line, refused, io)?;
 
-    let (Command::Create(flags)
-    | Command::Delete(flags)
-    | Command::List(flags)
-    | Command::Read(flags)
-    | Command::Update(flags)) = &command;
-    flags.format.check()?;
-    let call = Call::new(&flags.api, &flags.server, io)?;
-    let format = &flags.format;
     match command {
-        Command::Create(_) => {
-            if flags.name.is_empty() {
-                return Err(Failure::Usage("Missing required '-name' flag".into()));
-            }
-            let mut row = Map::new();
-            flags.add_to(&mut row, &call, io).await?;
-            ROLE.create(row, &call, format, io).await
-        }
-        Command::Delete(_) => ROLE.delete(&flags.id(&call).await?, &call, io).await,
-        Command::List(_) => ROLE.list("/v1/acl/roles", pretty, &call, format, io).await,
-        Command::Read(_) => {
-            let id = flags.id(&call).await?;
-            ROLE.read(&id, &call, format, io).await
-        }
-        Command::Update(_) => {
-            let id = flags.id(&call).await?;
-            let mut row = ROLE.current(&id, &call).await?;
-            if flags::on(flags.no_merge) {
-                for key in [
-                    "Policies",
-                    "ServiceIdentities",
-                    "NodeIdentities",
-                    "TemplatedPolicies",
-                ] {
-                    row.remove(key);
-                }
-            }
-            flags.add_to(&mut row, &call, io).await?;
-            ROLE.update(&id, row, &call, format, io).await
+        Command::Create(flags) => create(&flags, io).await,
+        Command::Delete(flags) => delete(&flags, io).await,
+        Command::List(flags) => list(&flags, io).await,
+        Command::Read(flags) => read(&flags, io).await,
+        Command::Update(flags) => update(&flags, io).await,
+    }
+}
+
+async fn create(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    if flags.name.is_empty() {
+        return Err(Failure::Usage("Missing required '-name' flag".into()));
+    }
+
+    let mut row = Map::new();
+    flags.add_to(&mut row, &call, io).await?;
+    ROLE.create(row, &call, &flags.common.format, io).await
+}
+
+async fn delete(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+    ROLE.delete(&id, &call, io).await
+}
+
+async fn list(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    ROLE.list("/v1/acl/roles", pretty, &call, &flags.common.format, io)
+        .await
+}
+
+async fn read(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+    ROLE.read(&id, &call, &flags.common.format, io).await
+}
+
+async fn update(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let call = flags.common.call(io)?;
+    let id = flags.id(&call).await?;
+
+    let mut row = ROLE.current(&id, &call).await?;
+    if flags::on(flags.no_merge) {
+        for key in [
+            "Policies",
+            "ServiceIdentities",
+            "NodeIdentities",
+            "TemplatedPolicies",
+        ] {
+            row.remove(key);
         }
     }
+    flags.add_to(&mut row, &call, io).await?;
+    ROLE.update(&id, row, &call, &flags.common.format, io).await
 }
 
 fn pretty(row: &Value, with_meta: bool) -> String {
