@@ -187,21 +187,26 @@ impl Consul {
             .collect())
     }
 
-    /// The gossip addresses of the alive clients, by name.
-    pub(super) async fn clients(&self) -> Result<BTreeMap<String, SocketAddr>, Failure> {
-        let members = self.living_members().await?.into_iter();
-        let clients = members.filter(|member| member.tags["role"] == "node");
-        Ok(clients
-            .map(|member| (member.name, SocketAddr::new(member.addr, member.port)))
-            .collect())
-    }
-
-    pub(super) async fn outsiders(&self, datacenter: &str) -> Result<Outsiders, Failure> {
+    /// Returns the gossip addresses of the alive clients by name, and all agents other than this datacenter's servers.
+    pub(super) async fn clients_and_outsiders(
+        &self,
+        datacenter: &str,
+    ) -> Result<(BTreeMap<String, SocketAddr>, Outsiders), Failure> {
         let lan: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
-        let clients = lan
+        let mut alive = BTreeMap::new();
+        let mut clients = BTreeMap::new();
+        for member in lan
             .into_iter()
-            .filter(|member| member.tags["role"] == "node");
-        let clients = clients.map(|member| (member.name, member.addr)).collect();
+            .filter(|member| member.tags["role"] == "node")
+        {
+            if member.status == MemberStatus::Alive {
+                alive.insert(
+                    member.name.clone(),
+                    SocketAddr::new(member.addr, member.port),
+                );
+            }
+            clients.insert(member.name, member.addr);
+        }
 
         // The response is null if the WAN port is disabled.
         let wan: Option<Vec<Member>> = get(&self.client, "/v1/agent/members?wan=1").await?;
@@ -220,11 +225,12 @@ impl Consul {
         }
 
         let attempts_max = self.about["DebugConfig"]["RetryJoinMaxAttemptsWAN"].as_u64();
-        Ok(Outsiders {
+        let outsiders = Outsiders {
             must_join_wan: has_start_join(&self.about, "WAN") || attempts_max > Some(0),
             datacenters,
             clients,
-        })
+        };
+        Ok((alive, outsiders))
     }
 
     async fn living_members(&self) -> Result<Vec<Member>, Failure> {

@@ -139,8 +139,9 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
 
     let board = Board(&step.client);
     let armed = board.armed().await.map_err(with_next(REPEAT_OR_CANCEL))?;
-    let clients = consul.clients().await?;
-    let outsiders = consul.outsiders(&host.config.datacenter).await?;
+    let (clients, outsiders) = consul
+        .clients_and_outsiders(&host.config.datacenter)
+        .await?;
     // A client that knows only servers which have since been removed would never swap.
     let is_armed = |name: &String| {
         armed
