@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use clap::Args;
+use ipnet::IpNet;
 use serde_json::Value;
 
 use super::proxy_config::ProxyConfig;
@@ -15,7 +16,7 @@ use super::registration::Registration;
 use crate::api::ApiFlags;
 use crate::{CommandResult, Failure, Io, flags};
 use agent_client::Client;
-use rules::{Cidr, Family, Ports, Redirection, User};
+use rules::{Family, Ports, Redirection, User};
 
 /// The port of a transparent proxy's outbound listener, unless it is configured. Source: Consul.
 const OUTBOUND_PORT: u16 = 15001;
@@ -54,8 +55,8 @@ pub(crate) struct Flags {
     #[arg(long)]
     exclude_outbound_port: Vec<Ports>,
     /// IP address or network to which traffic is not redirected; can be repeated
-    #[arg(long)]
-    exclude_outbound_cidr: Vec<Cidr>,
+    #[arg(long, value_parser = rules::parse_network)]
+    exclude_outbound_cidr: Vec<IpNet>,
     /// Further user whose traffic is not redirected; can be repeated
     #[arg(long)]
     exclude_uid: Vec<User>,
@@ -69,12 +70,12 @@ pub(crate) struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
-    let mut redirection = from_flags(&flags).map_err(Failure::Usage)?;
+    let mut redirection = from_flags(&flags)?;
     if !flags.proxy_id.is_empty() {
         let client = flags.api.client(io)?;
         let node = Some(flags.node_name.as_str()).filter(|name| !name.is_empty());
         let proxy = Registration::read(&client, &flags.proxy_id, node).await?;
-        add_ports(&mut redirection, &proxy).map_err(Failure::Message)?;
+        add_ports(&mut redirection, &proxy)?;
         if proxy.proxy["Expose"]["Checks"] == true && node.is_none() {
             let ports = exposed_check_ports(&client, &proxy, io).await?;
             redirection.excluded_inbound_ports.extend(ports);
@@ -93,8 +94,11 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-fn from_flags(flags: &Flags) -> Result<Redirection, String> {
-    let proxy_user = flags.proxy_uid.clone().ok_or("-proxy-uid is required")?;
+fn from_flags(flags: &Flags) -> Result<Redirection, Failure> {
+    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
+    let Some(proxy_user) = flags.proxy_uid.clone() else {
+        return usage("-proxy-uid is required");
+    };
     let outbound_port = match flags.proxy_outbound_port {
         0 => OUTBOUND_PORT,
         port => port,
@@ -102,14 +106,14 @@ fn from_flags(flags: &Flags) -> Result<Redirection, String> {
     let has_ports = flags.proxy_inbound_port != 0 || outbound_port != OUTBOUND_PORT;
     if flags.proxy_id.is_empty() {
         if flags.proxy_inbound_port == 0 {
-            return Err("either -proxy-id or -proxy-inbound-port are required".to_owned());
+            return usage("either -proxy-id or -proxy-inbound-port are required");
         }
         if !flags.node_name.is_empty() {
-            return Err("'-node-name' requires '-proxy-id'".to_owned());
+            return usage("'-node-name' requires '-proxy-id'");
         }
     } else if has_ports {
-        return Err(
-            "-proxy-inbound-port or -proxy-outbound-port cannot be provided together with -proxy-id, whose registration has the ports".to_owned(),
+        return usage(
+            "-proxy-inbound-port or -proxy-outbound-port cannot be provided together with -proxy-id, whose registration has the ports",
         );
     }
 
@@ -117,11 +121,11 @@ fn from_flags(flags: &Flags) -> Result<Redirection, String> {
         "" => (flags.consul_dns_port != 0).then_some([127, 0, 0, 1].into()),
         text => {
             let expected = format!("-consul-dns-ip: expected an IP address, got {text:?}");
-            Some(text.parse().map_err(|_| expected)?)
+            Some(text.parse().map_err(|_| Failure::Usage(expected))?)
         }
     };
     if dns_ip.is_some_and(|ip| ip.is_ipv6()) && !flags::on(flags.ipv6) {
-        return Err("An IPv6 address in -consul-dns-ip requires -ipv6".to_owned());
+        return usage("An IPv6 address in -consul-dns-ip requires -ipv6");
     }
 
     Ok(Redirection {
@@ -138,14 +142,14 @@ fn from_flags(flags: &Flags) -> Result<Redirection, String> {
 
 /// Reads the ports of the proxy's listeners from its registration. The ports for metrics and exposed paths are excluded from
 /// redirection.
-fn add_ports(redirection: &mut Redirection, proxy: &Registration) -> Result<(), String> {
+fn add_ports(redirection: &mut Redirection, proxy: &Registration) -> Result<(), Failure> {
     let config = ProxyConfig(&proxy.proxy["Config"]);
     redirection.inbound_port = config.port("bind_port")?.unwrap_or(proxy.port);
     if redirection.inbound_port == 0 {
-        return Err(format!(
+        return Err(Failure::Message(format!(
             "Proxy {:?} has no port: register it with one",
             proxy.id
-        ));
+        )));
     }
     if let Some(port) = port_in(&proxy.proxy["TransparentProxy"]["OutboundListenerPort"]) {
         redirection.outbound_port = port;

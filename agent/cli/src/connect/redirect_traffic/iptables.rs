@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -13,20 +13,29 @@ use super::rules::{self, Family, Redirection};
 /// Arguments that make iptables wait up to 30 s for the lock on the tables.
 const WAIT: [&str; 2] = ["-w", "30"];
 
+/// Why the rules were not applied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("cannot enter the network namespace {} of -netns: {source}", path.display())]
+    EnterNamespace { path: PathBuf, source: io::Error },
+    #[error("cannot run {program}: {source}. Install iptables in PATH.")]
+    Run { program: String, source: io::Error },
+    #[error("{program} failed: {stderr}")]
+    Exit { program: String, stderr: String },
+}
+
 /// Applies the rules in a network namespace, by default that of this process. The rules of each address family are applied
 /// atomically.
 pub(super) fn apply(
     redirection: &Redirection,
     families: &[Family],
     namespace: Option<&Path>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let work = || {
         if let Some(path) = namespace {
-            enter(path).map_err(|error| {
-                format!(
-                    "cannot enter the network namespace {} of -netns: {error}",
-                    path.display()
-                )
+            enter(path).map_err(|source| Error::EnterNamespace {
+                path: path.to_owned(),
+                source,
             })?;
         }
         // All tables are read first, so that nothing changes if a family is not available.
@@ -63,8 +72,11 @@ fn enter(namespace: &Path) -> io::Result<()> {
 }
 
 /// Runs a program with this input, and returns its output.
-fn run(program: &str, args: &[&str], input: &str) -> Result<String, String> {
-    let cannot_run = |error| format!("cannot run {program}: {error}. Install iptables in PATH.");
+fn run(program: &str, args: &[&str], input: &str) -> Result<String, Error> {
+    let cannot_run = |source| Error::Run {
+        program: program.to_owned(),
+        source,
+    };
     // Debian leaves these directories out of PATH for users other than root.
     let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin".into());
     path.push(":/usr/sbin:/sbin");
@@ -84,8 +96,10 @@ fn run(program: &str, args: &[&str], input: &str) -> Result<String, String> {
     let output = child.wait_with_output().map_err(cannot_run)?;
     // Check the exit status first: if the program exited early, its message is more useful than a broken pipe error.
     if !output.status.success() {
-        let message = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("{program} failed: {}", message.trim()));
+        return Err(Error::Exit {
+            program: program.to_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        });
     }
     written.transpose().map_err(cannot_run)?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())

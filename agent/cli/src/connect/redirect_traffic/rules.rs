@@ -2,8 +2,10 @@
 //!
 //! The chains have Consul's names, so that these rules replace those created by Consul's own command.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
+
+use ipnet::IpNet;
 
 const INBOUND: &str = "CONSUL_PROXY_INBOUND";
 const INBOUND_REDIRECT: &str = "CONSUL_PROXY_IN_REDIRECT";
@@ -21,7 +23,7 @@ pub(super) struct Redirection {
     pub(super) dns_port: Option<u16>,
     pub(super) excluded_inbound_ports: Vec<Ports>,
     pub(super) excluded_outbound_ports: Vec<Ports>,
-    pub(super) excluded_networks: Vec<Cidr>,
+    pub(super) excluded_networks: Vec<IpNet>,
     /// Users whose traffic is not redirected, including the proxy's own user.
     pub(super) excluded_users: Vec<User>,
 }
@@ -68,23 +70,13 @@ impl FromStr for Ports {
     }
 }
 
-/// An IP address, or a network.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Cidr(IpAddr, u8);
-
-impl FromStr for Cidr {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const EXPECTED: &str = "expected an IP address, or a network such as 10.0.0.0/8";
-        let (ip, length) = text.split_once('/').unzip();
-        let ip: IpAddr = ip.unwrap_or(text).parse().map_err(|_| EXPECTED)?;
-        let width = if ip.is_ipv4() { 32 } else { 128 };
-        match length.map_or(Ok(width), str::parse) {
-            Ok(length) if length <= width => Ok(Self(ip, length)),
-            _ => Err(EXPECTED),
-        }
-    }
+/// Parses a network, or a single IP address, which `IpNet`'s own parser refuses.
+pub(super) fn parse_network(text: &str) -> Result<IpNet, &'static str> {
+    let network = || match text.split_once('/') {
+        Some((ip, length)) => IpNet::new(ip.parse().ok()?, length.parse().ok()?).ok(),
+        None => text.parse::<IpAddr>().ok().map(IpNet::from),
+    };
+    network().ok_or("expected an IP address, or a network such as 10.0.0.0/8")
 }
 
 /// A user's ID or name, or a range of IDs. It is validated to be a single word, because it becomes part of a rule.
@@ -148,14 +140,15 @@ fn dns(redirection: &Redirection, family: Family) -> Vec<String> {
 
 fn outbound(redirection: &Redirection, family: Family) -> Vec<String> {
     let loopback = [
-        Cidr([127, 0, 0, 1].into(), 32),
-        Cidr(std::net::Ipv6Addr::LOCALHOST.into(), 128),
-    ];
+        IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V6(Ipv6Addr::LOCALHOST),
+    ]
+    .map(IpNet::from);
     let users = redirection.excluded_users.iter();
     let users = users.map(|User(user)| format!("-m owner --uid-owner {user}"));
     let networks = loopback.iter().chain(&redirection.excluded_networks);
-    let networks = networks.filter(|Cidr(ip, _)| family.contains(*ip));
-    let networks = networks.map(|Cidr(ip, length)| format!("-d {ip}/{length}"));
+    let networks = networks.filter(|network| family.contains(network.addr()));
+    let networks = networks.map(|network| format!("-d {network}"));
     let ports = redirection
         .excluded_outbound_ports
         .iter()
@@ -202,7 +195,7 @@ mod tests {
             excluded_inbound_ports: vec!["9000:9002".parse().unwrap()],
             excluded_outbound_ports: vec![Ports::one(8500)],
             excluded_networks: ["10.1.0.0/16", "fd00::1"]
-                .map(|t| t.parse().unwrap())
+                .map(|text| parse_network(text).unwrap())
                 .into(),
             excluded_users: vec!["5995".parse().unwrap()],
         }
@@ -251,9 +244,9 @@ COMMIT
         for text in ["", "1 -j ACCEPT", "1\n-F", "-F"] {
             assert!(text.parse::<User>().is_err(), "{text}");
             assert!(text.parse::<Ports>().is_err(), "{text}");
-            assert!(text.parse::<Cidr>().is_err(), "{text}");
+            assert!(parse_network(text).is_err(), "{text}");
         }
         assert!("2:1".parse::<Ports>().is_err());
-        assert!("10.0.0.0/33".parse::<Cidr>().is_err());
+        assert!(parse_network("10.0.0.0/33").is_err());
     }
 }
