@@ -57,6 +57,25 @@ struct Plan {
     folder: PathBuf,
 }
 
+/// Why the capture of a target has ended early.
+#[derive(Debug, thiserror::Error)]
+enum CaptureError {
+    #[error("{target}: {source}")]
+    Write {
+        target: &'static str,
+        source: std::io::Error,
+    },
+    #[error("{target}: {source}")]
+    Request { target: &'static str, source: Error },
+    #[error("{target}: the agent closed the connection")]
+    Closed { target: &'static str },
+    /// Holds the body of the agent's response.
+    #[error("pprof: {0}")]
+    ProfileRefused(String),
+    #[error("pprof: {0:?}")]
+    ProfileNotWritten(Failure),
+}
+
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let (duration, interval) = times(&flags)?;
@@ -263,29 +282,30 @@ impl Plan {
     /// Writes a streamed response to a file until `end`.
     async fn follow(
         &self,
-        target: &str,
+        target: &'static str,
         path: &str,
         name: &str,
         end: Instant,
-    ) -> Result<(), String> {
+    ) -> Result<(), CaptureError> {
         if !self.wants(target) {
             return Ok(());
         }
-        let failed = |error: &dyn std::fmt::Display| format!("{target}: {error}");
+        let write_failed = |source| CaptureError::Write { target, source };
+        let request_failed = |source| CaptureError::Request { target, source };
         let file = self.folder.join(name);
-        let mut file = std::fs::File::create(file).map_err(|error| failed(&error))?;
+        let mut file = std::fs::File::create(file).map_err(write_failed)?;
         let stream = self.client.stream(path).await;
-        let mut stream = stream.map_err(|error| failed(&error))?;
+        let mut stream = stream.map_err(request_failed)?;
         loop {
             let chunk = tokio::select! {
                 () = tokio::time::sleep_until(end) => return Ok(()),
-                chunk = stream.chunk() => chunk.map_err(|error| failed(&error))?,
+                chunk = stream.chunk() => chunk.map_err(request_failed)?,
             };
             match chunk {
                 Some(chunk) => {
-                    std::io::Write::write_all(&mut file, &chunk).map_err(|e| failed(&e))?;
+                    std::io::Write::write_all(&mut file, &chunk).map_err(write_failed)?;
                 }
-                None => return Err(failed(&"the agent closed the connection")),
+                None => return Err(CaptureError::Closed { target }),
             }
         }
     }

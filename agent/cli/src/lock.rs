@@ -108,7 +108,7 @@ enum Guard {
 
 /// Why a lock or a slot of a semaphore cannot be acquired.
 #[derive(Debug, thiserror::Error)]
-enum AcquireError {
+pub(super) enum AcquireError {
     #[error(transparent)]
     Client(#[from] Error),
     #[error("timed out")]

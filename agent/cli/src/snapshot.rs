@@ -11,9 +11,11 @@ use agent_client::archive::{self, About};
 use agent_consul_snapshot::unwrap_own;
 use agent_data_dir::consul_snapshot;
 use agent_state::Store;
+use error::Error;
 
 mod agent;
 mod decode;
+mod error;
 mod inspect;
 mod location;
 mod prefix;
@@ -86,15 +88,16 @@ struct EncryptionFlags {
 
 impl EncryptionFlags {
     /// The encryption that the flags ask for.
-    fn read(&self) -> Result<Option<s3::Encryption>, String> {
+    fn read(&self) -> Result<Option<s3::Encryption>, Error> {
         let is_key = |key: &str| {
             (1..=2048).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic())
         };
         match (self.aws_s3_enable_kms, &self.aws_s3_kms_key) {
-            (Some(false), Some(_)) => Err("-aws-s3-kms-key contradicts -aws-s3-enable-kms=false: remove one of them".into()),
-            (_, Some(key)) if !is_key(key) => Err("-aws-s3-kms-key must be the ID, alias or ARN of a key: 1 to 2048 characters without spaces".into()),
+            (Some(false), Some(_)) => Err(Error::KmsKeyWithoutKms),
+            (_, Some(key)) if !is_key(key) => Err(Error::InvalidKmsKey),
             (Some(true), key) | (None, key @ Some(_)) => Ok(Some(s3::Encryption::Kms(key.clone()))),
-            _ => Ok(crate::flags::on(self.aws_s3_server_side_encryption).then_some(s3::Encryption::Aes256)),
+            _ => Ok(crate::flags::on(self.aws_s3_server_side_encryption)
+                .then_some(s3::Encryption::Aes256)),
         }
     }
 }
@@ -129,24 +132,20 @@ fn sha256(bytes: &[u8]) -> String {
 }
 
 /// Decodes a snapshot and the state in it. A snapshot that decodes can be restored.
-fn decode(bytes: &Bytes) -> Result<(About, Store), String> {
-    let bytes = &unwrap_own(bytes, agent_env::bounded_file::snapshot_bytes_max())
-        .map_err(|error| error.to_string())?;
+fn decode(bytes: &Bytes) -> Result<(About, Store), Error> {
+    let bytes = &unwrap_own(bytes, agent_env::bounded_file::snapshot_bytes_max())?;
     if consul_snapshot::is_archive(bytes) {
-        let snapshot = consul_snapshot::read(bytes).map_err(|error| error.to_string())?;
+        let snapshot = consul_snapshot::read(bytes)?;
         return Ok((snapshot.about, snapshot.store));
     }
-    let (about, state) = archive::read(bytes).map_err(|error| error.to_string())?;
-    let store = Store::decode(&state)
-        .map_err(|error| format!("the state in the snapshot cannot be read: {error}"))?;
+    let (about, state) = archive::read(bytes)?;
+    let store = Store::decode(&state).map_err(Error::State)?;
     Ok((about, store))
 }
 
 /// Runs slow work on a blocking thread, so that the snapshot agent can keep renewing its session.
 async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| error.to_string())?
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    tokio::task::spawn_blocking(work).await?
 }

@@ -1,6 +1,7 @@
 //! `agent validate`: validates configuration files, and the flags of an agent.
 
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
@@ -76,6 +77,28 @@ impl FromArgMatches for AgentFlags {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// Why an agent with a valid configuration would not start on this machine.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("data_dir: {} is not a directory", .0.display())]
+    DataDirIsFile(PathBuf),
+    #[error("{key}: the directory of {} does not exist", path.display())]
+    MissingDirectory { key: &'static str, path: PathBuf },
+    #[error("{key}: {} is a directory", path.display())]
+    FileIsDirectory { key: &'static str, path: PathBuf },
+    #[error(
+        "ports.{key} on {address} conflicts with ports.{other_key} on {other_address}: change a port or an address"
+    )]
+    PortConflict {
+        key: &'static str,
+        address: SocketAddr,
+        other_key: &'static str,
+        other_address: SocketAddr,
+    },
+    #[error(transparent)]
+    Definition(#[from] local::Error),
 }
 
 /// Runs the command.
@@ -162,12 +185,12 @@ fn check_tls(loaded: Result<Tls, agent_tls::Error>) -> Result<Tls, Failure> {
 }
 
 /// Checks the requirements for starting on this machine, other than certificates and free ports.
-fn check_start(config: &Config) -> Result<(), String> {
+fn check_start(config: &Config) -> Result<(), StartError> {
     let mut folders = config.data_dir.ancestors();
     if let Some(found) = folders.find(|path| path.exists())
         && !found.is_dir()
     {
-        return Err(format!("data_dir: {} is not a directory", found.display()));
+        return Err(StartError::DataDirIsFile(found.to_owned()));
     }
 
     let files = [
@@ -184,7 +207,6 @@ fn check_start(config: &Config) -> Result<(), String> {
     });
 
     for (key, path) in files.chain(sockets) {
-        let shown = path.display();
         // If `log_file` is a directory, the agent chooses the file name.
         let is_folder = key == "log_file" && path.to_string_lossy().ends_with('/');
         let folder = if is_folder {
@@ -195,19 +217,25 @@ fn check_start(config: &Config) -> Result<(), String> {
         // At startup the agent creates the data directory and its parents. The parents include the empty path, which is the
         // current directory.
         if folder.is_some_and(|folder| !folder.is_dir() && !config.data_dir.starts_with(folder)) {
-            return Err(format!("{key}: the directory of {shown} does not exist"));
+            return Err(StartError::MissingDirectory {
+                key,
+                path: path.clone(),
+            });
         }
         if path.is_dir() && !is_folder {
-            return Err(format!("{key}: {shown} is a directory"));
+            return Err(StartError::FileIsDirectory {
+                key,
+                path: path.clone(),
+            });
         }
     }
 
     check_listeners(config)?;
-    check_definitions(config).map_err(|error| error.to_string())
+    Ok(check_definitions(config)?)
 }
 
 /// Checks that no two listeners have the same TCP address.
-fn check_listeners(config: &Config) -> Result<(), String> {
+fn check_listeners(config: &Config) -> Result<(), StartError> {
     let mut listeners = vec![("serf_lan", config.gossip_bind())];
     listeners.extend(config.server.then_some(("server", config.rpc_bind())));
     listeners.extend(config.wan_bind().map(|address| ("serf_wan", address)));
@@ -226,13 +254,16 @@ fn check_listeners(config: &Config) -> Result<(), String> {
     }
 
     while let Some((key, a)) = listeners.pop() {
-        for (other, b) in &listeners {
+        for &(other, b) in &listeners {
             let has_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
             let overlaps = a.ip() == b.ip() || (has_wildcard && a.is_ipv4() == b.is_ipv4());
             if overlaps && a.port() == b.port() {
-                return Err(format!(
-                    "ports.{key} on {a} conflicts with ports.{other} on {b}: change a port or an address"
-                ));
+                return Err(StartError::PortConflict {
+                    key,
+                    address: a,
+                    other_key: other,
+                    other_address: b,
+                });
             }
         }
     }

@@ -221,7 +221,9 @@ fn watched(flags: &Flags) -> Result<Watched, Failure> {
         state: &flags.state,
         tags: &flags.tag,
     };
-    let watched = target.query().map_err(Failure::Message)?;
+    let watched = target
+        .query()
+        .map_err(|error| Failure::Message(error.to_string()))?;
     match (flags.filter.as_str(), flags.kind.as_str()) {
         ("", _) => Ok(watched),
         (filter, "services" | "nodes" | "service" | "checks") => {

@@ -19,6 +19,20 @@ pub(super) enum Kind {
     BindingRule,
 }
 
+/// Why an ID prefix does not select exactly one resource.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum PrefixError {
+    #[error("No such {} ID with prefix: {prefix}", kind.name())]
+    NoMatch { kind: Kind, prefix: String },
+    #[error("Partial {} ID is not unique: {prefix} can be {first} or {second}", kind.name())]
+    Ambiguous {
+        kind: Kind,
+        prefix: String,
+        first: String,
+        second: String,
+    },
+}
+
 impl Kind {
     /// The name in messages.
     pub(super) fn name(self) -> &'static str {
@@ -58,7 +72,7 @@ impl Kind {
     }
 
     /// Finds the only ID in `rows` that starts with `prefix`.
-    fn find(self, prefix: &str, rows: &Value) -> Result<String, String> {
+    fn find(self, prefix: &str, rows: &Value) -> Result<String, PrefixError> {
         let key = match self {
             Kind::Token => "AccessorID",
             _ => "ID",
@@ -69,7 +83,16 @@ impl Kind {
             .filter(|id| id.starts_with(prefix));
         match (found.next(), found.next()) {
             (Some(id), None) => Ok(id.to_owned()),
-            (None, _) => Err(format!("No such {} ID with prefix: {prefix}", self.name())),
+            (None, _) => Err(PrefixError::NoMatch {
+                kind: self,
+                prefix: prefix.to_owned(),
+            }),
+            (Some(first), Some(second)) => Err(PrefixError::Ambiguous {
+                kind: self,
+                prefix: prefix.to_owned(),
+                first: first.to_owned(),
+                second: second.to_owned(),
+            }),
             (Some(first), Some(second)) => Err(format!(
                 "Partial {} ID is not unique: {prefix} can be {first} or {second}",
                 self.name()
@@ -104,9 +127,12 @@ mod tests {
         assert_eq!(find("ab2").as_deref(), Ok("ab2"));
         assert_eq!(find("c").as_deref(), Ok("c"));
         let error = find("ab").expect_err("two start with it");
-        assert_eq!(error, "Partial role ID is not unique: ab can be ab1 or ab2");
+        assert_eq!(
+            error.to_string(),
+            "Partial role ID is not unique: ab can be ab1 or ab2"
+        );
         let error = find("b").expect_err("none starts with it");
-        assert_eq!(error, "No such role ID with prefix: b");
+        assert_eq!(error.to_string(), "No such role ID with prefix: b");
         let tokens = json!([{"AccessorID": "a", "SecretID": "s"}]);
         assert!(Kind::Token.find("s", &tokens).is_err());
         assert!(Kind::Token.find("a", &Value::Null).is_err());

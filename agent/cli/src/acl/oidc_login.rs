@@ -32,8 +32,16 @@ const CONNECTIONS_MAX: usize = 64;
 /// The browser's callback request for this login.
 struct Callback {
     stream: TcpStream,
-    /// The provider's authorization code, or the error that it sent instead.
-    code: Result<String, String>,
+    authorization: Authorization,
+}
+
+/// The provider's response to a login.
+#[derive(Debug, PartialEq, Eq)]
+enum Authorization {
+    /// The authorization code.
+    Code(String),
+    /// The error that the provider sent instead of a code.
+    Refused(String),
 }
 
 /// Logs in with an auth method of type `oidc`, and returns the ACL token.
@@ -68,7 +76,10 @@ pub(super) async fn login(
         "Complete the login via your OIDC provider. Open this address in a browser on this computer:\n\n    {page}\n"
     ));
     let waiting = tokio::time::timeout(LOGIN_TIME_MAX, callback(&listener, &state));
-    let Callback { mut stream, code } = match waiting.await {
+    let Callback {
+        mut stream,
+        authorization,
+    } = match waiting.await {
         Ok(callback) => callback.map_err(Failure::because(&wrong))?,
         Err(_) => {
             let text = "Error logging in: the login was not completed within 10 minutes";
@@ -76,9 +87,9 @@ pub(super) async fn login(
         }
     };
 
-    let token = match code {
-        Err(why) => Err(Failure::Message(format!("Error logging in: {why}"))),
-        Ok(code) => {
+    let token = match authorization {
+        Authorization::Refused(why) => Err(Failure::Message(format!("Error logging in: {why}"))),
+        Authorization::Code(code) => {
             let body = json!({
                 "AuthMethod": method, "State": state, "Code": code, "ClientNonce": nonce,
             });
@@ -117,8 +128,8 @@ async fn callback(listener: &TcpListener, state: &str) -> std::io::Result<Callba
                 let Ok(Ok((mut stream, target))) = request else {
                     continue;
                 };
-                match code_of(&target, state) {
-                    Some(code) => return Ok(Callback { stream, code }),
+                match authorization_of(&target, state) {
+                    Some(authorization) => return Ok(Callback { stream, authorization }),
                     None => {
                         let _ = answer(&mut stream, "404 Not Found", "This response does not belong to the login that was started in the terminal.").await;
                     }
@@ -146,7 +157,7 @@ async fn read(mut stream: TcpStream) -> std::io::Result<(TcpStream, String)> {
 
 /// Extracts the authorization code, or the provider's error, from a request. `None` if the request is not the callback for this
 /// `state`.
-fn code_of(target: &str, state: &str) -> Option<Result<String, String>> {
+fn authorization_of(target: &str, state: &str) -> Option<Authorization> {
     let url = Url::parse("http://localhost").ok()?.join(target).ok()?;
     let value = |name: &str| {
         let found = url.query_pairs().find(|(key, _)| key == name);
@@ -155,12 +166,14 @@ fn code_of(target: &str, state: &str) -> Option<Result<String, String>> {
     if url.path() != PATH || value("state").as_deref() != Some(state) {
         return None;
     }
-    Some(value("code").ok_or_else(|| {
-        let error = value("error").unwrap_or_else(|| "the provider sent no code".to_owned());
-        match value("error_description") {
-            Some(description) => format!("{error}: {description}"),
-            None => error,
-        }
+    if let Some(code) = value("code") {
+        return Some(Authorization::Code(code));
+    }
+
+    let error = value("error").unwrap_or_else(|| "the provider sent no code".to_owned());
+    Some(Authorization::Refused(match value("error_description") {
+        Some(description) => format!("{error}: {description}"),
+        None => error,
     }))
 }
 
@@ -179,10 +192,10 @@ mod tests {
 
     #[test]
     fn only_a_callback_with_the_matching_state_ends_the_login() {
-        let code = |target: &str| code_of(target, "a b");
+        let code = |target: &str| authorization_of(target, "a b");
         assert_eq!(
             code("/oidc/callback?code=x%2Fy&state=a+b"),
-            Some(Ok("x/y".into()))
+            Some(Authorization::Code("x/y".into()))
         );
         for other in [
             "/favicon.ico",
@@ -196,10 +209,13 @@ mod tests {
         }
         assert_eq!(
             code("/oidc/callback?error=access_denied&error_description=no&state=a%20b"),
-            Some(Err("access_denied: no".into()))
+            Some(Authorization::Refused("access_denied: no".into()))
         );
         let none = code("/oidc/callback?state=a%20b").unwrap();
-        assert_eq!(none, Err("the provider sent no code".into()));
+        assert_eq!(
+            none,
+            Authorization::Refused("the provider sent no code".into())
+        );
     }
 
     #[test]
@@ -221,7 +237,10 @@ mod tests {
             stream
         };
         let (found, _stream) = tokio::join!(callback(&listener, "s"), browser);
-        assert_eq!(found.unwrap().code, Ok("c".to_owned()));
+        assert_eq!(
+            found.unwrap().authorization,
+            Authorization::Code("c".to_owned())
+        );
         drop(idle);
     }
 }

@@ -104,7 +104,8 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     } else {
         &proxy.proxy["Config"]
     });
-    let bootstrap = bootstrap::generate(&settings, config, io.env).map_err(Failure::Message)?;
+    let bootstrap = bootstrap::generate(&settings, config, io.env)
+        .map_err(|error| Failure::Message(error.to_string()))?;
     for warning in bootstrap::warnings(&settings, config) {
         io.warn(warning);
     }

@@ -5,45 +5,88 @@ use std::net::{IpAddr, SocketAddr};
 use serde_json::Value;
 
 use super::host_port;
+use crate::Failure;
 
 /// The `Config` object of a proxy. Errors name the key, and say what is expected.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ProxyConfig<'a>(pub(super) &'a Value);
 
+/// A key of `Proxy.Config` whose value cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("Invalid {key} in Proxy.Config of the proxy or in proxy-defaults: {problem}")]
+pub(super) struct InvalidKey {
+    key: String,
+    problem: Problem,
+}
+
+/// Why the value of a key cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Problem {
+    #[error("expected a string")]
+    NotString,
+    #[error("expected a list of strings")]
+    NotStrings,
+    #[error("expected a port, got {0}")]
+    NotPort(Box<Value>),
+    #[error("expected IP:PORT, got {0:?}")]
+    NotBindAddress(String),
+    #[error("invalid JSON: {0}")]
+    NotJson(serde_json::Error),
+    #[error("expected JSON objects, without brackets around them")]
+    NotObjects,
+    #[error("expected one JSON object")]
+    SeveralObjects,
+    /// Holds the unexpanded URL, because an environment variable may contain a secret.
+    #[error("{0:?} must be or expand to udp://IP:PORT or unix://PATH")]
+    NotSinkUrl(String),
+    #[error("expected NAME or NAME=VALUE, got {0:?}")]
+    NotStatsTag(String),
+    #[error("expected a duration of at least 1ms and less than 5m, got {0:?}")]
+    NotFlushInterval(String),
+    #[error("{{{{ is not closed")]
+    UnclosedAction,
+    #[error(
+        "{{{{ {0} }}}} is not supported; use only fields of Consul's template, such as {{{{ .ProxyID }}}}, without conditions, loops or functions"
+    )]
+    UnsupportedAction(String),
+    #[error("the result is not valid JSON: {0}")]
+    RenderedNotJson(serde_json::Error),
+}
+
 impl<'a> ProxyConfig<'a> {
     /// A string; `None` if it is missing or empty.
-    pub(super) fn text(self, key: &str) -> Result<Option<&'a str>, String> {
+    pub(super) fn text(self, key: &str) -> Result<Option<&'a str>, InvalidKey> {
         match self.get(key) {
             None => Ok(None),
             Some(Value::String(text)) => Ok(Some(text)),
-            Some(_) => Err(invalid(key, "expected a string")),
+            Some(_) => Err(invalid(key, Problem::NotString)),
         }
     }
 
     /// A list of strings. A single string is a list of one.
-    pub(super) fn texts(self, key: &str) -> Result<Vec<&'a str>, String> {
+    pub(super) fn texts(self, key: &str) -> Result<Vec<&'a str>, InvalidKey> {
         let items = match self.get(key) {
             None => &[],
             Some(Value::Array(items)) => items.as_slice(),
             Some(single) => std::slice::from_ref(single),
         };
         let texts: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
-        texts.ok_or_else(|| invalid(key, "expected a list of strings"))
+        texts.ok_or_else(|| invalid(key, Problem::NotStrings))
     }
 
     /// A port, as a number or a string; `None` if it is missing or 0.
-    pub(super) fn port(self, key: &str) -> Result<Option<u16>, String> {
+    pub(super) fn port(self, key: &str) -> Result<Option<u16>, InvalidKey> {
         let Some(value) = self.get(key) else {
             return Ok(None);
         };
         match value.to_string().trim_matches('"').parse() {
             Ok(port) => Ok(Some(port).filter(|port| *port != 0)),
-            Err(_) => Err(invalid(key, &format!("expected a port, got {value}"))),
+            Err(_) => Err(invalid(key, Problem::NotPort(Box::new(value.clone())))),
         }
     }
 
     /// An address to listen on. An empty host means all interfaces.
-    pub(super) fn bind_address(self, key: &str) -> Result<Option<SocketAddr>, String> {
+    pub(super) fn bind_address(self, key: &str) -> Result<Option<SocketAddr>, InvalidKey> {
         let Some(text) = self.text(key)? else {
             return Ok(None);
         };
@@ -54,31 +97,28 @@ impl<'a> ProxyConfig<'a> {
             };
             Some(SocketAddr::new(ip, port))
         });
-        let expected = || invalid(key, &format!("expected IP:PORT, got {text:?}"));
+        let expected = || invalid(key, Problem::NotBindAddress(text.to_owned()));
         address.map(Some).ok_or_else(expected)
     }
 
     /// JSON objects in a string, separated by commas.
-    pub(super) fn objects(self, key: &str) -> Result<Vec<Value>, String> {
+    pub(super) fn objects(self, key: &str) -> Result<Vec<Value>, InvalidKey> {
         let text = self.text(key)?.unwrap_or_default();
         let objects: Vec<Value> = serde_json::from_str(&format!("[{text}]"))
-            .map_err(|error| invalid(key, &format!("invalid JSON: {error}")))?;
+            .map_err(|error| invalid(key, Problem::NotJson(error)))?;
         if objects.iter().all(Value::is_object) {
             Ok(objects)
         } else {
-            Err(invalid(
-                key,
-                "expected JSON objects, without brackets around them",
-            ))
+            Err(invalid(key, Problem::NotObjects))
         }
     }
 
     /// One JSON object in a string.
-    pub(super) fn object(self, key: &str) -> Result<Option<Value>, String> {
+    pub(super) fn object(self, key: &str) -> Result<Option<Value>, InvalidKey> {
         let mut objects = self.objects(key)?;
         match objects.len() {
             0 | 1 => Ok(objects.pop()),
-            _ => Err(invalid(key, "expected one JSON object")),
+            _ => Err(invalid(key, Problem::SeveralObjects)),
         }
     }
 
@@ -91,7 +131,14 @@ impl<'a> ProxyConfig<'a> {
     }
 }
 
-/// The error message for a key with an invalid value.
-pub(super) fn invalid(key: &str, why: &str) -> String {
-    format!("Invalid {key} in Proxy.Config of the proxy or in proxy-defaults: {why}")
+impl From<InvalidKey> for Failure {
+    fn from(error: InvalidKey) -> Self {
+        Self::Message(error.to_string())
+    }
+}
+
+/// The error for a key with an invalid value.
+pub(super) fn invalid(key: &str, problem: Problem) -> InvalidKey {
+    let key = key.to_owned();
+    InvalidKey { key, problem }
 }

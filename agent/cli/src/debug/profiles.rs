@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::Plan;
+use super::{CaptureError, Plan};
 use agent_client::Error;
 
 /// Extra time that a response may take beyond the duration of its profile.
 const SLACK: Duration = Duration::from_secs(30);
 
 /// Collects a CPU profile and a trace over the whole duration, and heap and goroutine profiles at each interval.
-pub(super) async fn capture(plan: &Plan, end: Instant) -> Result<(), String> {
+pub(super) async fn capture(plan: &Plan, end: Instant) -> Result<(), CaptureError> {
     if !plan.wants("pprof") {
         return Ok(());
     }
@@ -29,7 +29,7 @@ pub(super) async fn capture(plan: &Plan, end: Instant) -> Result<(), String> {
     profile.and(trace).and(regular)
 }
 
-async fn at_intervals(plan: &Plan, end: Instant) -> Result<(), String> {
+async fn at_intervals(plan: &Plan, end: Instant) -> Result<(), CaptureError> {
     let mut next = Instant::now() + plan.interval;
     while next <= end {
         sleep_until(next).await;
@@ -43,13 +43,16 @@ async fn at_intervals(plan: &Plan, end: Instant) -> Result<(), String> {
 }
 
 /// Downloads a profile into a file.
-async fn download(plan: &Plan, what: &str, file: &str, time: Duration) -> Result<(), String> {
+async fn download(plan: &Plan, what: &str, file: &str, time: Duration) -> Result<(), CaptureError> {
     match plan.get(&format!("/debug/pprof/{what}"), time).await {
         Ok(response) => {
             let written = plan.write(file, &response.body);
-            written.map_err(|failure| format!("pprof: {failure:?}"))
+            written.map_err(CaptureError::ProfileNotWritten)
         }
-        Err(Error::Status { body, .. }) => Err(format!("pprof: {body}")),
-        Err(error) => Err(format!("pprof: {error}")),
+        Err(Error::Status { body, .. }) => Err(CaptureError::ProfileRefused(body)),
+        Err(source) => Err(CaptureError::Request {
+            target: "pprof",
+            source,
+        }),
     }
 }

@@ -42,6 +42,15 @@ struct Entry {
     session: Option<String>,
 }
 
+/// Why the data to import cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+enum ParseError {
+    #[error(transparent)]
+    Text(#[from] text_file::NotText),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
 /// Runs the command.
 pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     ignored::check(line, &[Rule::STALE_WRITE], io)?;
@@ -101,9 +110,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     Ok(0)
 }
 
-fn parse(bytes: Vec<u8>) -> Result<Vec<Entry>, String> {
-    let text = text_file::decode(bytes).map_err(|error| error.to_string())?;
-    serde_json::from_str(&text).map_err(|error| error.to_string())
+fn parse(bytes: Vec<u8>) -> Result<Vec<Entry>, ParseError> {
+    let text = text_file::decode(bytes)?;
+    Ok(serde_json::from_str(&text)?)
 }
 
 /// Joins prefix and key with one slash.

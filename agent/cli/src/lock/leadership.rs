@@ -2,8 +2,8 @@
 
 use tokio::time::Instant;
 
-use super::{Lock, Renewal, create_session};
-use agent_client::Client;
+use super::{AcquireError, Lock, Renewal, create_session};
+use agent_client::{Client, Error};
 use agent_state::Behavior;
 
 /// Number of consecutive failed queries after which the lock counts as lost.
@@ -17,10 +17,10 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     /// Creates the session.
-    pub(crate) async fn new(client: &Client, key: &str) -> Result<Self, String> {
+    pub(crate) async fn new(client: &Client, key: &str) -> Result<Self, Error> {
         let created = Instant::now();
-        let session = create_session(client, &format!("Lock at '{key}'"), Behavior::Release).await;
-        let session = session.map_err(|error| format!("cannot create a session: {error}"))?;
+        let session =
+            create_session(client, &format!("Lock at '{key}'"), Behavior::Release).await?;
         Ok(Self {
             renewal: Renewal::start(client.clone(), &session, created),
             lock: Lock {
@@ -32,9 +32,8 @@ impl Leadership {
     }
 
     /// Waits until the session holds the lock.
-    pub(crate) async fn acquire(&self) -> Result<(), String> {
-        let acquired = self.lock.acquire(None).await;
-        acquired.map_err(|error| format!("cannot acquire the lock: {error}"))
+    pub(crate) async fn acquire(&self) -> Result<(), AcquireError> {
+        self.lock.acquire(None).await
     }
 
     /// Waits until the session has lost the lock, and returns the reason.

@@ -14,7 +14,7 @@ pub(super) fn refusal(kind: Kind, object: &Value) -> Option<String> {
         Kind::Policies => Some(Rules::parse(text("Rules")).err()?.to_string()),
         Kind::AuthMethods => AuthMethodConfig::read(text("Type"), &object["Config"].to_string())
             .err()
-            .map(String::from),
+            .map(|error| error.to_string()),
         Kind::ConfigEntries | Kind::Intentions => {
             Some(entries::read(object.clone()).err()?.to_string())
         }

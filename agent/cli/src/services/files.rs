@@ -17,7 +17,7 @@ pub(super) fn read(paths: &[String], io: &mut Io<'_>) -> Result<Vec<Value>, Fail
     for path in paths {
         let before = services.len();
         for file in files::read(&[path.into()], format_of(Path::new(path))).map_err(failed)? {
-            services.extend(services_in(&file).map_err(Failure::Message)?);
+            services.extend(services_in(&file)?);
             let layer = files::parse_single(&file).map_err(failed)?;
             if !layer.check.is_empty() || !layer.checks.is_empty() {
                 let name = &file.name;
@@ -43,12 +43,12 @@ fn format_of(path: &Path) -> Option<Format> {
 }
 
 /// The services of a configuration file. The other settings in it have no effect.
-fn services_in(file: &SourceFile) -> Result<Vec<Value>, String> {
+fn services_in(file: &SourceFile) -> Result<Vec<Value>, Failure> {
     let place = |path: &str| {
         let root = document::parse(&file.text).ok()?;
         root.locate(path)
     };
-    let layer = files::parse_single(file).map_err(|error| match place("name") {
+    let describe = |error: Error| match place("name") {
         // A top-level `name` indicates the body of an API request, which lacks the `service` block.
         Some(at) => format!(
             "{}:{at}: a file needs a block around each definition: service {{ ... }} or {{\"service\": {{...}}}}",
@@ -65,7 +65,8 @@ fn services_in(file: &SourceFile) -> Result<Vec<Value>, String> {
             }
             other => other.to_string(),
         },
-    })?;
+    };
+    let layer = files::parse_single(file).map_err(|error| Failure::Message(describe(error)))?;
 
     let mut services = Vec::new();
     for (key, definitions) in [("service", layer.service), ("services", layer.services)] {
@@ -74,10 +75,10 @@ fn services_in(file: &SourceFile) -> Result<Vec<Value>, String> {
             if let Some(field) = unknown_fields::first_in_mesh(&service) {
                 let at = place(&format!("{key}[{number}].{field}"));
                 let at = at.map_or_else(String::new, |at| format!("{at}: "));
-                return Err(format!(
+                return Err(Failure::Message(format!(
                     "{}:{at}{key}: invalid config key {field}",
                     file.name
-                ));
+                )));
             }
             rename_check_ids(&mut service);
             services.push(service);
@@ -117,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    fn services(format: Format, text: &str) -> Result<Vec<Value>, String> {
+    fn services(format: Format, text: &str) -> Result<Vec<Value>, Failure> {
         services_in(&SourceFile {
             name: "a".into(),
             format,
@@ -149,11 +150,11 @@ mod tests {
             "check": {"ttl": "5s", "checkid": "alive"},
             "connect": {"SidecarService": {"proxy": proxy}},
         });
-        assert_eq!(services(Format::Hcl, hcl), Ok(vec![wanted]));
+        assert_eq!(services(Format::Hcl, hcl).unwrap(), [wanted]);
         let json = r#"{"Services": [{"Name": "a"}, {"ID": "b1", "Name": "b"}]}"#;
         let wanted = vec![json!({"name": "a"}), json!({"id": "b1", "name": "b"})];
-        assert_eq!(services(Format::Json, json), Ok(wanted));
-        assert_eq!(services(Format::Json, ""), Ok(Vec::new()));
+        assert_eq!(services(Format::Json, json).unwrap(), wanted);
+        assert!(services(Format::Json, "").unwrap().is_empty());
     }
 
     #[test]
@@ -177,7 +178,9 @@ mod tests {
                 "a:1:2: a file needs a block around each definition",
             ),
         ] {
-            let refused = services(Format::Hcl, text).expect_err(text);
+            let Err(Failure::Message(refused)) = services(Format::Hcl, text) else {
+                panic!("not refused: {text}");
+            };
             assert!(refused.contains(wanted), "{refused}");
         }
     }

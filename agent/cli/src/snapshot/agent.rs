@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::flag_or_variable;
 use crate::child_process::StopSignals;
-use crate::lock::Leadership;
+use crate::lock::{AcquireError, Leadership};
 use crate::{CommandResult, Failure, Io, Line};
 use agent_client::{Client, Error, escape_path, query};
 use agent_env::bounded_file::snapshot_bytes_max;
@@ -49,6 +49,17 @@ enum End {
     Lost(String),
     /// It gave up the lock after this many consecutive failures.
     GaveUp(u32),
+}
+
+/// Why the snapshot agent did not get the lock.
+#[derive(Debug, thiserror::Error)]
+enum CampaignError {
+    #[error("cannot register the service: {0}")]
+    Register(Error),
+    #[error("cannot create a session: {0}")]
+    CreateSession(Error),
+    #[error("cannot acquire the lock: {0}")]
+    Acquire(#[from] AcquireError),
 }
 
 /// Runs the command.
@@ -117,11 +128,9 @@ impl SnapshotAgent {
     ) {
         loop {
             let lead = async {
-                self.register()
-                    .await
-                    .map_err(|error| format!("cannot register the service: {error}"))?;
-                let leadership = held
-                    .insert(Leadership::new(&self.lock_client(), &self.settings.lock_key).await?);
+                self.register().await.map_err(CampaignError::Register)?;
+                let created = Leadership::new(&self.lock_client(), &self.settings.lock_key).await;
+                let leadership = held.insert(created.map_err(CampaignError::CreateSession)?);
                 log(io, "Waiting for the lock");
                 let withdraw = async {
                     // Another process holds the lock and reports the save status, so remove this process's own, possibly
@@ -135,7 +144,7 @@ impl SnapshotAgent {
                     () = withdraw => {}
                 }
                 log(io, "Acquired the lock");
-                Ok::<_, String>(tokio::select! {
+                Ok::<_, CampaignError>(tokio::select! {
                     why = leadership.lost() => End::Lost(why),
                     failures = self.save_at_interval(storage, io) => End::GaveUp(failures),
                 })
@@ -175,7 +184,7 @@ impl SnapshotAgent {
             let result = self.save(storage).await;
             failures = match result {
                 Err(SaveError::NotStored(_) | SaveError::Unverified(_)) => failures + 1,
-                Ok(_) | Err(SaveError::Rotation(_)) => 0,
+                Ok(_) | Err(SaveError::Rotation { .. }) => 0,
             };
             let is_stored = !matches!(result, Err(SaveError::NotStored(_)));
             let (status, output) = match result {
@@ -208,7 +217,7 @@ impl SnapshotAgent {
         storage
             .save(
                 response
-                    .map_err(|error| SaveError::NotStored(error.to_string()))?
+                    .map_err(|error| SaveError::NotStored(error.into()))?
                     .body,
             )
             .await

@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::location::Location;
-use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file};
+use super::{Error, LEFT_OUT, S3_HELP, S3Flags, decode, one_file};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape, table};
 use agent_client::archive::About;
@@ -107,7 +107,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     Ok(0)
 }
 
-fn own(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
+fn own(bytes: &Bytes, flags: &Flags) -> Result<Contents, Error> {
     let (about, store) = decode(bytes)?;
     let kinds = store.sizes().into_iter();
     let mut groups = Sizes::default();
@@ -127,7 +127,7 @@ fn own(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
 }
 
 /// Inspects a Consul snapshot. The sizes are those of Consul's records, as Consul's own command prints them.
-fn of_consul(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
+fn of_consul(bytes: &Bytes, flags: &Flags) -> Result<Contents, Error> {
     let mut kinds = Sizes::default();
     let mut groups = Sizes::default();
     let snapshot = consul_snapshot::read_with(bytes, |record| {
@@ -135,8 +135,7 @@ fn of_consul(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
         if let Some(group) = record.key().and_then(|key| group(key, flags)) {
             groups.add(group, record.size());
         }
-    });
-    let snapshot = snapshot.map_err(|error| error.to_string())?;
+    })?;
     Ok(Contents {
         about: snapshot.about,
         kinds: kinds.sorted(),

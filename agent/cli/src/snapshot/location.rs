@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::s3::{Retries, S3};
-use super::{S3Flags, blocking, decode, sha256};
+use super::s3::{self, Retries, S3};
+use super::{Error, S3Flags, blocking, decode, sha256};
 use crate::Io;
 use agent_client::archive::{self, About};
 use agent_env::{OsRandom, Random as _, UnfinishedFile, bounded_file};
@@ -31,12 +31,17 @@ pub(super) enum Location {
 pub(super) struct Written {
     pub(super) about: About,
     pub(super) sha256: String,
-    /// Location of a temporary copy that could not be deleted, and the error.
-    pub(super) left_over: Option<(String, String)>,
+    pub(super) left_over: Option<LeftOver>,
+}
+
+/// A temporary object that could not be deleted.
+pub(super) struct LeftOver {
+    pub(super) url: String,
+    pub(super) error: s3::Error,
 }
 
 /// Parses `s3://BUCKET/KEY`, or else the path of a file. Pure.
-fn parse(text: &str) -> Result<Address, String> {
+fn parse(text: &str) -> Result<Address, Error> {
     let Some(rest) = text.strip_prefix("s3://") else {
         return Ok(Address::File(PathBuf::from(text)));
     };
@@ -47,9 +52,7 @@ fn parse(text: &str) -> Result<Address, String> {
                 key: key.to_owned(),
             })
         }
-        _ => Err(format!(
-            "invalid S3 location {text:?}: expected s3://BUCKET/KEY"
-        )),
+        _ => Err(Error::InvalidLocation(text.to_owned())),
     }
 }
 
@@ -85,7 +88,7 @@ impl Location {
         flags: &S3Flags,
         is_job: bool,
         io: &Io<'_>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         match parse(text)? {
             Address::File(path) => Ok(Location::File(path)),
             Address::Object { bucket, key } => {
@@ -109,27 +112,25 @@ impl Location {
     }
 
     /// Like [`Location::read`], but also accepts a Raft snapshot from a server's data directory.
-    pub(super) async fn read_any(&self) -> Result<Bytes, String> {
+    pub(super) async fn read_any(&self) -> Result<Bytes, Error> {
         match self {
-            Location::File(path) if is_of_server(path) => {
-                archive_of(path).map_err(|error| error.to_string())
-            }
+            Location::File(path) if is_of_server(path) => Ok(archive_of(path)?),
             _ => self.read().await,
         }
     }
 
     /// Reads the whole snapshot.
-    pub(super) async fn read(&self) -> Result<Bytes, String> {
+    pub(super) async fn read(&self) -> Result<Bytes, Error> {
         match self {
             Location::File(path) => {
                 let path = path.clone();
                 blocking(move || {
-                    let read = bounded_file::read_snapshot(&path, archive::check_start);
-                    read.map(Bytes::from).map_err(|error| error.to_string())
+                    let read = bounded_file::read_snapshot(&path, archive::check_start)?;
+                    Ok(Bytes::from(read))
                 })
                 .await
             }
-            Location::Object { s3, key } => s3.get(key).await,
+            Location::Object { s3, key } => Ok(s3.get(key).await?),
         }
     }
 
@@ -139,7 +140,7 @@ impl Location {
         &self,
         bytes: Bytes,
         folders: bool,
-    ) -> Result<Written, String> {
+    ) -> Result<Written, Error> {
         let wanted = sha256(&bytes);
         let (about, left_over) = match self {
             Location::File(path) => {
@@ -183,35 +184,35 @@ impl Location {
     }
 
     /// Deletes the snapshot. A missing snapshot is not an error.
-    pub(super) async fn delete(&self) -> Result<(), String> {
+    pub(super) async fn delete(&self) -> Result<(), Error> {
         match self {
             Location::File(path) => {
                 // Also remove the temporary file, which exists only if a command was killed.
                 let _ = fs::remove_file(UnfinishedFile::name(path));
                 match fs::remove_file(path) {
-                    Err(error) if error.kind() != ErrorKind::NotFound => Err(error.to_string()),
+                    Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
                     _ => Ok(()),
                 }
             }
-            Location::Object { s3, key } => s3.delete(key).await,
+            Location::Object { s3, key } => Ok(s3.delete(key).await?),
         }
     }
 }
 
-fn verify(found: &Bytes, wanted: &str) -> Result<About, String> {
+fn verify(found: &Bytes, wanted: &str) -> Result<About, Error> {
     check_sum(found, wanted)?;
     decode(found).map(|(about, _)| about)
 }
 
-fn check_sum(found: &Bytes, wanted: &str) -> Result<(), String> {
+fn check_sum(found: &Bytes, wanted: &str) -> Result<(), Error> {
     if sha256(found) == wanted {
         Ok(())
     } else {
-        Err("the checksum after reading it back differs from what was written".into())
+        Err(Error::Checksum)
     }
 }
 
-/// Writes an object and reads it back. Returns a temporary object that could not be deleted, and the error.
+/// Writes an object and reads it back. Returns a temporary object that could not be deleted.
 ///
 /// S3 replaces an object atomically, but the replacement must first be verified. An existing object is therefore kept until a
 /// verified copy under a temporary key is copied over it. Only the temporary key is ever deleted, because another writer may have
@@ -221,13 +222,13 @@ async fn write_object(
     key: &str,
     bytes: Bytes,
     wanted: &str,
-) -> Result<Option<(String, String)>, String> {
+) -> Result<Option<LeftOver>, Error> {
     if !s3.exists(key).await? && s3.create(key, bytes.clone()).await? {
         return check_in_place(s3, key, wanted).await.map(|()| None);
     }
     let other = format!("{key}.unverified-{}", OsRandom.uuid().simple());
     let written = s3.put_if_allowed(&other, bytes.clone()).await;
-    if written == Ok(false) {
+    if matches!(written, Ok(false)) {
         // The credentials only allow writing `key`, so write it directly.
         s3.put(key, bytes).await?;
         return check_in_place(s3, key, wanted).await.map(|()| None);
@@ -235,7 +236,7 @@ async fn write_object(
     let replaced = async {
         written?;
         check_sum(&s3.get(&other).await?, wanted)?;
-        s3.copy(&other, key).await
+        s3.copy(&other, key).await.map_err(Error::S3)
     };
     let replaced = replaced.await;
     let deleted = s3.delete(&other).await;
@@ -245,30 +246,38 @@ async fn write_object(
     }
     // The first error is the one to report.
     replaced?;
-    Ok(deleted.err().map(|error| (s3.url(&other), error)))
+    Ok(deleted.err().map(|error| LeftOver {
+        url: s3.url(&other),
+        error,
+    }))
 }
 
 /// Verifies an object that was written directly to its final key. The object is kept even if the verification fails.
-async fn check_in_place(s3: &S3, key: &str, wanted: &str) -> Result<(), String> {
-    let found = s3.get(key).await;
+async fn check_in_place(s3: &S3, key: &str, wanted: &str) -> Result<(), Error> {
+    let found = s3.get(key).await.map_err(Error::S3);
     found
         .and_then(|found| check_sum(&found, wanted))
-        .map_err(|error| format!("{} was written but not verified: {error}", s3.url(key)))
+        .map_err(|error| Error::NotVerified {
+            url: s3.url(key),
+            source: Box::new(error),
+        })
 }
 
 /// Writes and verifies a temporary file, then renames it, so that the file is never incomplete.
-fn write_file(path: &Path, bytes: Bytes, wanted: &str, folders: bool) -> Result<About, String> {
-    let text = |error: std::io::Error| error.to_string();
+fn write_file(path: &Path, bytes: Bytes, wanted: &str, folders: bool) -> Result<About, Error> {
     if folders && let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+        fs::create_dir_all(folder).map_err(|source| Error::Directory {
+            path: folder.to_owned(),
+            source,
+        })?;
     }
     // `UnfinishedFile` is created with restricted permissions, because the state contains the CA's private key.
-    let mut unfinished = UnfinishedFile::create(path).map_err(text)?;
-    unfinished.write(&bytes).map_err(text)?;
+    let mut unfinished = UnfinishedFile::create(path)?;
+    unfinished.write(&bytes)?;
     drop(bytes);
-    let found = fs::read(UnfinishedFile::name(path)).map_err(text)?;
+    let found = fs::read(UnfinishedFile::name(path))?;
     let about = verify(&found.into(), wanted)?;
-    unfinished.finish().map_err(text)?;
+    unfinished.finish()?;
     Ok(about)
 }
 
@@ -295,15 +304,15 @@ mod tests {
     #[test]
     fn s3_locations_are_distinguished_from_files() {
         let file = |text: &str| Address::File(PathBuf::from(text));
-        assert_eq!(parse("a/b.snap"), Ok(file("a/b.snap")));
-        assert_eq!(parse("s3/x"), Ok(file("s3/x")));
+        assert_eq!(parse("a/b.snap").unwrap(), file("a/b.snap"));
+        assert_eq!(parse("s3/x").unwrap(), file("s3/x"));
         let object = Address::Object {
             bucket: "b".into(),
             key: "p/k.snap".into(),
         };
-        assert_eq!(parse("s3://b/p/k.snap"), Ok(object));
+        assert_eq!(parse("s3://b/p/k.snap").unwrap(), object);
         for wrong in ["s3://", "s3://b", "s3://b/", "s3:///k", "s3://b/p/"] {
-            let said = parse(wrong).expect_err(wrong);
+            let said = parse(wrong).expect_err(wrong).to_string();
             assert!(
                 said.contains(wrong) && said.contains("s3://BUCKET/KEY"),
                 "{said}"
@@ -339,9 +348,13 @@ mod tests {
         let bytes = agent_client::archive::write(&about, vec![Bytes::from("none")]).concat();
         let bytes = Bytes::from(bytes);
         let wanted = sha256(&bytes);
-        let missing = write_file(&path, bytes.clone(), &wanted, false).expect_err("no folder");
+        let missing = write_file(&path, bytes.clone(), &wanted, false)
+            .expect_err("no folder")
+            .to_string();
         assert!(missing.contains("No such file"), "{missing}");
-        let said = write_file(&path, bytes, &wanted, true).expect_err("no state");
+        let said = write_file(&path, bytes, &wanted, true)
+            .expect_err("no state")
+            .to_string();
         assert!(said.contains("cannot be read"), "{said}");
         let left = fs::read_dir(path.parent().expect("a folder")).expect("readable");
         assert_eq!(left.count(), 0, "nothing is left of it");

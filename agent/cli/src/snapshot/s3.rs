@@ -15,7 +15,7 @@ use url::Url;
 use super::S3Flags;
 use agent_client::escape_path;
 use agent_cloud::aws::amazon;
-use agent_cloud::aws::credentials::{Provider, Purpose};
+use agent_cloud::aws::credentials::{self, Provider, Purpose};
 pub(super) use agent_cloud::retries::Retries;
 use agent_cloud::retries::after;
 use agent_cloud::transport::{Answer, Headers, NoAnswer, TIME_MAX, Transport};
@@ -23,6 +23,23 @@ use agent_env::RealNet;
 
 /// Maximum length of a server message in an error. A Job's report is limited to 4 KiB.
 const MESSAGE_CHARS_MAX: usize = 300;
+
+/// Why S3 cannot be used, or a request has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error(transparent)]
+    Credentials(#[from] credentials::Error),
+    /// `reason` is the message of the URL parser or of `rusty-s3`.
+    #[error("the S3 endpoint {endpoint:?} cannot be used: {reason}")]
+    Endpoint { endpoint: String, reason: String },
+    #[error("{url} is outside of its bucket: remove \"..\" from the key")]
+    OutsideBucket { url: String },
+    #[error(transparent)]
+    NoAnswer(#[from] NoAnswer),
+    /// `explanation` is the server's error code and message, with advice for known codes.
+    #[error("{explanation}{}", after(*attempts))]
+    Refused { explanation: String, attempts: u32 },
+}
 
 /// Server-side encryption of an object.
 #[derive(Clone)]
@@ -64,14 +81,13 @@ impl S3 {
         flags: &S3Flags,
         env: &dyn Fn(&str) -> Option<String>,
         retries: Retries,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let env = |name: &str| agent_cloud::variable(env, name);
         let region = flags.aws_s3_region.clone().or_else(|| env("AWS_REGION"));
         let region = region.or_else(|| env("AWS_DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let transport = Transport::new(Arc::new(RealNet), &env);
-        let credentials = Provider::new(&env, &region, &transport, Purpose::Snapshots)
-            .map_err(|error| error.to_string())?;
+        let credentials = Provider::new(&env, &region, &transport, Purpose::Snapshots)?;
 
         let given = flags
             .aws_s3_endpoint
@@ -87,7 +103,10 @@ impl S3 {
         };
 
         let endpoint = given.unwrap_or_else(|| amazon("s3", &region));
-        let wrong = |why: String| format!("the S3 endpoint {endpoint:?} cannot be used: {why}");
+        let wrong = |reason: String| Error::Endpoint {
+            endpoint: endpoint.clone(),
+            reason,
+        };
         let url: Url = endpoint
             .parse()
             .map_err(|error: url::ParseError| wrong(error.to_string()))?;
@@ -119,7 +138,7 @@ impl S3 {
     }
 
     /// Rejects a key or prefix in which `..` would escape the bucket once it is part of a URL.
-    pub(super) fn check_key(&self, key: &str) -> Result<(), String> {
+    pub(super) fn check_key(&self, key: &str) -> Result<(), Error> {
         if self
             .address(key)
             .path()
@@ -127,14 +146,11 @@ impl S3 {
         {
             return Ok(());
         }
-        Err(format!(
-            "{} is outside of its bucket: remove \"..\" from the key",
-            self.url(key)
-        ))
+        Err(Error::OutsideBucket { url: self.url(key) })
     }
 
     /// Gets an object.
-    pub(super) async fn get(&self, key: &str) -> Result<Bytes, String> {
+    pub(super) async fn get(&self, key: &str) -> Result<Bytes, Error> {
         let sign = |keys: &Credentials| signed(self.bucket.get_object(Some(keys), key), &[]);
         let answer = self.send(Method::GET, sign, &[], Bytes::new()).await?;
         match answer.status {
@@ -144,7 +160,7 @@ impl S3 {
     }
 
     /// Lists the names of the objects directly below `prefix`, without the prefix. XML escapes in names are not decoded.
-    pub(super) async fn names(&self, prefix: &str) -> Result<Vec<String>, String> {
+    pub(super) async fn names(&self, prefix: &str) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
         let mut next: Option<String> = None;
         loop {
@@ -178,7 +194,7 @@ impl S3 {
     }
 
     /// Whether an object exists. Also false if the credentials do not permit the request.
-    pub(super) async fn exists(&self, key: &str) -> Result<bool, String> {
+    pub(super) async fn exists(&self, key: &str) -> Result<bool, Error> {
         let sign = |keys: &Credentials| signed(self.bucket.head_object(Some(keys), key), &[]);
         let answer = self.send(Method::HEAD, sign, &[], Bytes::new()).await?;
         if answer.status.is_server_error() {
@@ -189,24 +205,24 @@ impl S3 {
     }
 
     /// Creates or replaces an object.
-    pub(super) async fn put(&self, key: &str, body: Bytes) -> Result<(), String> {
+    pub(super) async fn put(&self, key: &str, body: Bytes) -> Result<(), Error> {
         self.write(key, &[], body, &[]).await.map(drop)
     }
 
     /// Creates or replaces an object. False if the credentials do not allow it.
-    pub(super) async fn put_if_allowed(&self, key: &str, body: Bytes) -> Result<bool, String> {
+    pub(super) async fn put_if_allowed(&self, key: &str, body: Bytes) -> Result<bool, Error> {
         self.write(key, &[], body, &[StatusCode::FORBIDDEN]).await
     }
 
     /// Creates an object if it does not exist. False if it exists, or if the server does not support conditional writes.
-    pub(super) async fn create(&self, key: &str, body: Bytes) -> Result<bool, String> {
+    pub(super) async fn create(&self, key: &str, body: Bytes) -> Result<bool, Error> {
         let headers = [("if-none-match", "*".to_owned())];
         let not_done = [StatusCode::PRECONDITION_FAILED, StatusCode::NOT_IMPLEMENTED];
         self.write(key, &headers, body, &not_done).await
     }
 
     /// Copies an object within the bucket. An object at the new key is replaced as a whole.
-    pub(super) async fn copy(&self, from: &str, to: &str) -> Result<(), String> {
+    pub(super) async fn copy(&self, from: &str, to: &str) -> Result<(), Error> {
         let source = format!("{}/{}", self.bucket.name(), escape_path(from));
         let headers = [("x-amz-copy-source", source)];
         self.write(to, &headers, Bytes::new(), &[]).await.map(drop)
@@ -219,7 +235,7 @@ impl S3 {
         headers: Headers<'_>,
         body: Bytes,
         not_done: &[StatusCode],
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         // Buckets with Object Lock require a checksum. Every S3-compatible server supports `Content-MD5`.
         let checksum = ("content-md5", STANDARD.encode(Md5::digest(&body)));
         let encryption = self
@@ -237,7 +253,7 @@ impl S3 {
     }
 
     /// Deletes an object. A missing object is not an error.
-    pub(super) async fn delete(&self, key: &str) -> Result<(), String> {
+    pub(super) async fn delete(&self, key: &str) -> Result<(), Error> {
         let sign = |keys: &Credentials| signed(self.bucket.delete_object(Some(keys), key), &[]);
         let answer = self.send(Method::DELETE, sign, &[], Bytes::new()).await?;
         let gone =
@@ -249,8 +265,8 @@ impl S3 {
         }
     }
 
-    /// The error message for a refused request, with advice for known error codes.
-    fn refused(&self, verb: &str, key: &str, answer: &Answer) -> String {
+    /// The error for a refused request, with advice for known error codes.
+    fn refused(&self, verb: &str, key: &str, answer: &Answer) -> Error {
         let bucket = self.bucket.name();
         let endpoint = &self.endpoint;
         let status = answer.status.as_u16();
@@ -259,7 +275,7 @@ impl S3 {
             let text: String = text.chars().take(MESSAGE_CHARS_MAX).collect();
             format!(": {text:?}")
         });
-        let text = match answer.code().as_deref() {
+        let explanation = match answer.code().as_deref() {
             Some("NoSuchBucket") => format!(
                 "there is no bucket {bucket:?} at {endpoint}: create it, or use another one"
             ),
@@ -305,7 +321,10 @@ impl S3 {
                 "{endpoint} answered {status} when asked to {verb} s3://{bucket}/{key}: is it an S3 server?"
             ),
         };
-        text + &after(answer.attempts)
+        Error::Refused {
+            explanation,
+            attempts: answer.attempts,
+        }
     }
 
     /// Additional advice for a denied write. S3 reports a violation of a bucket's encryption policy like any missing permission.
@@ -331,7 +350,7 @@ impl S3 {
         sign: impl Fn(&Credentials) -> Url,
         headers: Headers<'_>,
         body: Bytes,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, Error> {
         let attempt = || async {
             // Fetch the credentials for each attempt, because temporary credentials may expire between attempts.
             let credentials = self.credentials.current(&self.retries).await;
@@ -340,10 +359,7 @@ impl S3 {
                 .send(&self.endpoint, &method, &url, headers, body.clone())
                 .await
         };
-        self.retries
-            .run(attempt)
-            .await
-            .map_err(|error| error.to_string())
+        Ok(self.retries.run(attempt).await?)
     }
 }
 
@@ -362,7 +378,7 @@ mod tests {
     use super::*;
     use agent_testing::{ScriptedAnswer, ScriptedServer};
 
-    fn s3(flags: &S3Flags, env: &[(&str, &str)]) -> Result<S3, String> {
+    fn s3(flags: &S3Flags, env: &[(&str, &str)]) -> Result<S3, Error> {
         let find = |name: &str| {
             let found = env.iter().find(|(known, _)| *known == name);
             found.map(|(_, value)| (*value).to_owned())
@@ -394,9 +410,9 @@ mod tests {
     #[test]
     fn errors_name_the_missing_or_invalid_setting() {
         let flags = S3Flags::default();
-        let said = s3(&flags, &[]).err().expect("no key");
+        let said = s3(&flags, &[]).err().expect("no key").to_string();
         assert!(said.starts_with("AWS_ACCESS_KEY_ID is not set"), "{said}");
-        let said = s3(&flags, &KEYS[..1]).err().expect("no secret");
+        let said = s3(&flags, &KEYS[..1]).err().expect("no secret").to_string();
         assert!(
             said.starts_with("AWS_SECRET_ACCESS_KEY is not set"),
             "{said}"
@@ -406,7 +422,7 @@ mod tests {
                 aws_s3_endpoint: Some(wrong.into()),
                 ..S3Flags::default()
             };
-            let said = s3(&flags, &KEYS).err().expect(wrong);
+            let said = s3(&flags, &KEYS).err().expect(wrong).to_string();
             assert!(said.contains(wrong), "{said}");
         }
     }
@@ -447,7 +463,7 @@ mod tests {
             assert!(s3.check_key(key).is_err(), "{key}");
         }
         for key in ["", "a/../x", "./x", "a..b", "%2e%2e/o/x"] {
-            assert_eq!(s3.check_key(key), Ok(()));
+            assert!(s3.check_key(key).is_ok(), "{key}");
         }
     }
 
@@ -497,7 +513,7 @@ mod tests {
         s3.put("k", Bytes::from_static(b"state"))
             .await
             .expect("written");
-        let said = s3.get("k").await.expect_err("it is refused");
+        let said = s3.get("k").await.expect_err("it is refused").to_string();
         let advice = "check the permissions of the role behind AWS_CONTAINER_CREDENTIALS_FULL_URI";
         assert!(said.ends_with(advice), "{said}");
         let lines = server.lines();
@@ -520,17 +536,17 @@ mod tests {
     async fn transient_errors_are_retried() {
         let slow = "<Error><Code>SlowDown</Code></Error>";
         let (s3, server) = scripted(&[(503, slow), (0, ""), (500, ""), (200, "state")]).await;
-        assert_eq!(s3.get("k").await.as_deref(), Ok(b"state".as_slice()));
+        assert_eq!(s3.get("k").await.unwrap(), b"state".as_slice());
         assert_eq!(server.lines().len(), 4);
 
         let (mut s3, server) = scripted(&[(503, slow), (503, slow)]).await;
         s3.retries.time_max = Duration::ZERO;
-        let said = s3.get("k").await.expect_err("the time is over");
+        let said = s3.get("k").await.expect_err("the time is over").to_string();
         assert!(said.ends_with("refused to read s3://bucket/k: 503 SlowDown"));
         assert_eq!(server.lines().len(), 1);
 
         let (s3, server) = scripted(&[(503, slow), (403, "")]).await;
-        let said = s3.get("k").await.expect_err("403 is final");
+        let said = s3.get("k").await.expect_err("403 is final").to_string();
         assert!(said.ends_with("(after 2 attempts)"), "{said}");
         assert_eq!(server.lines().len(), 2);
     }
@@ -540,7 +556,7 @@ mod tests {
         let failed = "<?xml version=\"1.0\"?>\n<Error><Code>InternalError</Code></Error>";
         let copied = "<CopyObjectResult><ETag>x</ETag></CopyObjectResult>";
         let (s3, server) = scripted(&[(200, failed), (200, copied)]).await;
-        assert_eq!(s3.copy("a b", "c").await, Ok(()));
+        s3.copy("a b", "c").await.expect("copied");
         let requests = server.requests();
         assert_eq!(requests.len(), 2);
         for wanted in [
@@ -561,7 +577,11 @@ mod tests {
         ] {
             let (mut s3, _server) = scripted(&[(403, REFUSED)]).await;
             s3.encryption = encryption;
-            let said = s3.put("k", Bytes::new()).await.expect_err("denied");
+            let said = s3
+                .put("k", Bytes::new())
+                .await
+                .expect_err("denied")
+                .to_string();
             assert!(said.contains(advice), "{said}");
         }
     }
@@ -576,7 +596,7 @@ mod tests {
                 retry_after: None,
                 attempts: 1,
             };
-            s3.refused("write", "k", &answer)
+            s3.refused("write", "k", &answer).to_string()
         };
         let xml = |code: &str| format!("<Error><Code>{code}</Code><Message>m</Message></Error>");
         for (code, wanted) in [

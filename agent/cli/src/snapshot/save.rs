@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::location::Location;
+use super::location::{LeftOver, Location};
 use super::report::{self, Report};
-use super::{EncryptionFlags, S3_HELP, S3Flags, one_file, retry};
+use super::{EncryptionFlags, Error, S3_HELP, S3Flags, one_file, retry};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, flags};
 use agent_client::archive;
@@ -70,7 +70,10 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
 
     // All arguments are checked before the download.
     let mut target = location(file, flags.report.is_some(), io)?;
-    let encryption = flags.encryption.read().map_err(Failure::Usage)?;
+    let encryption = flags
+        .encryption
+        .read()
+        .map_err(|error| Failure::Usage(error.to_string()))?;
     if let Location::Object { s3, .. } = &mut target {
         s3.encryption = encryption;
     } else if encryption.is_some() {
@@ -128,9 +131,9 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         location: file.to_owned(),
         ..Report::default()
     };
-    if let Some((text, error)) = &written.left_over {
-        io.fail(format!("Error deleting {text}: {error}"));
-        report.add_not_deleted(text, error);
+    if let Some(LeftOver { url, error }) = &written.left_over {
+        io.fail(format!("Error deleting {url}: {error}"));
+        report.add_not_deleted(url, &error.to_string());
     }
 
     for (text, location) in older {
@@ -140,7 +143,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             continue;
         }
         let deleted = if location.is_same(&target) {
-            Err("it is the new snapshot".to_owned())
+            Err(Error::DeletesNewSnapshot)
         } else {
             location.delete().await
         };
@@ -152,7 +155,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             // The new snapshot is saved, so the command has succeeded. The report lists what is left to delete.
             Err(error) => {
                 io.fail(format!("Error deleting {text}: {error}"));
-                report.add_not_deleted(text, &error);
+                report.add_not_deleted(text, &error.to_string());
             }
         }
     }

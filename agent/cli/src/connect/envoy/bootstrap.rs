@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::connect::proxy_config::ProxyConfig;
+use crate::connect::proxy_config::{InvalidKey, ProxyConfig};
 
 /// The static cluster of the xDS server. Source: Consul.
 const AGENT_CLUSTER: &str = "local_agent";
@@ -99,6 +99,19 @@ impl fmt::Display for EnvoyAddress {
     }
 }
 
+/// Why no bootstrap can be generated.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error(transparent)]
+    Config(#[from] InvalidKey),
+    #[error(
+        "Metrics and /ready need a port other than 0 in -admin-bind and -prometheus-backend-port"
+    )]
+    NoBackendPort,
+    #[error(transparent)]
+    AccessLog(#[from] agent_xds::admin_log::Error),
+}
+
 /// The parts of a bootstrap that come from `Proxy.Config`.
 struct Parts {
     clusters: Vec<Value>,
@@ -112,12 +125,12 @@ struct Parts {
 /// Generates the bootstrap. `env` looks up the environment variables that stats sink URLs may refer to.
 ///
 /// # Errors
-/// A message about the first key with an invalid value.
+/// The first setting with an invalid value.
 pub(super) fn generate(
     settings: &Settings,
     config: ProxyConfig<'_>,
     env: &dyn Fn(&str) -> Option<String>,
-) -> Result<Value, String> {
+) -> Result<Value, Error> {
     let mut parts = Parts {
         clusters: config.objects("envoy_extra_static_clusters_json")?,
         listeners: config.objects("envoy_extra_static_listeners_json")?,
@@ -128,7 +141,7 @@ pub(super) fn generate(
     };
     admin_listeners::add(&mut parts, settings, config)?;
     match config.text(template::KEY)? {
-        Some(text) => template::render(text, settings, &parts),
+        Some(text) => Ok(template::render(text, settings, &parts)?),
         None => assemble(settings, parts),
     }
 }
@@ -154,7 +167,7 @@ pub(super) fn warnings(settings: &Settings, config: ProxyConfig<'_>) -> Vec<&'st
     applying.map(|(_, message)| message).collect()
 }
 
-fn assemble(settings: &Settings, mut parts: Parts) -> Result<Value, String> {
+fn assemble(settings: &Settings, mut parts: Parts) -> Result<Value, Error> {
     parts.clusters.insert(0, agent_cluster(&settings.xds));
     let over_ads = json!({"ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3"});
     let mut bootstrap = json!({

@@ -23,6 +23,15 @@ const HOT_RESTART_OPTIONS: [&str; 5] = [
     "--restart-epoch",
 ];
 
+/// Why an Envoy binary is refused.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum VersionError {
+    #[error("--version did not print a version of Envoy")]
+    Missing,
+    #[error("Envoy version {version} is not supported; use one of {supported}")]
+    Unsupported { version: String, supported: String },
+}
+
 /// Checks the version of the Envoy binary. Returns a warning if it is older than the supported versions, and fails for any other
 /// unsupported version.
 pub(super) fn check_version(binary: &str) -> Result<Option<String>, Failure> {
@@ -67,11 +76,10 @@ fn arguments<'a>(bootstrap_path: &'a str, given: &'a [String]) -> Vec<&'a str> {
 }
 
 /// Checks what `envoy --version` prints: `envoy  version: COMMIT/1.36.2/Clean/RELEASE/BoringSSL`.
-fn check_printed_version(printed: &str) -> Result<Option<String>, String> {
+fn check_printed_version(printed: &str) -> Result<Option<String>, VersionError> {
     let (_, build) = printed.rsplit_once("version:").unwrap_or_default();
     let version = build.split('/').nth(1).unwrap_or_default();
-    let found =
-        SemanticVersion::minor_of(version).ok_or("--version did not print a version of Envoy")?;
+    let found = SemanticVersion::minor_of(version).ok_or(VersionError::Missing)?;
     let supported = ENVOY_VERSIONS
         .into_iter()
         .filter_map(SemanticVersion::minor_of);
@@ -87,9 +95,10 @@ fn check_printed_version(printed: &str) -> Result<Option<String>, String> {
             "Envoy version {version} is not tested, and may reject its configuration: use one of {supported}."
         )));
     }
-    Err(format!(
-        "Envoy version {version} is not supported; use one of {supported}"
-    ))
+    Err(VersionError::Unsupported {
+        version: version.to_owned(),
+        supported,
+    })
 }
 
 fn cannot_run(binary: &str, error: &io::Error) -> Failure {
@@ -116,7 +125,7 @@ mod tests {
             assert!(check(version).unwrap().unwrap().contains("is not tested"));
         }
         for version in ["1.99.0", "2.36.2"] {
-            let refused = check(version).unwrap_err();
+            let refused = check(version).unwrap_err().to_string();
             assert!(refused.starts_with(&format!("Envoy version {version} is not")));
         }
         assert!(check_printed_version("GNU bash, version 5.2.15").is_err());

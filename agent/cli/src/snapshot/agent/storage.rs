@@ -17,7 +17,7 @@ use super::settings::Settings;
 use crate::Io;
 use crate::snapshot::location::Location;
 use crate::snapshot::s3::{Retries, S3};
-use crate::snapshot::{blocking, decode};
+use crate::snapshot::{Error, blocking, decode};
 
 /// Where snapshots are kept, and how many.
 pub(super) struct Storage {
@@ -36,14 +36,14 @@ pub(super) struct Storage {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SaveError {
     /// Nothing was stored, so the save should be retried soon.
-    #[error("{0}")]
-    NotStored(String),
+    #[error(transparent)]
+    NotStored(Error),
     /// The snapshot is stored, but cannot be read back. Early retries would only fill the storage.
-    #[error("{0}")]
-    Unverified(String),
-    /// The snapshot is good, but the rotation has failed.
-    #[error("{0}")]
-    Rotation(String),
+    #[error(transparent)]
+    Unverified(Error),
+    /// The snapshot is good, but the rotation has failed. `saved` describes the successful part.
+    #[error("{saved}, but {source}")]
+    Rotation { saved: String, source: Box<Error> },
 }
 
 enum Place {
@@ -54,7 +54,7 @@ enum Place {
 
 impl Storage {
     /// Creates the storage from the settings, without sending a request.
-    pub(super) fn new(settings: &Settings, io: &Io<'_>) -> Result<Self, String> {
+    pub(super) fn new(settings: &Settings, io: &Io<'_>) -> Result<Self, Error> {
         let env = |name: &str| match name {
             "AWS_ACCESS_KEY_ID" => settings
                 .aws_access_key_id
@@ -72,12 +72,7 @@ impl Storage {
         };
         let encryption = settings.encryption.read()?;
         let place = match &settings.aws_s3_bucket {
-            None if encryption.is_some() => {
-                return Err(
-                    "server-side encryption does not apply to a directory: set -aws-s3-bucket"
-                        .into(),
-                );
-            }
+            None if encryption.is_some() => return Err(Error::EncryptionWithoutBucket),
             None => Place::Directory(settings.local_path.as_deref().unwrap_or(".").into()),
             Some(bucket) => {
                 let mut s3 = S3::new(bucket, &settings.s3, &env, Retries::COMMAND)?;
@@ -142,7 +137,11 @@ impl Storage {
                     .filter(|last| *last >= now)
                     .map_or(now, |last| last.saturating_add(step));
                 let written = self.location(number).write_verified(bytes, true).await;
-                let index = match written.map_err(|why| format!("{}: {why}", self.place())) {
+                let written = written.map_err(|error| Error::NotWritten {
+                    place: self.place(),
+                    source: Box::new(error),
+                });
+                let index = match written {
                     Ok(written) => written.about.index,
                     Err(why) if self.list().await.is_ok_and(|all| all.contains(&number)) => {
                         return Err(SaveError::Unverified(why));
@@ -165,12 +164,15 @@ impl Storage {
             Ok(others) => Ok(format!(
                 "{said}. Snapshots that are damaged or of another cluster are never deleted: {others}"
             )),
-            Err(why) => Err(SaveError::Rotation(format!("{said}, but {why}"))),
+            Err(error) => Err(SaveError::Rotation {
+                saved: said,
+                source: Box::new(error),
+            }),
         }
     }
 
     /// Deletes the old snapshots of a cluster. Returns the number of snapshots that are damaged or belong to another cluster.
-    async fn rotate(&mut self, cluster: Uuid, numbers: &[u64]) -> Result<usize, String> {
+    async fn rotate(&mut self, cluster: Uuid, numbers: &[u64]) -> Result<usize, Error> {
         self.clusters
             .retain(|number, _| numbers.binary_search(number).is_ok());
         if expired(numbers, self.retain, self.interval).is_empty() {
@@ -181,18 +183,26 @@ impl Storage {
         for &number in numbers {
             match self.cluster_of(number).await {
                 Ok(found) => own.extend((found == Some(cluster)).then_some(number)),
-                Err(why) => failure = Some(format!("{} cannot be read: {why}", name(number))),
+                Err(error) => {
+                    failure = Some(Error::NotRead {
+                        name: name(number),
+                        source: Box::new(error),
+                    })
+                }
             }
         }
         for &old in expired(&own, self.retain, self.interval) {
-            if let Err(why) = self.location(old).delete().await {
-                failure = Some(format!("{} was not deleted: {why}", name(old)));
+            if let Err(error) = self.location(old).delete().await {
+                failure = Some(Error::NotDeleted {
+                    name: name(old),
+                    source: Box::new(error),
+                });
             }
         }
         failure.map_or(Ok(numbers.len() - own.len()), Err)
     }
 
-    async fn cluster_of(&mut self, number: u64) -> Result<Option<Uuid>, String> {
+    async fn cluster_of(&mut self, number: u64) -> Result<Option<Uuid>, Error> {
         if let Some(known) = self.clusters.get(&number) {
             return Ok(*known);
         }
@@ -208,12 +218,15 @@ impl Storage {
     }
 
     /// The numbers of the snapshots, ascending.
-    async fn list(&self) -> Result<Vec<u64>, String> {
+    async fn list(&self) -> Result<Vec<u64>, Error> {
         let names = match &self.place {
             Place::Bucket(s3, prefix) => s3.names(prefix).await?,
             Place::Directory(path) => {
                 let entries = std::fs::create_dir_all(path).and_then(|()| std::fs::read_dir(path));
-                let entries = entries.map_err(|error| format!("{}: {error}", path.display()))?;
+                let entries = entries.map_err(|source| Error::Directory {
+                    path: path.clone(),
+                    source,
+                })?;
                 let names = entries
                     .flatten()
                     .map(|entry| entry.file_name().into_string());
@@ -244,7 +257,7 @@ impl Storage {
     }
 
     /// The snapshot's cluster ID, and a digest of the rows whose changes justify a new snapshot.
-    async fn digest(&self, bytes: Bytes) -> Result<(Uuid, Vec<u8>), String> {
+    async fn digest(&self, bytes: Bytes) -> Result<(Uuid, Vec<u8>), Error> {
         let (lock_key, service) = self.own.clone();
         blocking(move || {
             let (_, store) = decode(&bytes)?;

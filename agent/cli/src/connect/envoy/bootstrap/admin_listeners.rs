@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use serde_json::{Value, json};
 
 use super::{
-    Certificates, EnvoyAddress, Parts, PrometheusTls, Settings, extension, static_cluster,
+    Certificates, EnvoyAddress, Error, Parts, PrometheusTls, Settings, extension, static_cluster,
     tls_socket,
 };
 use crate::connect::proxy_config::ProxyConfig;
@@ -20,7 +20,7 @@ pub(super) fn add(
     parts: &mut Parts,
     settings: &Settings,
     config: ProxyConfig<'_>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let admin = (ADMIN_CLUSTER, settings.admin.port());
     let mut backends = Vec::new();
     if let Some(address) = config.bind_address(PROMETHEUS_KEY)? {
@@ -54,7 +54,7 @@ pub(super) fn add(
             continue;
         }
         if port == 0 {
-            return Err("Metrics and /ready need a port other than 0 in -admin-bind and -prometheus-backend-port".to_owned());
+            return Err(Error::NoBackendPort);
         }
         let address = EnvoyAddress::Socket(SocketAddr::new(reachable(settings.admin.ip()), port));
         parts.clusters.push(static_cluster(name, &address, "5s"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{EnvoyAddress, Settings, extension};
-use crate::connect::proxy_config::{ProxyConfig, invalid};
+use crate::connect::proxy_config::{InvalidKey, Problem, ProxyConfig, invalid};
 
 /// The flush intervals that Envoy accepts.
 const FLUSH_INTERVALS: Range<Duration> = Duration::from_millis(1)..Duration::from_secs(300);
@@ -39,7 +39,7 @@ const LISTENER_LABELS: [(&str, &str, &str); 4] = [
 pub(super) fn sinks(
     config: ProxyConfig<'_>,
     env: &dyn Fn(&str) -> Option<String>,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, InvalidKey> {
     let mut sinks = Vec::new();
     for (key, name, message) in [
         ("envoy_statsd_url", "statsd", "StatsdSink"),
@@ -48,9 +48,8 @@ pub(super) fn sinks(
         let Some(url) = config.text(key)? else {
             continue;
         };
-        // The message does not show the expanded URL: the variable may hold a secret.
-        let expected = format!("{url:?} must be or expand to udp://IP:PORT or unix://PATH");
-        let address = sink_address(url, env).ok_or_else(|| invalid(key, &expected))?;
+        let address = sink_address(url, env)
+            .ok_or_else(|| invalid(key, Problem::NotSinkUrl(url.to_owned())))?;
         sinks.push(extension(
             &format!("envoy.stat_sinks.{name}"),
             &format!("envoy.config.metrics.v3.{message}"),
@@ -62,7 +61,7 @@ pub(super) fn sinks(
 }
 
 /// Builds `stats_config`.
-pub(super) fn config(settings: &Settings, config: ProxyConfig<'_>) -> Result<Value, String> {
+pub(super) fn config(settings: &Settings, config: ProxyConfig<'_>) -> Result<Value, InvalidKey> {
     if let Some(whole) = config.object("envoy_stats_config_json")? {
         return Ok(whole);
     }
@@ -70,8 +69,10 @@ pub(super) fn config(settings: &Settings, config: ProxyConfig<'_>) -> Result<Val
     for tag in config.texts("envoy_stats_tags")? {
         let (name, value) = tag.split_once('=').unwrap_or((tag, "1"));
         if name.is_empty() || value.is_empty() {
-            let expected = format!("expected NAME or NAME=VALUE, got {tag:?}");
-            return Err(invalid("envoy_stats_tags", &expected));
+            return Err(invalid(
+                "envoy_stats_tags",
+                Problem::NotStatsTag(tag.to_owned()),
+            ));
         }
         fixed.push((name.to_lowercase(), value));
     }
@@ -103,7 +104,7 @@ pub(super) fn config(settings: &Settings, config: ProxyConfig<'_>) -> Result<Val
 }
 
 /// Builds `stats_flush_interval` as a protobuf duration, in seconds.
-pub(super) fn flush_interval(config: ProxyConfig<'_>) -> Result<Option<String>, String> {
+pub(super) fn flush_interval(config: ProxyConfig<'_>) -> Result<Option<String>, InvalidKey> {
     const KEY: &str = "envoy_stats_flush_interval";
     let Some(text) = config.text(KEY)? else {
         return Ok(None);
@@ -112,10 +113,7 @@ pub(super) fn flush_interval(config: ProxyConfig<'_>) -> Result<Option<String>, 
         Ok(interval) if FLUSH_INTERVALS.contains(&interval) => {
             Ok(Some(format!("{}s", interval.as_secs_f64())))
         }
-        _ => Err(invalid(
-            KEY,
-            &format!("expected a duration of at least 1ms and less than 5m, got {text:?}"),
-        )),
+        _ => Err(invalid(KEY, Problem::NotFlushInterval(text.to_owned()))),
     }
 }
 

@@ -3,16 +3,20 @@
 use serde_json::Value;
 
 use super::{AGENT_CLUSTER, Certificates, EnvoyAddress, Parts, Settings};
-use crate::connect::proxy_config::invalid;
+use crate::connect::proxy_config::{InvalidKey, Problem, invalid};
 
 pub(super) const KEY: &str = "envoy_bootstrap_json_tpl";
 
 /// Replaces the fields in a template, and parses the result.
-pub(super) fn render(template: &str, settings: &Settings, parts: &Parts) -> Result<Value, String> {
+pub(super) fn render(
+    template: &str,
+    settings: &Settings,
+    parts: &Parts,
+) -> Result<Value, InvalidKey> {
     let mut rendered = String::new();
     let mut rest = template;
     while let Some((before, after)) = rest.split_once("{{") {
-        let unclosed = || invalid(KEY, "{{ is not closed");
+        let unclosed = || invalid(KEY, Problem::UnclosedAction);
         let (action, after) = after.split_once("}}").ok_or_else(unclosed)?;
         // As in Go, `{{-` and `-}}` trim the adjacent whitespace.
         let trims_before = action.starts_with('-');
@@ -21,12 +25,8 @@ pub(super) fn render(template: &str, settings: &Settings, parts: &Parts) -> Resu
         let name = action.strip_prefix(".GRPC").unwrap_or(action);
         let value = name.strip_prefix('.');
         let value = value.and_then(|name| field(name, settings, parts));
-        let value = value.ok_or_else(|| {
-            let why = format!(
-                "{{{{ {action} }}}} is not supported; use only fields of Consul's template, such as {{{{ .ProxyID }}}}, without conditions, loops or functions"
-            );
-            invalid(KEY, &why)
-        })?;
+        let value =
+            value.ok_or_else(|| invalid(KEY, Problem::UnsupportedAction(action.to_owned())))?;
         rendered.push_str(if trims_before {
             before.trim_end()
         } else {
@@ -40,8 +40,7 @@ pub(super) fn render(template: &str, settings: &Settings, parts: &Parts) -> Resu
         };
     }
     rendered.push_str(rest);
-    serde_json::from_str(&rendered)
-        .map_err(|error| invalid(KEY, &format!("the result is not valid JSON: {error}")))
+    serde_json::from_str(&rendered).map_err(|error| invalid(KEY, Problem::RenderedNotJson(error)))
 }
 
 /// The value of a field: raw JSON if the field's name ends in `JSON`, and otherwise text that is escaped for a JSON string.
