@@ -126,7 +126,11 @@ impl Elector {
                 }
                 Ok(false) => {}
                 Err(error) => {
-                    tracing::warn!(lease = self.name, error, "leader election failed, retrying")
+                    tracing::warn!(
+                        lease = self.name,
+                        error = error.to_string(),
+                        "leader election failed, retrying"
+                    )
                 }
             }
             tokio::select! {
@@ -159,7 +163,11 @@ impl Elector {
                     self.held.set(None);
                 }
                 Ok(Err(error)) => {
-                    tracing::warn!(lease = self.name, error, "cannot renew the Lease, retrying")
+                    tracing::warn!(
+                        lease = self.name,
+                        error = error.to_string(),
+                        "cannot renew the Lease, retrying"
+                    )
                 }
                 Err(_) => tracing::error!(lease = self.name, "the Lease was not renewed in time"),
             }
@@ -179,7 +187,7 @@ impl Elector {
         if let Err(error) = within_time_limit(released).await {
             tracing::warn!(
                 lease = self.name,
-                error,
+                error = error.to_string(),
                 "cannot release the Lease; it will expire"
             );
         }
@@ -198,7 +206,7 @@ impl Elector {
     }
 
     /// Reads the Lease and updates it if possible. Returns whether this replica is the leader.
-    async fn turn(&mut self) -> Result<bool, String> {
+    async fn turn(&mut self) -> Result<bool, CallError> {
         let lease = within_time_limit(self.api.get_opt(&self.name)).await?;
         // Take the time after the read, so that another replica's Lease is never considered expired too early, and before the
         // write, so that this replica never overestimates its own Lease.
@@ -256,12 +264,21 @@ impl Elector {
     }
 }
 
+/// Why a request for the Lease failed.
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error(transparent)]
+    Api(Box<kube::Error>),
+    #[error("no response within {} s", CALL_TIME_MAX.as_secs())]
+    Timeout,
+}
+
 async fn within_time_limit<T>(
     calls: impl Future<Output = Result<T, kube::Error>>,
-) -> Result<T, String> {
+) -> Result<T, CallError> {
     match tokio::time::timeout(CALL_TIME_MAX, calls).await {
-        Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no response within {} s", CALL_TIME_MAX.as_secs())),
+        Ok(result) => result.map_err(|error| CallError::Api(Box::new(error))),
+        Err(_) => Err(CallError::Timeout),
     }
 }
 

@@ -13,6 +13,17 @@ const DEPTH_MAX: usize = 128;
 /// Maximum size after aliases are expanded: the bytes of all scalars, plus one for each value.
 const SIZE_MAX: usize = 8 << 20;
 
+/// The limit that a file exceeds.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum LimitError {
+    #[error(
+        "line {line} is nested more than {DEPTH_MAX} deep: look for a bracket that is not closed"
+    )]
+    Depth { line: usize },
+    #[error("at line {line}, the aliases expand to more than {mib} MiB: use fewer", mib = SIZE_MAX >> 20)]
+    Size { line: usize },
+}
+
 /// Reads a YAML file and checks it against the limits.
 pub(crate) fn read_file(path: &Path) -> anyhow::Result<String> {
     let text = agent_env::text_file::read(path)?;
@@ -28,13 +39,7 @@ pub(crate) fn without_tags(value: &impl serde::Serialize) -> anyhow::Result<Stri
 }
 
 /// Checks the depth and the expanded size. Syntax errors are left to serde_yaml.
-fn check(text: &str) -> Result<(), String> {
-    let too_deep = |line| {
-        format!(
-            "line {line} is nested more than {DEPTH_MAX} deep: look for a bracket that is not closed"
-        )
-    };
-
+fn check(text: &str) -> Result<(), LimitError> {
     let mut size = 0;
     let mut open = Vec::new();
     let mut anchors = HashMap::new();
@@ -42,7 +47,8 @@ fn check(text: &str) -> Result<(), String> {
         let (event, line) = match parsed {
             Ok((event, span)) => (event, span.start.line()),
             Err(error) if error.info().contains("recursion limit") => {
-                return Err(too_deep(error.marker().line()));
+                let line = error.marker().line();
+                return Err(LimitError::Depth { line });
             }
             Err(_) => break,
         };
@@ -64,13 +70,10 @@ fn check(text: &str) -> Result<(), String> {
         }
 
         if open.len() > DEPTH_MAX {
-            return Err(too_deep(line));
+            return Err(LimitError::Depth { line });
         }
         if size > SIZE_MAX {
-            let mib = SIZE_MAX >> 20;
-            return Err(format!(
-                "at line {line}, the aliases expand to more than {mib} MiB: use fewer"
-            ));
+            return Err(LimitError::Size { line });
         }
     }
     Ok(())
@@ -83,7 +86,9 @@ mod tests {
     #[test]
     fn depth_and_expanded_size_are_limited() {
         for opening in ["[", "{a: ", "- "] {
-            let why = check(&format!("a:\n  {}", opening.repeat(400_000))).unwrap_err();
+            let why = check(&format!("a:\n  {}", opening.repeat(400_000)))
+                .unwrap_err()
+                .to_string();
             assert!(
                 why.starts_with("line 2 is nested more than 128 deep"),
                 "{why}"
@@ -92,7 +97,7 @@ mod tests {
         for anchored in ["x".repeat(400_000), format!("[{}]", "x,".repeat(20_000))] {
             let file = |uses| format!("a: &a {anchored}\nb: [{}]", "*a,".repeat(uses));
             assert_eq!(check(&file(10)), Ok(()));
-            let why = check(&file(20_000)).unwrap_err();
+            let why = check(&file(20_000)).unwrap_err().to_string();
             assert!(why.starts_with("at line 2, the aliases expand"), "{why}");
         }
         assert_eq!(check(&format!("a: '{}'", "[".repeat(1000))), Ok(()));

@@ -74,28 +74,49 @@ struct Cron {
     zone: TimeZone,
 }
 
+/// Why a schedule cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+enum ParseError {
+    #[error(
+        "\"{schedule}\" is not a cron expression: expected minute, hour, day of month, month, day of week"
+    )]
+    FieldCount { schedule: String },
+    #[error("\"{schedule}\" in time zone {zone} is not a cron expression: {reason}")]
+    Syntax {
+        schedule: String,
+        zone: String,
+        /// The parser's message.
+        reason: String,
+    },
+    #[error("\"{schedule}\" in time zone {zone} is not a cron expression: unknown time zone")]
+    UnknownZone { schedule: String, zone: String },
+}
+
 /// Parses a cron expression.
-///
-/// # Errors
-/// One sentence that says what is wrong.
-fn parse(schedule: &str, zone: Option<&str>) -> Result<Cron, String> {
+fn parse(schedule: &str, zone: Option<&str>) -> Result<Cron, ParseError> {
     let zone = zone.unwrap_or("UTC");
     if schedule.split_whitespace().count() != 5 {
-        return Err(format!(
-            "\"{schedule}\" is not a cron expression: expected minute, hour, day of month, month, day of week"
-        ));
+        let schedule = schedule.to_owned();
+        return Err(ParseError::FieldCount { schedule });
     }
-    let invalid =
-        |why: &str| format!("\"{schedule}\" in time zone {zone} is not a cron expression: {why}");
+
     let times = cronexpr::parse_crontab(&format!("{schedule} UTC")).map_err(|error| {
         // The parser's error has several lines with a caret diagram. Only the last line is the message.
         let text = error.to_string();
         let why = text.lines().last().unwrap_or_default();
-        invalid(why.trim().trim_start_matches(['^', ' ']))
+        ParseError::Syntax {
+            schedule: schedule.to_owned(),
+            zone: zone.to_owned(),
+            reason: why.trim().trim_start_matches(['^', ' ']).to_owned(),
+        }
     })?;
-    let zone = DateTimeParser::new()
-        .parse_time_zone(zone)
-        .map_err(|_| invalid("unknown time zone"))?;
+    let zone =
+        DateTimeParser::new()
+            .parse_time_zone(zone)
+            .map_err(|_| ParseError::UnknownZone {
+                schedule: schedule.to_owned(),
+                zone: zone.to_owned(),
+            })?;
     Ok(Cron { times, zone })
 }
 
@@ -201,7 +222,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
     let summary = match parse(&spec.schedule, spec.time_zone.as_deref()) {
         Err(why) => {
             status.next_time = None;
-            summary(JobPhase::Failed, "InvalidSchedule", why)
+            summary(JobPhase::Failed, "InvalidSchedule", why.to_string())
         }
         Ok(_) if spec.suspend => {
             status.next_time = None;

@@ -21,6 +21,31 @@ const SLICE_ENDPOINTS_MAX: usize = 1000;
 /// Size limit of the annotation with the tags. Often each instance has a unique tag.
 const TAGS_BYTES_MAX: usize = 4096;
 
+/// Why a service of the catalog gets no Service.
+#[derive(Debug, thiserror::Error)]
+enum ServiceError {
+    #[error(
+        "{0:?} cannot be the name of a Service, which has at most 63 letters, digits and '-' and starts with a letter: rename it, or leave it out with toKubernetes.services or tag"
+    )]
+    InvalidName(String),
+    #[error(
+        "Service {namespace}/{name} belongs to consul-k8s: stop that, and set adoptExisting to true"
+    )]
+    OwnedByConsulK8s { namespace: String, name: String },
+    #[error(
+        "Service {namespace}/{name} exists and does not belong to this sync: set toKubernetes.prefix or namespace, or leave the service out with toKubernetes.services or tag"
+    )]
+    Foreign { namespace: String, name: String },
+    #[error(
+        "the operator needs the name {0} for a Service of the cluster: set toKubernetes.prefix or namespace"
+    )]
+    ReservedName(String),
+    #[error(
+        "no instance has a port, which a ClusterIP Service needs: register one, or leave the service out with toKubernetes.services or tag"
+    )]
+    NoPort,
+}
+
 /// A service of the catalog.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CatalogService {
@@ -287,8 +312,8 @@ impl Planner {
             }
             let content = match self.service(&name, source, entry, live) {
                 Ok(content) => content,
-                Err(message) => {
-                    fail(message);
+                Err(error) => {
+                    fail(error.to_string());
                     continue;
                 }
             };
@@ -372,20 +397,17 @@ impl Planner {
         source: &str,
         entry: &CatalogService,
         live: Option<&LiveService>,
-    ) -> Result<ServiceContent, String> {
+    ) -> Result<ServiceContent, ServiceError> {
         if !self.has_usable_name(source) {
-            return Err(format!(
-                "{:?} cannot be the name of a Service, which has at most 63 letters, digits and '-' and starts with a letter: rename it, or leave it out with toKubernetes.services or tag",
-                excerpt(name)
-            ));
+            return Err(ServiceError::InvalidName(excerpt(name)));
         }
         if let Some(live) = live.filter(|live| !self.may_change(live)) {
-            let remedy = if live.owner.is_none() && live.is_of_consul_k8s {
-                "belongs to consul-k8s: stop that, and set adoptExisting to true"
-            } else {
-                "exists and does not belong to this sync: set toKubernetes.prefix or namespace, or leave the service out with toKubernetes.services or tag"
-            };
-            return Err(format!("Service {}/{name} {remedy}", self.namespace));
+            let namespace = self.namespace.clone();
+            let name = name.to_owned();
+            if live.owner.is_none() && live.is_of_consul_k8s {
+                return Err(ServiceError::OwnedByConsulK8s { namespace, name });
+            }
+            return Err(ServiceError::Foreign { namespace, name });
         }
 
         let rest = self
@@ -400,9 +422,7 @@ impl Planner {
                     .any(|end| end.is_empty() || end.starts_with('-'))
         };
         if rest.is_some_and(is_reserved) {
-            return Err(format!(
-                "the operator needs the name {name} for a Service of the cluster: set toKubernetes.prefix or namespace"
-            ));
+            return Err(ServiceError::ReservedName(name.to_owned()));
         }
 
         let tags = tags_annotation(&entry.tags);
@@ -414,7 +434,7 @@ impl Planner {
         let ports = entry.backends.iter().map(|backend| backend.port);
         let ports: BTreeSet<u16> = ports.filter(|port| *port != 0).collect();
         let Some(lowest) = ports.first() else {
-            return Err("no instance has a port, which a ClusterIP Service needs: register one, or leave the service out with toKubernetes.services or tag".to_owned());
+            return Err(ServiceError::NoPort);
         };
         // Clients know the port, so it stays for as long as any instance has it.
         let current = live

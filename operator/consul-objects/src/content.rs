@@ -38,6 +38,35 @@ pub struct Content {
     pub expiration_ttl: Option<String>,
 }
 
+/// Why the spec of a config entry cannot be sent to Consul. `key` is spelled as in `spec.entry`, and `value` is its JSON.
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error(
+        "spec.name is \"{name}\", but the name of a {kind} entry is always \"{only}\": create a new resource without spec.name"
+    )]
+    SingletonName {
+        name: String,
+        kind: String,
+        only: &'static str,
+    },
+    #[error("spec.entry.{key} is {value}, but spec.kind is \"{kind}\": remove it from spec.entry")]
+    KindConflict {
+        key: String,
+        value: String,
+        kind: String,
+    },
+    #[error(
+        "spec.entry.{key} is {value}, but the name of this config entry is \"{name}\": set spec.name instead"
+    )]
+    NameConflict {
+        key: String,
+        value: String,
+        name: String,
+    },
+    #[error("spec.entry.{key} must be an object")]
+    MetaNotObject { key: String },
+}
+
 impl Content {
     /// Reads the spec of the resource with that namespace and name.
     pub(super) fn read(
@@ -91,7 +120,7 @@ fn config_entry(spec: ConsulConfigEntrySpec, resource: &str, owner: &str) -> Con
         manual_changes: spec.manual_changes,
         adopt: spec.adopt,
         deletion_policy: spec.deletion_policy,
-        problem: body.as_ref().err().cloned(),
+        problem: body.as_ref().err().map(EntryError::to_string),
         body: body.unwrap_or_default(),
         ..Content::default()
     }
@@ -102,13 +131,14 @@ fn config_entry_body(
     spec: &ConsulConfigEntrySpec,
     name: &str,
     owner: &str,
-) -> Result<Value, String> {
+) -> Result<Value, EntryError> {
     // Agents ignore any other name of a mesh entry, so the operator would never find the entry.
     if let Some(only) = only_name(&spec.kind).filter(|only| *only != name) {
-        return Err(format!(
-            "spec.name is \"{name}\", but the name of a {} entry is always \"{only}\": create a new resource without spec.name",
-            spec.kind
-        ));
+        return Err(EntryError::SingletonName {
+            name: name.to_owned(),
+            kind: spec.kind.clone(),
+            only,
+        });
     }
 
     let mut fields = Map::new();
@@ -122,20 +152,23 @@ fn config_entry_body(
             "kind" if *value == spec.kind => {}
             "name" if *value == name => {}
             "kind" => {
-                return Err(format!(
-                    "spec.entry.{key} is {value}, but spec.kind is \"{}\": remove it from spec.entry",
-                    spec.kind
-                ));
+                return Err(EntryError::KindConflict {
+                    key: key.clone(),
+                    value: value.to_string(),
+                    kind: spec.kind.clone(),
+                });
             }
             "name" => {
-                return Err(format!(
-                    "spec.entry.{key} is {value}, but the name of this config entry is \"{name}\": set spec.name instead"
-                ));
+                return Err(EntryError::NameConflict {
+                    key: key.clone(),
+                    value: value.to_string(),
+                    name: name.to_owned(),
+                });
             }
             "meta" => match value {
                 Value::Object(own) => meta.extend(own.clone()),
                 Value::Null => {}
-                _ => return Err(format!("spec.entry.{key} must be an object")),
+                _ => return Err(EntryError::MetaNotObject { key: key.clone() }),
             },
             _ => drop(fields.insert(key.clone(), value.clone())),
         }

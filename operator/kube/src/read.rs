@@ -185,12 +185,24 @@ async fn events(api: Api<Event>, fields: &str) -> Result<Vec<Event>, Error> {
     Ok(or_refusal(found)?.map_or(Vec::new(), |list| list.items))
 }
 
-/// The result of a read, or the message of its refusal. An object that the operator may not read usually counts as
+/// The API server refuses a request until the user changes something. See [`Error::refusal`].
+#[derive(Debug)]
+pub(super) struct Refused {
+    /// The API server's message.
+    pub(super) message: String,
+}
+
+/// The result of a read, or its refusal. An object that the operator may not read usually counts as
 /// absent, and the refusal is reported where the object is applied.
-pub(super) fn or_refusal<T>(found: kube::Result<T>) -> Result<Result<T, String>, Error> {
+pub(super) fn or_refusal<T>(found: kube::Result<T>) -> Result<Result<T, Refused>, Error> {
     match found.map_err(Error::from) {
         Ok(found) => Ok(Ok(found)),
-        Err(error) => error.refusal().map(|why| Err(why.to_owned())).ok_or(error),
+        Err(error) => match error.refusal() {
+            Some(message) => Ok(Err(Refused {
+                message: message.to_owned(),
+            })),
+            None => Err(error),
+        },
     }
 }
 

@@ -296,7 +296,13 @@ impl Kube {
             .patch(name, &patch_params(), &Patch::Merge(patch))
             .await;
         let refusal = or_refusal(ignore_not_found(sent))?.err();
-        Ok(refusal.map(|why| Problem::refused(format!("{kind:?} {name}"), &why, Blocks::Nothing)))
+        Ok(refusal.map(|refusal| {
+            Problem::refused(
+                format!("{kind:?} {name}"),
+                &refusal.message,
+                Blocks::Nothing,
+            )
+        }))
     }
 
     /// Creates the claims that a StatefulSet is about to need. Its claim template is immutable, and admission may refuse claims

@@ -1,6 +1,6 @@
 //! `kubectl consulcluster federation-secret`: exports the Secret with which a secondary datacenter joins.
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use clap::Args as ClapArgs;
 use http::Method;
 use k8s_openapi::ByteString;
@@ -64,8 +64,7 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
 
     let addresses = access::server_addresses(context, &cluster, access, 8302).await?;
     let now = Timestamp::now().as_second();
-    let mut export = Export::new(&cluster, &secrets, secondary, &addresses, now, &OsIssuer)
-        .map_err(|why| anyhow!(why))?;
+    let mut export = Export::new(&cluster, &secrets, secondary, &addresses, now, &OsIssuer)?;
 
     let api = AclApi::new(context, &cluster).await?;
     let policies = api.call(Method::GET, "policies", None).await?;

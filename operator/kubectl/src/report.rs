@@ -156,6 +156,31 @@ files before you publish them.
     text
 }
 
+/// Why a part of the report is missing or incomplete.
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error("{}", reason(.0))]
+    Api(Box<kube::Error>),
+    #[error(transparent)]
+    InvalidRequest(#[from] http::Error),
+    #[error(transparent)]
+    Stream(#[from] io::Error),
+    #[error(transparent)]
+    Serialize(#[from] serde_json::Error),
+    #[error("no response within {} s", .0.as_secs())]
+    NoResponse(Duration),
+    #[error("not complete within {} s", .0.as_secs())]
+    Incomplete(Duration),
+    #[error("the agent closed the connection")]
+    Closed,
+}
+
+impl From<kube::Error> for ReadError {
+    fn from(error: kube::Error) -> Self {
+        ReadError::Api(Box::new(error))
+    }
+}
+
 /// The message of an error from the API server or an agent.
 fn reason(error: &kube::Error) -> String {
     match error {

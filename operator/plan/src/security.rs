@@ -28,10 +28,10 @@ pub use cluster_secrets::{
 };
 pub use decide::{Action, Evidence, decide, decide_at_rest, decide_renewal, unapplied};
 pub use gossip_key::{KeyOp, Keyring, is_key_pending, rotation_in_progress};
-pub use issue::{Issuer, issue, issues_certificates, reissue};
-pub use rebuild::rebuild;
+pub use issue::{IssueError, Issuer, issue, issues_certificates, reissue};
+pub use rebuild::{RebuildError, rebuild};
 pub use stages::{Stages, next, wanted};
-pub use user_secrets::{Data, UserSecrets, names as user_secret_names};
+pub use user_secrets::{Data, UserSecretError, UserSecrets, names as user_secret_names};
 
 use crate::agent_config::{configurations, field};
 use operator_api::crd::{ConsulCluster, Stage};

@@ -155,7 +155,7 @@ impl ConsulObjects {
                     return say(StatusCode::OK, "false");
                 }
                 if let Err(why) = self.check_consistency(&key, &entry) {
-                    return say(StatusCode::INTERNAL_SERVER_ERROR, &why);
+                    return say(StatusCode::INTERNAL_SERVER_ERROR, &why.to_string());
                 }
                 if old.is_none_or(|old| old.json != entry.json) {
                     self.index += 1;
@@ -187,7 +187,7 @@ impl ConsulObjects {
     }
 
     /// Refuses an entry that does not fit the others, such as a router for a service without an HTTP protocol.
-    fn check_consistency(&self, key: &str, entry: &ConfigEntry) -> Result<(), String> {
+    fn check_consistency(&self, key: &str, entry: &ConfigEntry) -> Result<(), consistency::Error> {
         let old = self.entries.get(key).map(entries::body);
         let new = entries::body(entry);
         let change = ProposedChange {

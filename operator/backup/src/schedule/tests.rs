@@ -46,7 +46,7 @@ fn invalid_cron_expressions_are_rejected() {
         ("* * * * *", Some("Mars/Olympus")),
         ("* * * * * UTC", Some("UTC")),
     ] {
-        let summary = parse(line, zone).err().unwrap_or_else(|| panic!("{line}"));
+        let summary = parse(line, zone).err().expect(line).to_string();
         assert!(summary.starts_with(&format!("\"{line}\"")), "{summary}");
         assert!(summary.contains("is not a cron expression: "), "{summary}");
         assert!(

@@ -15,7 +15,7 @@ use crate::diff::holds;
 use crate::node_agents::Progress;
 use crate::objects::{self, Kind, Object};
 use crate::observe::external_access::Balancers;
-use crate::read::or_refusal;
+use crate::read::{Refused, or_refusal};
 use crate::steady_check::Versions;
 use crate::volumes::{self, RefusedGrowth, VolumeSizes};
 use crate::{Error, Kube, names, ownership};
@@ -68,9 +68,8 @@ impl LiveObject {
     }
 }
 
-/// The existing supporting objects by kind and name. A kind that the operator may not list has the API server's error message
-/// instead.
-type LiveObjects = BTreeMap<Kind, Result<BTreeMap<String, LiveObject>, String>>;
+/// The existing supporting objects by kind and name. A kind that the operator may not list has the API server's refusal instead.
+type LiveObjects = BTreeMap<Kind, Result<BTreeMap<String, LiveObject>, Refused>>;
 
 /// Number of servers that a node drain may evict at a time. With one or two voters, the quorum needs every voter, so none may be
 /// evicted, except in a single-server cluster. `needed` also forbids evictions. It is set while the first server has the only
@@ -244,7 +243,9 @@ impl Kube {
     ) -> Result<Option<&'a LiveObject>, Error> {
         match live.get(&object.kind()) {
             Some(Ok(all)) => Ok(all.get(object.name())),
-            Some(Err(refusal)) => Err(self.impossible(object.kind(), object.name(), refusal)),
+            Some(Err(refusal)) => {
+                Err(self.impossible(object.kind(), object.name(), &refusal.message))
+            }
             None => Ok(None),
         }
     }

@@ -20,7 +20,7 @@ impl Reader<'_> {
         match or_refusal(self.read_nodes(snapshot).await)? {
             Ok(report) => Ok(report),
             Err(refusal) => Ok(NodeReport {
-                refusal: Some(refusal),
+                refusal: Some(refusal.message),
                 ..NodeReport::default()
             }),
         }

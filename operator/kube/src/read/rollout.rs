@@ -32,7 +32,7 @@ impl Reader<'_> {
         let params = targets::pods_of_role(self.name, names::IMAGE_CHECK);
         match or_refusal(self.api::<Job>().list(&params).await)? {
             Ok(list) => found.jobs = list.items,
-            Err(refusal) => found.list_refusal = Some(refusal),
+            Err(refusal) => found.list_refusal = Some(refusal.message),
         }
 
         for job in &found.jobs {

@@ -18,6 +18,15 @@ use operator_api::crd::{ConsulCluster, Security, Stage};
 use operator_plan::problem::{Blocks, Problem};
 use operator_plan::security::{self, ClusterSecrets, Data, Stages, UserSecrets, agent_files};
 
+/// The status and the servers' StatefulSet disagree about the security stages, because one of them was edited manually.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the status has the stages {noted}, but StatefulSet {set} has {started}")]
+struct StageMismatch {
+    noted: Stages,
+    set: String,
+    started: Stages,
+}
+
 impl Reader<'_> {
     /// Reads the Secrets. A problem that needs an administrator is part of the result.
     pub(crate) async fn secrets(&self, objects: &KubeObjects) -> Result<Secrets, Error> {
@@ -131,7 +140,7 @@ impl Reader<'_> {
                 .map_err(|why| why.to_string())
             }
             Ok(None) => Ok(None),
-            Err(why) => Err(why),
+            Err(mismatch) => Err(mismatch.to_string()),
         };
 
         Ok(rebuilt.map_err(|why| {
@@ -180,7 +189,7 @@ pub(crate) fn record_stages(cluster: &mut ConsulCluster, secrets: &Secrets) {
 fn deployed_stages(
     cluster: &ConsulCluster,
     objects: &KubeObjects,
-) -> Result<Option<Stages>, String> {
+) -> Result<Option<Stages>, StageMismatch> {
     let noted = cluster
         .status
         .as_ref()
@@ -191,11 +200,12 @@ fn deployed_stages(
     if let (Some(noted), Some(started)) = (noted, started)
         && !noted.is_near(started)
     {
-        // The status or the StatefulSet was edited manually.
-        return Err(format!(
-            "the status has the stages {noted}, but StatefulSet {} has {started}",
-            names::server(&cluster.name_any())
-        ));
+        let set = names::server(&cluster.name_any());
+        return Err(StageMismatch {
+            noted,
+            set,
+            started,
+        });
     }
 
     let stages = started.or(noted).or_else(|| stages_on_volumes(objects));

@@ -19,7 +19,7 @@ impl Kube {
         if let Some(earlier) = &self.secrets
             && let Some(secrets) =
                 security::reissue(&self.cluster, &self.user_secrets, earlier, now, &OsIssuer)
-                    .map_err(Error::NotYet)?
+                    .map_err(|error| Error::NotYet(error.to_string()))?
         {
             return self.save_secrets(&secrets).await;
         }
@@ -40,7 +40,7 @@ impl Kube {
             &OsRandom,
             &OsIssuer,
         )
-        .map_err(Error::NotYet)?;
+        .map_err(|error| Error::NotYet(error.to_string()))?;
         self.store_new_secrets(&secrets).await?;
         tracing::info!(
             cluster = self.name,

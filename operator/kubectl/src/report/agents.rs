@@ -8,9 +8,9 @@ use http::Method;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::ReadError;
 use super::collect::{Collector, bounded};
 use super::logs::{Tail, read_lines};
-use super::reason;
 use super::redact::Redactor;
 use operator_kube::agents::{Target, proxy_request};
 use operator_kube::client::Endless;
@@ -106,9 +106,8 @@ impl Collector<'_> {
     }
 }
 
-async fn ask(client: &kube::Client, server: &Target, path: &str) -> Result<String, String> {
-    let request = proxy_request(server, Method::GET, path, String::new());
-    let request = request.map_err(|error| error.to_string())?;
+async fn ask(client: &kube::Client, server: &Target, path: &str) -> Result<String, ReadError> {
+    let request = proxy_request(server, Method::GET, path, String::new())?;
     bounded(client.request_text(request)).await
 }
 
@@ -119,18 +118,15 @@ async fn record(
     server: &Target,
     path: &str,
     duration: Duration,
-) -> (Tail, Result<(), String>) {
+) -> (Tail, Result<(), ReadError>) {
     let mut tail = Tail::new(RECORDING_BYTES_MAX);
     let mut redactor = redactor.log();
     let read = async {
-        let request = proxy_request(server, Method::GET, path, String::new());
-        let mut request = request.map_err(|error| error.to_string())?;
+        let mut request = proxy_request(server, Method::GET, path, String::new())?;
         request.extensions_mut().insert(Endless);
-        let answer = client.request_stream(request).await;
-        let answer = answer.map_err(|error| reason(&error))?;
-        let read = read_lines(answer, &mut redactor, &mut tail).await;
-        read.map_err(|error| error.to_string())?;
-        Err::<(), String>("the agent closed the connection".to_owned())
+        let answer = client.request_stream(request).await?;
+        read_lines(answer, &mut redactor, &mut tail).await?;
+        Err(ReadError::Closed)
     };
     // The timeout is the normal end. The read only returns earlier on an error.
     let ended = timeout(duration, read).await.unwrap_or(Ok(()));

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::super::read::{KubeContext, status_text_of};
+use super::ReadError;
 use super::archive::Archive;
 use super::objects::{Objects, is_server};
-use super::reason;
 use super::redact::{Redactor, configured_secrets, secret_values};
 use operator_api::crd::ConsulCluster;
 use operator_api::names;
@@ -145,16 +145,13 @@ impl<'a> Collector<'a> {
     }
 }
 
-/// Awaits a request with a time limit. An error is a message for the user.
+/// Awaits a request with a time limit.
 pub(super) async fn bounded<T>(
     request: impl Future<Output = Result<T, kube::Error>>,
-) -> Result<T, String> {
+) -> Result<T, ReadError> {
     match timeout(REQUEST_TIME_MAX, request).await {
-        Ok(answer) => answer.map_err(|error| reason(&error)),
-        Err(_) => Err(format!(
-            "no response within {} s",
-            REQUEST_TIME_MAX.as_secs()
-        )),
+        Ok(answer) => Ok(answer?),
+        Err(_) => Err(ReadError::NoResponse(REQUEST_TIME_MAX)),
     }
 }
 

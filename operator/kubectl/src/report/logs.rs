@@ -10,9 +10,9 @@ use kube::api::LogParams;
 use kube::{Api, ResourceExt as _};
 use tokio::time::timeout;
 
+use super::ReadError;
 use super::collect::Collector;
 use super::objects::is_server;
-use super::reason;
 use super::redact::LogRedactor;
 use operator_kube::is_ready;
 
@@ -161,15 +161,12 @@ impl Collector<'_> {
         let mut tail = Tail::new(LOG_BYTES_MAX);
         let mut redactor = self.redactor.log();
         let read = async {
-            let log = api.log_stream(&name, &params).await;
-            let log = log.map_err(|error| reason(&error))?;
-            let read = read_lines(log, &mut redactor, &mut tail).await;
-            read.map_err(|error| error.to_string())
+            let log = api.log_stream(&name, &params).await?;
+            read_lines(log, &mut redactor, &mut tail).await?;
+            Ok(())
         };
-        let ended = timeout(LOG_TIME_MAX, read).await.unwrap_or_else(|_| {
-            let seconds = LOG_TIME_MAX.as_secs();
-            Err(format!("not complete within {seconds} s"))
-        });
+        let ended = timeout(LOG_TIME_MAX, read).await;
+        let ended = ended.unwrap_or(Err(ReadError::Incomplete(LOG_TIME_MAX)));
         let suffix = if previous { ".previous" } else { "" };
         let file = format!("{folder}/{name}/{container}{suffix}.log");
         self.add_log(&file, tail, ended)
@@ -183,7 +180,7 @@ impl Collector<'_> {
         &mut self,
         file: &str,
         tail: Tail,
-        ended: Result<(), String>,
+        ended: Result<(), ReadError>,
     ) -> io::Result<()> {
         if let Err(why) = ended {
             self.gap(format!("{file}: {why}"));

@@ -16,6 +16,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::Value;
 
 use super::super::read::KubeContext;
+use super::ReadError;
 use super::collect::{Collector, bounded};
 use operator_api::crd::{
     ConsulCatalogSync, ConsulCluster, ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule,
@@ -171,7 +172,7 @@ pub(super) async fn pages(
     namespace: Option<&str>,
     resource: &ApiResource,
     mut params: ListParams,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, ReadError> {
     let client = context.client.clone();
     let api: Api<DynamicObject> = match namespace {
         Some(namespace) => Api::namespaced_with(client, namespace, resource),
@@ -187,7 +188,7 @@ pub(super) async fn pages(
                 api_version: resource.api_version.clone(),
                 kind: resource.kind.clone(),
             });
-            objects.push(serde_json::to_value(object).map_err(|error| error.to_string())?);
+            objects.push(serde_json::to_value(object)?);
         }
         params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
         if params.continue_token.is_none() || objects.len() >= OBJECTS_MAX {

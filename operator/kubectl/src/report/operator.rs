@@ -54,7 +54,7 @@ impl Collector<'_> {
                         return pods;
                     }
                 }
-                Err(why) => problem = why,
+                Err(why) => problem = why.to_string(),
             }
         }
         self.gap(format!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use agent_types::GossipKey;
+use agent_types::{GossipKey, KeyError};
 use k8s_openapi::ByteString;
 use operator_api::agent::text_file;
 use operator_api::agent::tls::issue::Pair;
@@ -113,8 +113,61 @@ impl fmt::Debug for ClusterSecrets {
 
 /// The Secret is invalid. The message does not contain any of its values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct InvalidSecret(pub String);
+pub enum InvalidSecret {
+    /// The Secret lacks this key.
+    #[error("{0} is missing")]
+    Missing(String),
+    /// The value of this key is empty or binary.
+    #[error("{0} is empty or not text")]
+    NotText(String),
+    /// The JSON in this key cannot be parsed.
+    #[error("{0} is damaged")]
+    Damaged(String),
+    /// The token in this key is not a UUID.
+    #[error("{0} is not a UUID")]
+    NotUuid(String),
+    /// The annotation [`STAGES`] cannot be read.
+    #[error("annotation {STAGES} is missing or invalid")]
+    Stages,
+    /// The creation time of the gossip key cannot be parsed.
+    #[error("gossip.since is not a number")]
+    GossipKeyTime,
+    /// A gossip key cannot be parsed.
+    #[error("{key}: {error}")]
+    GossipKey {
+        /// Key in the Secret.
+        key: String,
+        /// The parser's error.
+        error: KeyError,
+    },
+    /// A certificate or its private key is rejected. The verifier's message names the key.
+    #[error("{0}")]
+    Certificate(String),
+    /// CA certificates are rejected.
+    #[error("{key}: {reason}")]
+    Authorities {
+        /// Key in the Secret.
+        key: String,
+        /// The verifier's message.
+        reason: String,
+    },
+    /// A federation Secret was exported for another cluster.
+    #[error("it was exported for {field} {exported:?}, and the spec has {own:?}")]
+    ExportedForOther {
+        /// The field of the spec that differs.
+        field: &'static str,
+        /// The value in the Secret.
+        exported: String,
+        /// The value in the spec.
+        own: String,
+    },
+    /// A federation Secret has too many addresses, or one that cannot be parsed.
+    #[error("addresses must be 1 to {max} lines such as 192.0.2.1:8302")]
+    Addresses {
+        /// Maximum number of addresses.
+        max: usize,
+    },
+}
 
 /// Data of a Secret, by key. Secrets may be edited by hand, so the encodings of common editors and shells are accepted.
 pub(super) struct SecretData<'a>(pub(super) &'a BTreeMap<String, Vec<u8>>);
@@ -125,14 +178,14 @@ impl SecretData<'_> {
             None => Ok(None),
             Some(bytes) => match text_file::decode(bytes.clone()) {
                 Ok(text) if !text.trim().is_empty() => Ok(Some(text)),
-                _ => Err(InvalidSecret(format!("{key} is empty or not text"))),
+                _ => Err(InvalidSecret::NotText(key.to_owned())),
             },
         }
     }
 
     pub(super) fn text(&self, key: &str) -> Result<String, InvalidSecret> {
         let text = self.maybe(key)?;
-        text.ok_or_else(|| InvalidSecret(format!("{key} is missing")))
+        text.ok_or_else(|| InvalidSecret::Missing(key.to_owned()))
     }
 
     /// A token, key or name, without the white space around it.
@@ -148,7 +201,7 @@ impl SecretData<'_> {
         let parsed = self.maybe(key)?.map(|text| serde_json::from_str(&text));
         parsed
             .transpose()
-            .map_err(|_| InvalidSecret(format!("{key} is damaged")))
+            .map_err(|_| InvalidSecret::Damaged(key.to_owned()))
     }
 
     pub(super) fn pair(&self, name: &str) -> Result<Option<Pair>, InvalidSecret> {
@@ -159,7 +212,7 @@ impl SecretData<'_> {
 
     fn needed(&self, name: &str) -> Result<Pair, InvalidSecret> {
         let pair = self.pair(name)?;
-        pair.ok_or_else(|| InvalidSecret(format!("{name}.crt is missing")))
+        pair.ok_or_else(|| InvalidSecret::Missing(format!("{name}.crt")))
     }
 }
 
@@ -174,9 +227,7 @@ impl ClusterSecrets {
     ) -> Result<Self, InvalidSecret> {
         let stages = annotations.get(STAGES).map(String::as_str);
         let Some(stages) = stages.and_then(Stages::read) else {
-            return Err(InvalidSecret(format!(
-                "annotation {STAGES} is missing or invalid"
-            )));
+            return Err(InvalidSecret::Stages);
         };
         let held = SecretData(data);
         let next = match held.maybe("next-ca.crt")? {
@@ -205,8 +256,7 @@ impl ClusterSecrets {
             gossip_key: held.word("gossip.key")?,
             gossip_next: held.maybe("gossip-next.key")?.map(trimmed),
             gossip_old: held.maybe("gossip-old.key")?.map(trimmed),
-            gossip_key_created: since
-                .map_err(|_| InvalidSecret("gossip.since is not a number".to_owned()))?,
+            gossip_key_created: since.map_err(|_| InvalidSecret::GossipKeyTime)?,
             authorities: held.text("ca.crt")?,
             signer: held.pair("signer")?,
             server: held.needed("server")?,
@@ -233,22 +283,26 @@ impl ClusterSecrets {
     pub(super) fn check(&self) -> Result<(), InvalidSecret> {
         for (name, pair) in self.pairs() {
             if let Some(Err(why)) = pair.map(pem::check_pair) {
-                return Err(InvalidSecret(why.replace("tls.", &format!("{name}."))));
+                return Err(InvalidSecret::Certificate(
+                    why.replace("tls.", &format!("{name}.")),
+                ));
             }
         }
         for (key, text) in self.bundles() {
-            if let Some(Err(why)) = text.map(|text| pem::check_authorities(text)) {
-                return Err(InvalidSecret(format!("{key}: {why}")));
+            if let Some(Err(reason)) = text.map(|text| pem::check_authorities(text)) {
+                let key = key.to_owned();
+                return Err(InvalidSecret::Authorities { key, reason });
             }
         }
         for (key, text) in self.gossip_keys() {
-            if let Some(Err(why)) = text.map(|text| text.parse::<GossipKey>()) {
-                return Err(InvalidSecret(format!("{key}: {why}")));
+            if let Some(Err(error)) = text.map(|text| text.parse::<GossipKey>()) {
+                let key = key.to_owned();
+                return Err(InvalidSecret::GossipKey { key, error });
             }
         }
         for (key, text) in self.token_secrets() {
             if Uuid::parse_str(text).is_err() {
-                return Err(InvalidSecret(format!("{key} is not a UUID")));
+                return Err(InvalidSecret::NotUuid(key.to_owned()));
             }
         }
         Ok(())

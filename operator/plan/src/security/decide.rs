@@ -229,7 +229,7 @@ pub fn unapplied(
 ) -> Option<String> {
     let gossip = cluster.spec.gossip.as_ref();
     if let Some(problem) = user_secrets.problem() {
-        Some(problem)
+        Some(problem.to_string())
     } else if let Some(primary) = cluster.spec.secondary_of()
         && rotation_request(cluster, secrets, ROTATE_KEY).is_some()
     {

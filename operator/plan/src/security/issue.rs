@@ -11,7 +11,7 @@ use operator_api::agent::tls::issue::{Authority, Names, Pair};
 use operator_api::agent::tls::pem;
 
 use super::federation::Export;
-use super::user_secrets::{UserCertificate, UserSecrets};
+use super::user_secrets::{UserCertificate, UserSecretError, UserSecrets};
 use super::{
     ClusterSecrets, NextCertificates, RebuildState, Stages, Tokens, certificate_name,
     token_rotation,
@@ -23,6 +23,28 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// Lifetime of the certificate authority.
 const AUTHORITY_DAYS: u32 = 3650;
+
+/// Why the secrets of a cluster cannot be issued.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum IssueError {
+    /// A Secret of the user cannot be used.
+    #[error(transparent)]
+    UserSecret(#[from] UserSecretError),
+    /// The [`Issuer`] failed to create a CA, with this message.
+    #[error("cannot create a CA: {0}")]
+    Authority(String),
+    /// The [`Issuer`] failed to sign a certificate, with this message.
+    #[error("cannot issue a certificate: {0}")]
+    Certificate(String),
+    /// The CAs of the primary datacenter do not accept the first certificate of the servers.
+    #[error("the primary datacenter would refuse the servers' certificate ({reason}): {remedy}")]
+    UntrustedByPrimary {
+        /// The verifier's message.
+        reason: String,
+        /// What the user should do.
+        remedy: &'static str,
+    },
+}
 
 /// Generates key pairs and signs their certificates. The driver provides it, because that needs the operating system's
 /// random numbers. `now` is in seconds since 1970, and the lifetime counts from then.
@@ -57,9 +79,9 @@ pub fn issue(
     now: i64,
     random: &dyn Random,
     issuer: &dyn Issuer,
-) -> Result<ClusterSecrets, String> {
+) -> Result<ClusterSecrets, IssueError> {
     if let Some(problem) = user_secrets.problem() {
-        return Err(problem);
+        return Err(problem.clone().into());
     }
     let export = user_secrets.federation.clone().transpose()?;
     let mut first = certificates(cluster, user_secrets, None, now, issuer)?;
@@ -67,7 +89,7 @@ pub fn issue(
         first = export.first_certificates(cluster, first, now)?;
     }
     let token = || random.uuid().to_string();
-    let given_text = |found: &Option<Result<String, String>>| found.clone()?.ok();
+    let given_text = |found: &Option<Result<String, UserSecretError>>| found.clone()?.ok();
     let management = given_text(&user_secrets.management).unwrap_or_else(token);
     Ok(ClusterSecrets {
         stages,
@@ -112,7 +134,7 @@ pub(super) fn certificates(
     signer: Option<&Pair>,
     now: i64,
     issuer: &dyn Issuer,
-) -> Result<NextCertificates, String> {
+) -> Result<NextCertificates, IssueError> {
     if let Some(given) = user_certificates(user_secrets)? {
         return Ok(given);
     }
@@ -135,7 +157,7 @@ pub(super) fn certificates(
 /// A Secret of the user is invalid.
 pub(super) fn user_certificates(
     user_secrets: &UserSecrets,
-) -> Result<Option<NextCertificates>, String> {
+) -> Result<Option<NextCertificates>, UserSecretError> {
     let Some(servers) = &user_secrets.servers else {
         return Ok(None);
     };
@@ -162,7 +184,7 @@ pub fn reissue(
     earlier: &ClusterSecrets,
     now: i64,
     issuer: &dyn Issuer,
-) -> Result<Option<ClusterSecrets>, String> {
+) -> Result<Option<ClusterSecrets>, IssueError> {
     if pem::has_dns_name(&earlier.server.cert, &certificate_name(cluster, true)) {
         return Ok(None);
     }
@@ -177,7 +199,7 @@ pub fn reissue(
     }))
 }
 
-fn authority(cluster: &ConsulCluster, now: i64, issuer: &dyn Issuer) -> Result<Pair, String> {
+fn authority(cluster: &ConsulCluster, now: i64, issuer: &dyn Issuer) -> Result<Pair, IssueError> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
     let asked = Authority {
@@ -187,7 +209,7 @@ fn authority(cluster: &ConsulCluster, now: i64, issuer: &dyn Issuer) -> Result<P
     };
     issuer
         .authority(&asked, now)
-        .map_err(|error| format!("cannot create a CA: {error}"))
+        .map_err(|error| IssueError::Authority(error.to_string()))
 }
 
 fn cluster_domain(cluster: &ConsulCluster) -> &str {
@@ -235,7 +257,7 @@ fn certificate(
     server: bool,
     now: i64,
     issuer: &dyn Issuer,
-) -> Result<Pair, String> {
+) -> Result<Pair, IssueError> {
     let role_name = certificate_name(cluster, server);
     let mut dns = vec![role_name, "localhost".to_owned()];
     let mut ips = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
@@ -268,7 +290,7 @@ pub(super) fn for_datacenter(
     server: bool,
     now: i64,
     issuer: &dyn Issuer,
-) -> Result<Pair, String> {
+) -> Result<Pair, IssueError> {
     let dns = vec![
         super::name_in_datacenter(cluster, datacenter, server),
         "localhost".to_owned(),
@@ -284,7 +306,7 @@ fn sign(
     ips: Vec<IpAddr>,
     now: i64,
     issuer: &dyn Issuer,
-) -> Result<Pair, String> {
+) -> Result<Pair, IssueError> {
     let names = Names {
         common_name: dns.first().cloned().unwrap_or_default(),
         dns,
@@ -296,7 +318,7 @@ fn sign(
     let days = u32::try_from(days.certificate_days).unwrap_or(1).max(1);
     issuer
         .certificate(signer, &names, DAY * days, now)
-        .map_err(|error| format!("cannot issue a certificate: {error}"))
+        .map_err(|error| IssueError::Certificate(error.to_string()))
 }
 
 /// Whether the operator issues the certificates.

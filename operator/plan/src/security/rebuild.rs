@@ -19,6 +19,58 @@ use super::{
 use operator_api::crd::{ConsulCluster, Stage};
 use operator_api::names;
 
+/// Why a lost Secret cannot be rebuilt. The message contains no secret value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RebuildError {
+    /// The mounted Secret with this name does not exist either.
+    #[error("Secret {0} is missing as well")]
+    Missing(String),
+    /// A file of a mounted Secret is missing or invalid.
+    #[error("Secret {secret}: {error}")]
+    Invalid {
+        /// Name of the Secret.
+        secret: String,
+        /// What is wrong with the file.
+        error: InvalidSecret,
+    },
+    /// A configuration file cannot be parsed.
+    #[error("Secret {secret}: {file} is not JSON")]
+    NotJson {
+        /// Name of the Secret.
+        secret: String,
+        /// Name of the file.
+        file: String,
+    },
+    /// A configuration file lacks the gossip key.
+    #[error("Secret {secret}: {file} has no key")]
+    NoGossipKey {
+        /// Name of the Secret.
+        secret: String,
+        /// Name of the file.
+        file: String,
+    },
+    /// A configuration file lacks a token.
+    #[error("Secret {secret}: {file} has no token \"{token}\"")]
+    NoToken {
+        /// Name of the Secret.
+        secret: String,
+        /// Name of the file.
+        file: String,
+        /// Name of the token in `acl.tokens`.
+        token: String,
+    },
+    /// The values from both Secrets together fail the final check.
+    #[error("Secrets {servers} and {clients}: {error}")]
+    Rejected {
+        /// Name of the servers' Secret.
+        servers: String,
+        /// Name of the clients' Secret.
+        clients: String,
+        /// The result of the check.
+        error: InvalidSecret,
+    },
+}
+
 /// Rebuilds the secrets for the given stages. `now` is in seconds since 1970.
 ///
 /// # Errors
@@ -29,7 +81,7 @@ pub fn rebuild(
     servers: Option<&Data>,
     clients: Option<&Data>,
     now: i64,
-) -> Result<ClusterSecrets, InvalidSecret> {
+) -> Result<ClusterSecrets, RebuildError> {
     let own = cluster.metadata.name.as_deref().unwrap_or_default();
     let [server_name, client_name] = [true, false].map(|server| names::agent_secrets(own, server));
     let servers = Rendered::new(&server_name, servers)?;
@@ -65,7 +117,7 @@ pub fn rebuild(
         tokens: Tokens {
             rotation: SecretData(servers.data)
                 .json(token_rotation::FILE)
-                .map_err(|why| servers.broken(why))?,
+                .map_err(|error| servers.invalid(error))?,
             management,
             agent: servers.token(&server_acl, "agent")?,
             dns: servers.token(&server_acl, "dns")?,
@@ -82,9 +134,11 @@ pub fn rebuild(
         },
     };
 
-    let check = secrets.check();
-    check
-        .map_err(|why| InvalidSecret(format!("Secrets {server_name} and {client_name}: {why}")))?;
+    secrets.check().map_err(|error| RebuildError::Rejected {
+        servers: server_name.clone(),
+        clients: client_name.clone(),
+        error,
+    })?;
     servers.vouched(&secrets.authorities, Some(&secrets.server), now)?;
     clients.vouched(&secrets.authorities, secrets.client.as_ref(), now)?;
     Ok(secrets)
@@ -97,40 +151,44 @@ struct Rendered<'a> {
 }
 
 impl<'a> Rendered<'a> {
-    fn new(name: &'a str, data: Option<&'a Data>) -> Result<Self, InvalidSecret> {
-        let data =
-            data.ok_or_else(|| InvalidSecret(format!("Secret {name} is missing as well")))?;
+    fn new(name: &'a str, data: Option<&'a Data>) -> Result<Self, RebuildError> {
+        let data = data.ok_or_else(|| RebuildError::Missing(name.to_owned()))?;
         Ok(Rendered { name, data })
     }
 
-    fn broken(&self, what: impl std::fmt::Display) -> InvalidSecret {
-        InvalidSecret(format!("Secret {}: {what}", self.name))
+    fn invalid(&self, error: InvalidSecret) -> RebuildError {
+        let secret = self.name.to_owned();
+        RebuildError::Invalid { secret, error }
     }
 
     fn has(&self, file: &str) -> bool {
         self.data.contains_key(file)
     }
 
-    fn text(&self, file: &str) -> Result<String, InvalidSecret> {
+    fn text(&self, file: &str) -> Result<String, RebuildError> {
         let text = SecretData(self.data).text(file);
-        text.map_err(|InvalidSecret(why)| self.broken(why))
+        text.map_err(|error| self.invalid(error))
     }
 
     /// Parses a configuration file. The parser's error is not used, because it may quote the
     /// content.
-    fn json(&self, file: &str) -> Result<Value, InvalidSecret> {
-        serde_json::from_str(&self.text(file)?)
-            .map_err(|_| self.broken(format!("{file} is not JSON")))
+    fn json(&self, file: &str) -> Result<Value, RebuildError> {
+        serde_json::from_str(&self.text(file)?).map_err(|_| RebuildError::NotJson {
+            secret: self.name.to_owned(),
+            file: file.to_owned(),
+        })
     }
 
-    fn authorities(&self) -> Result<String, InvalidSecret> {
+    fn authorities(&self) -> Result<String, RebuildError> {
         let text = self.text(AUTHORITIES)?;
-        let check = pem::check_authorities(&text);
-        check.map_err(|why| self.broken(format!("{AUTHORITIES}: {why}")))?;
+        pem::check_authorities(&text).map_err(|reason| {
+            let key = AUTHORITIES.to_owned();
+            self.invalid(InvalidSecret::Authorities { key, reason })
+        })?;
         Ok(text)
     }
 
-    fn pair(&self) -> Result<Pair, InvalidSecret> {
+    fn pair(&self) -> Result<Pair, RebuildError> {
         Ok(Pair {
             cert: self.text("cert.pem")?,
             key: self.text("key.pem")?,
@@ -138,20 +196,27 @@ impl<'a> Rendered<'a> {
     }
 
     /// Reads the gossip key. The files of all stages have the same key.
-    fn gossip_key(&self) -> Result<String, InvalidSecret> {
+    fn gossip_key(&self) -> Result<String, RebuildError> {
         let file = agent_files::gossip_file(Stage::Full);
         let key = self.json(&file)?["encrypt"].as_str().map(str::to_owned);
-        key.ok_or_else(|| self.broken(format!("{file} has no key")))
+        key.ok_or_else(|| RebuildError::NoGossipKey {
+            secret: self.name.to_owned(),
+            file,
+        })
     }
 
-    fn tokens(&self) -> Result<Value, InvalidSecret> {
+    fn tokens(&self) -> Result<Value, RebuildError> {
         Ok(self.json(&agent_files::acl_file(Stage::Full))?["acl"]["tokens"].take())
     }
 
-    fn token(&self, tokens: &Value, name: &str) -> Result<String, InvalidSecret> {
+    fn token(&self, tokens: &Value, name: &str) -> Result<String, RebuildError> {
         let file = agent_files::acl_file(Stage::Full);
         let token = tokens[name].as_str().map(str::to_owned);
-        token.ok_or_else(|| self.broken(format!("{file} has no token \"{name}\"")))
+        token.ok_or_else(|| RebuildError::NoToken {
+            secret: self.name.to_owned(),
+            file,
+            token: name.to_owned(),
+        })
     }
 
     /// Checks that this Secret's certificate is signed by the CAs, in case the Secret was restored from another point in time.
@@ -160,14 +225,14 @@ impl<'a> Rendered<'a> {
         authorities: &str,
         pair: Option<&Pair>,
         now: i64,
-    ) -> Result<(), InvalidSecret> {
+    ) -> Result<(), RebuildError> {
         let Some(pair) = pair else { return Ok(()) };
         pem::check(authorities, pair, &[], now).map_err(|why| {
-            let why = why.replace("tls.crt", "cert.pem");
-            self.broken(
-                why.replace("tls.key", "key.pem")
-                    .replace("ca.crt", AUTHORITIES),
-            )
+            let why = why
+                .replace("tls.crt", "cert.pem")
+                .replace("tls.key", "key.pem")
+                .replace("ca.crt", AUTHORITIES);
+            self.invalid(InvalidSecret::Certificate(why))
         })
     }
 }

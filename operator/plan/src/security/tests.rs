@@ -321,7 +321,11 @@ fn a_damaged_secret_names_the_key_without_its_value() {
     let secrets = made(&cluster("{}"), all(Stage::Full));
     assert_eq!(read(&secrets), Ok(secrets.clone()));
     let (annotations, data) = written(&secrets);
-    let error = |data: &Data| ClusterSecrets::read(&annotations, data).unwrap_err().0;
+    let error = |data: &Data| {
+        ClusterSecrets::read(&annotations, data)
+            .unwrap_err()
+            .to_string()
+    };
     for key in data.keys() {
         let mut less = data.clone();
         less.remove(key);

@@ -8,7 +8,7 @@ use operator_api::agent::tls::pem;
 use uuid::Uuid;
 
 use super::certificate_name;
-use super::cluster_secrets::SecretData;
+use super::cluster_secrets::{InvalidSecret, SecretData};
 use super::federation::Export;
 use operator_api::crd::{ConsulCluster, SecretRef, Tls, TlsMode};
 
@@ -63,20 +63,48 @@ pub struct UserCertificate {
     pub pair: Pair,
 }
 
-/// Secrets provided by the user. None if the spec does not refer to one. Errors do not contain
-/// secret values.
+/// Why a Secret that the spec refers to cannot be used. The message contains no secret value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum UserSecretError {
+    /// The Secret with this name does not exist.
+    #[error("Secret {0} is missing")]
+    Missing(String),
+    /// The federation Secret with this name does not exist.
+    #[error(
+        "Secret {0} is missing: export it from the primary datacenter with kubectl consulcluster federation-secret"
+    )]
+    NotExported(String),
+    /// A value is missing or invalid.
+    #[error("Secret {secret}: {error}")]
+    Invalid {
+        /// Name of the Secret.
+        secret: String,
+        /// What is wrong with the value.
+        error: InvalidSecret,
+    },
+    /// The management token is not a UUID.
+    #[error("Secret {secret}: {key}: a token must be a UUID")]
+    TokenNotUuid {
+        /// Name of the Secret.
+        secret: String,
+        /// Key in the Secret.
+        key: String,
+    },
+}
+
+/// Secrets provided by the user. None if the spec does not refer to one.
 #[derive(Clone, Default)]
 pub struct UserSecrets {
     /// Gossip key.
-    pub gossip_key: Option<Result<String, String>>,
+    pub gossip_key: Option<Result<String, UserSecretError>>,
     /// Certificate of the servers.
-    pub servers: Option<Result<UserCertificate, String>>,
+    pub servers: Option<Result<UserCertificate, UserSecretError>>,
     /// Certificate of the clients.
-    pub clients: Option<Result<UserCertificate, String>>,
+    pub clients: Option<Result<UserCertificate, UserSecretError>>,
     /// Management token.
-    pub management: Option<Result<String, String>>,
+    pub management: Option<Result<String, UserSecretError>>,
     /// The Secret that the primary datacenter has exported.
-    pub federation: Option<Result<Export, String>>,
+    pub federation: Option<Result<Export, UserSecretError>>,
 }
 
 impl UserSecrets {
@@ -98,7 +126,7 @@ impl UserSecrets {
             let names = [certificate_name(cluster, server), "localhost".to_owned()];
             match pem::check(&found.authorities, &found.pair, &names, now) {
                 Ok(()) => Ok(found),
-                Err(why) => Err(format!("Secret {}: {why}", of.name)),
+                Err(why) => Err(invalid(&of.name, InvalidSecret::Certificate(why))),
             }
         };
 
@@ -107,12 +135,12 @@ impl UserSecrets {
                 let (text, key) = read_value(of, "key")?;
                 match text.parse::<GossipKey>() {
                     Ok(_) => Ok(text),
-                    Err(why) => Err(format!("Secret {}: {key}: {why}", of.name)),
+                    Err(error) => Err(invalid(&of.name, InvalidSecret::GossipKey { key, error })),
                 }
             }),
             federation: exported(cluster).map(|name| match secrets.get(name) {
-                Some(data) => Export::read(cluster, data).map_err(|why| format!("Secret {name}: {why}")),
-                None => Err(format!("Secret {name} is missing: export it from the primary datacenter with kubectl consulcluster federation-secret")),
+                Some(data) => Export::read(cluster, data).map_err(|error| invalid(name, error)),
+                None => Err(UserSecretError::NotExported(name.to_owned())),
             }),
             servers: servers(cluster).map(|of| certified(of, true)),
             clients: clients(cluster).map(|of| certified(of, false)),
@@ -120,16 +148,19 @@ impl UserSecrets {
                 let (text, key) = read_value(of, "token")?;
                 match Uuid::parse_str(&text) {
                     Ok(_) => Ok(text),
-                    Err(_) => Err(format!("Secret {}: {key}: a token must be a UUID", of.name)),
+                    Err(_) => Err(UserSecretError::TokenNotUuid {
+                        secret: of.name.clone(),
+                        key,
+                    }),
                 }
             }),
         }
     }
 
     /// The first error.
-    pub fn problem(&self) -> Option<String> {
-        fn error<T>(found: Option<&Result<T, String>>) -> Option<String> {
-            found?.as_ref().err().cloned()
+    pub fn problem(&self) -> Option<&UserSecretError> {
+        fn error<T>(found: Option<&Result<T, UserSecretError>>) -> Option<&UserSecretError> {
+            found?.as_ref().err()
         }
         error(self.gossip_key.as_ref())
             .or_else(|| error(self.servers.as_ref()))
@@ -139,10 +170,19 @@ impl UserSecrets {
     }
 }
 
-fn text(secrets: &BTreeMap<String, Data>, name: &str, key: &str) -> Result<String, String> {
+fn text(
+    secrets: &BTreeMap<String, Data>,
+    name: &str,
+    key: &str,
+) -> Result<String, UserSecretError> {
     let Some(data) = secrets.get(name) else {
-        return Err(format!("Secret {name} is missing"));
+        return Err(UserSecretError::Missing(name.to_owned()));
     };
     let text = SecretData(data).text(key);
-    text.map_err(|why| format!("Secret {name}: {why}"))
+    text.map_err(|error| invalid(name, error))
+}
+
+fn invalid(secret: &str, error: InvalidSecret) -> UserSecretError {
+    let secret = secret.to_owned();
+    UserSecretError::Invalid { secret, error }
 }

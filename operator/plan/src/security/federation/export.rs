@@ -12,7 +12,8 @@ use uuid::Uuid;
 use super::{Record, State, Trusted, digest_of, digests};
 use crate::security::cluster_secrets::SecretData;
 use crate::security::{
-    ClusterSecrets, Data, InvalidSecret, Issuer, NextCertificates, certificate_name, issue,
+    ClusterSecrets, Data, InvalidSecret, IssueError, Issuer, NextCertificates, certificate_name,
+    issue,
 };
 use operator_api::crd::ConsulCluster;
 
@@ -47,12 +48,12 @@ impl Export {
         addresses: &[SocketAddr],
         now: i64,
         issuer: &dyn Issuer,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, IssueError> {
         let certificates = secrets.signer.as_ref().map(|signer| {
             let issue = |server: bool| {
                 issue::for_datacenter(primary, signer, datacenter, server, now, issuer)
             };
-            Ok::<_, String>((issue(true)?, issue(false)?))
+            Ok::<_, IssueError>((issue(true)?, issue(false)?))
         });
         Ok(Export {
             datacenter: datacenter.to_owned(),
@@ -132,11 +133,11 @@ impl Export {
             authorities: data.text("ca.crt")?,
             certificates: data.pair("server")?.zip(data.pair("client")?),
         };
-        export.check(cluster).map_err(InvalidSecret)?;
+        export.check(cluster)?;
         Ok(export)
     }
 
-    fn check(&self, cluster: &ConsulCluster) -> Result<(), String> {
+    fn check(&self, cluster: &ConsulCluster) -> Result<(), InvalidSecret> {
         let spec = &cluster.spec;
         let fields = [
             ("datacenter", &self.datacenter, spec.agent_datacenter()),
@@ -150,24 +151,28 @@ impl Export {
         for (field, exported, own) in fields {
             if *exported != own {
                 let exported: String = exported.chars().take(253).collect();
-                return Err(format!(
-                    "it was exported for {field} {exported:?}, and the spec has {own:?}"
-                ));
+                return Err(InvalidSecret::ExportedForOther {
+                    field,
+                    exported,
+                    own,
+                });
             }
         }
         let is_address = |text: &String| text.parse::<SocketAddr>().is_ok();
         if self.addresses.len() > ADDRESSES_MAX || !self.addresses.iter().all(is_address) {
-            return Err(format!(
-                "addresses must be 1 to {ADDRESSES_MAX} lines such as 192.0.2.1:8302"
-            ));
+            return Err(InvalidSecret::Addresses { max: ADDRESSES_MAX });
         }
-        if let Err(why) = self.gossip_key.parse::<GossipKey>() {
-            return Err(format!("gossip.key: {why}"));
+        if let Err(error) = self.gossip_key.parse::<GossipKey>() {
+            let key = "gossip.key".to_owned();
+            return Err(InvalidSecret::GossipKey { key, error });
         }
         if Uuid::parse_str(&self.replication_token).is_err() {
-            return Err("replication.token is not a UUID".to_owned());
+            return Err(InvalidSecret::NotUuid("replication.token".to_owned()));
         }
-        pem::check_authorities(&self.authorities).map_err(|why| format!("ca.crt: {why}"))
+        pem::check_authorities(&self.authorities).map_err(|reason| InvalidSecret::Authorities {
+            key: "ca.crt".to_owned(),
+            reason,
+        })
     }
 
     /// The certificates of the first start: the exported ones, or else `own` if the primary trusts them.
@@ -179,7 +184,7 @@ impl Export {
         cluster: &ConsulCluster,
         own: NextCertificates,
         now: i64,
-    ) -> Result<NextCertificates, String> {
+    ) -> Result<NextCertificates, IssueError> {
         let (first, remedy) = match self.certificates.clone() {
             Some((server, client)) => (
                 NextCertificates {
@@ -198,9 +203,7 @@ impl Export {
         let name = [certificate_name(cluster, true)];
         match pem::check(&self.authorities, &first.server, &name, now) {
             Ok(()) => Ok(first),
-            Err(why) => Err(format!(
-                "the primary datacenter would refuse the servers' certificate ({why}): {remedy}"
-            )),
+            Err(reason) => Err(IssueError::UntrustedByPrimary { reason, remedy }),
         }
     }
 

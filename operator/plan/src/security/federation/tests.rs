@@ -7,7 +7,9 @@ use operator_api::agent::{Random as _, SeededRandom};
 
 use super::*;
 use crate::security::tests::{TestIssuer, now};
-use crate::security::{Data, KeyOp, Stages, certificate_name, decide, decide_at_rest, issue};
+use crate::security::{
+    Data, IssueError, KeyOp, Stages, certificate_name, decide, decide_at_rest, issue,
+};
 
 const TOKEN: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
 
@@ -80,7 +82,11 @@ impl World {
         [("exported".to_owned(), export.data())].into()
     }
 
-    fn create(&mut self, datacenter: &str, secrets: &BTreeMap<String, Data>) -> Result<(), String> {
+    fn create(
+        &mut self,
+        datacenter: &str,
+        secrets: &BTreeMap<String, Data>,
+    ) -> Result<(), IssueError> {
         let cluster = cluster(datacenter);
         let user = UserSecrets::read(&cluster, secrets, now());
         let stages = Stages::initial(&cluster.spec);
@@ -291,9 +297,12 @@ fn an_export_omits_the_ca_key_and_is_refused_by_other_datacenters() {
             .values()
             .all(|value| *value != signer.key.as_bytes())
     );
-    let error = world.create("dc3", &exported).unwrap_err();
+    let error = world.create("dc3", &exported).unwrap_err().to_string();
     assert!(error.contains("exported for datacenter \"dc2\""), "{error}");
-    let error = world.create("dc2", &BTreeMap::new()).unwrap_err();
+    let error = world
+        .create("dc2", &BTreeMap::new())
+        .unwrap_err()
+        .to_string();
     assert!(error.starts_with("Secret exported is missing"), "{error}");
 }
 

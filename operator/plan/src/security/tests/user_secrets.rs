@@ -62,7 +62,7 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
         let mut secrets = good.clone();
         spoil(&mut secrets);
         world.user_secrets = UserSecrets::read(&world.cluster, &secrets, world.now);
-        let problem = world.user_secrets.problem().unwrap_or_default();
+        let problem = world.user_secrets.problem().expect(expected).to_string();
         assert!(problem.contains(expected), "{expected}: {problem}");
         let user = &world.user_secrets;
         let random = SeededRandom::new(1);
