@@ -8,7 +8,7 @@ pub mod readiness;
 /// The parts of the agent's crates that need no network, clock or random source. Pure planning crates import them from here, so
 /// that they cannot depend on the agent's client or runtime.
 pub mod agent {
-    pub use agent_client::{Address, escape_path};
+    pub use agent_client::{Address, api};
     pub use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
     pub use agent_io::{Random, SeededRandom, text_file};
 

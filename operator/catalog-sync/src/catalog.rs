@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 
+use operator_api::agent::api::{Request, catalog};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -351,34 +352,21 @@ impl Transaction {
 #[derive(Debug)]
 pub struct HealthUpdate {
     pub(super) operation: Operation,
-    /// Path of the PUT request.
-    pub path: &'static str,
-    /// Body of the PUT request.
-    pub body: Value,
+    /// The request that makes the change.
+    pub request: Request,
 }
 
 impl HealthUpdate {
     /// None for an operation that needs a transaction.
     pub(super) fn of(operation: Operation, node: &str) -> Option<Self> {
-        let (path, body) = match &operation {
+        let request = match &operation {
             Operation::SetCheck(_) => {
-                let check = operation.to_json(node)["Check"]["Check"].take();
-                (
-                    "/v1/catalog/register",
-                    json!({"Node": node, "SkipNodeUpdate": true, "Check": check}),
-                )
+                catalog::register_check(node, &operation.to_json(node)["Check"]["Check"])
             }
-            Operation::Deregister(id, _) => (
-                "/v1/catalog/deregister",
-                json!({"Node": node, "ServiceID": id}),
-            ),
+            Operation::Deregister(id, _) => catalog::deregister_service(node, id),
             _ => return None,
         };
-        Some(Self {
-            operation,
-            path,
-            body,
-        })
+        Some(Self { operation, request })
     }
 }
 

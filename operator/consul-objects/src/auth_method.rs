@@ -3,15 +3,13 @@
 //! The method has the type `jwt`, with the public keys of Kubernetes. The type `kubernetes` would store a credential
 //! for the API server in Consul, where the author of the resource could read it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use agent_types::duration;
-use http::Method;
 use serde_json::{Value, json};
 
-use super::requests::acl_path;
 use super::{Content, Declared, Issuer, ObjectKind, Request, Verdict};
-use operator_api::agent::escape_path;
+use operator_api::agent::api::acl;
 use operator_api::crd::{BindingRule, ConsulAuthMethodSpec};
 
 /// The field under which the operator attaches the binding rules to an auth method. Consul stores them separately.
@@ -118,24 +116,37 @@ impl Declared {
         config[SIGNING_KEYS] = json!(issuer.keys);
     }
 
-    /// The path that lists the binding rules. None for other kinds.
-    pub fn rules_path(&self) -> Option<String> {
-        (self.kind == ObjectKind::AuthMethod)
-            .then(|| format!("/v1/acl/binding-rules?authmethod={}", self.content.name))
+    /// The request that lists the binding rules. None for other kinds.
+    pub fn list_rules_request(&self) -> Option<Request<Value>> {
+        if self.kind != ObjectKind::AuthMethod {
+            return None;
+        }
+        Some(acl::list(acl::Kind::BindingRule).param("authmethod", &self.content.name))
     }
 
-    /// The policies and roles that the binding rules name: the path of each, and the verdict if it is missing.
-    pub fn rule_targets(&self) -> BTreeMap<String, Verdict> {
+    /// The policies and roles that the binding rules name: the request that reads each, and the verdict if it is missing.
+    pub fn rule_targets(&self) -> Vec<(Request<Value>, Verdict)> {
         let target = |rule: &Value| {
-            let kind = rule["BindType"]
-                .as_str()
-                .filter(|kind| *kind != "service")?;
+            let bind_type = rule["BindType"].as_str()?;
+            let kind = match bind_type {
+                "policy" => acl::Kind::Policy,
+                "role" => acl::Kind::Role,
+                _ => return None,
+            };
             let name = rule["BindName"].as_str()?;
-            let path = format!("/v1/acl/{kind}/name/{}", escape_path(name));
-            let message = format!("Consul has no {kind} {name:?}: create it, or correct bindName");
-            Some((path, Verdict::blocked("BindNameNotFound", message)))
+            let message =
+                format!("Consul has no {bind_type} {name:?}: create it, or correct bindName");
+            Some((
+                acl::read_by_name(kind, name),
+                Verdict::blocked("BindNameNotFound", message),
+            ))
         };
-        rules(&self.content.body).filter_map(target).collect()
+
+        // Several rules may name the same object, which is read only once.
+        let mut targets: Vec<_> = rules(&self.content.body).filter_map(target).collect();
+        targets.sort_by(|(left, _), (right, _)| left.path.cmp(&right.path));
+        targets.dedup_by(|(left, _), (right, _)| left == right);
+        targets
     }
 
     /// The requests that give a method the binding rules of the spec. Deletions come first, so that a revoked rule is removed
@@ -146,20 +157,15 @@ impl Declared {
         let kept = grants(wanted);
         let deletions = rules(found)
             .filter(|rule| !kept.contains(&grant(rule)))
-            .map(|rule| Request {
-                method: Method::DELETE,
-                path: acl_path("binding-rule", rule["ID"].as_str()),
-                body: String::new(),
+            .map(|rule| {
+                let id = rule["ID"].as_str().unwrap_or_default();
+                acl::delete(acl::Kind::BindingRule, id).returning()
             });
 
         let mut present = grants(found);
         let creations = rules(wanted)
             .filter(|rule| present.insert(grant(rule)))
-            .map(|rule| Request {
-                method: Method::PUT,
-                path: acl_path("binding-rule", None),
-                body: rule.to_string(),
-            });
+            .map(|rule| acl::create(acl::Kind::BindingRule, rule).returning());
         deletions.chain(creations).collect()
     }
 }

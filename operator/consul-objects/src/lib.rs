@@ -29,8 +29,9 @@ pub use decide::{Claim, remains};
 pub use declared::{Declared, FINALIZER, ObjectKind};
 pub use failure::{Failure, OutageReaction, react_to_outage};
 pub use issuer::Issuer;
+pub use operator_api::agent::api::Request;
 pub use plan::{Checked, Observed, Plan, Step, check, confirm, plan};
-pub use requests::{Request, answer_to_read, answer_to_write};
+pub use requests::{answer_to_read, answer_to_write};
 pub use token::{SecretWrite, TOKEN_RECORD};
 pub use verdict::{Verdict, conditions, requeue_delay, stalled_reason};
 

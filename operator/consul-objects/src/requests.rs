@@ -1,24 +1,13 @@
 //! Builds the requests that read, write and delete an object, and interprets their responses.
 
-use http::{Method, StatusCode};
-use operator_api::agent::escape_path;
+use http::StatusCode;
+use operator_api::agent::api::{Request, acl, config_entry};
 use serde_json::{Value, json};
 
 use super::token::recorded_accessor;
 use super::{BINDING_RULES, Declared, Failure, ObjectKind};
 use operator_api::crd::ConsulCluster;
 use operator_plan::problem::one_line;
-
-/// A request to an agent.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Request {
-    /// HTTP method.
-    pub method: Method,
-    /// Path and query.
-    pub path: String,
-    /// JSON, or empty.
-    pub body: String,
-}
 
 impl Declared {
     /// The ID under which the object is read. A token resource that was restored without its status has it in an
@@ -54,20 +43,20 @@ impl Declared {
         }
     }
 
-    /// The paths to try, in order, to read the object. `id` is the recorded ID. The lookup by name finds an object whose ID has
+    /// The requests to try, in order, to read the object. `id` is the recorded ID. The lookup by name finds an object whose ID has
     /// changed, as after a snapshot restore.
-    pub fn read_paths(&self, id: Option<&str>) -> Vec<String> {
-        let name = escape_path(&self.content.key);
-        let by_id = |kind: &str| id.map(|id| format!("/v1/acl/{kind}/{id}"));
-        let by_name = |kind: &str| Some(format!("/v1/acl/{kind}/name/{name}"));
-        let paths = match self.kind {
-            ObjectKind::ConfigEntry => [Some(format!("/v1/config/{name}")), None],
-            ObjectKind::Policy => [by_id("policy"), by_name("policy")],
-            ObjectKind::Role => [by_id("role"), by_name("role")],
-            ObjectKind::Token => [by_id("token"), None],
-            ObjectKind::AuthMethod => [Some(acl_path("auth-method", Some(&name))), None],
+    pub fn read_requests(&self, id: Option<&str>) -> Vec<Request<Value>> {
+        let key = &self.content.key;
+        let by_id = |kind| id.map(|id| acl::read(kind, id));
+        let by_name = |kind| Some(acl::read_by_name(kind, key));
+        let requests = match self.kind {
+            ObjectKind::ConfigEntry => [Some(config_entry::read_by_key(key)), None],
+            ObjectKind::Policy => [by_id(acl::Kind::Policy), by_name(acl::Kind::Policy)],
+            ObjectKind::Role => [by_id(acl::Kind::Role), by_name(acl::Kind::Role)],
+            ObjectKind::Token => [by_id(acl::Kind::Token), None],
+            ObjectKind::AuthMethod => [Some(acl::read(acl::Kind::AuthMethod, key)), None],
         };
-        paths.into_iter().flatten().collect()
+        requests.into_iter().flatten().collect()
     }
 
     /// The request that creates the object, or replaces the one that was found. `id` is the recorded ID, which a new token gets
@@ -75,47 +64,45 @@ impl Declared {
     pub fn write_request(&self, found: Option<&Value>, id: Option<&str>) -> Request {
         let mut body = self.content.body.clone();
         let found_id = found.and_then(|found| self.id_of(found));
-        let path = match self.kind {
-            ObjectKind::ConfigEntry => format!("/v1/config?cas={}", found.map_or(0, modify_index)),
-            ObjectKind::Policy => acl_path("policy", found_id),
-            ObjectKind::Role => acl_path("role", found_id),
-            ObjectKind::Token => acl_path("token", found_id),
+        match self.kind {
+            ObjectKind::ConfigEntry => {
+                let index = found.map_or(0, cas_index);
+                config_entry::write(body.to_string()).cas(index).returning()
+            }
+            ObjectKind::Policy => acl::write(acl::Kind::Policy, found_id, &body).returning(),
+            ObjectKind::Role => acl::write(acl::Kind::Role, found_id, &body).returning(),
+            ObjectKind::Token => {
+                if found.is_none() {
+                    body["AccessorID"] = json!(id);
+                    if let Some(ttl) = &self.content.expiration_ttl {
+                        body["ExpirationTTL"] = json!(ttl);
+                    }
+                }
+                acl::write(acl::Kind::Token, found_id, &body).returning()
+            }
             ObjectKind::AuthMethod => {
                 if let Value::Object(fields) = &mut body {
                     fields.remove(BINDING_RULES);
                 }
-                acl_path("auth-method", found.and(Some(&self.content.name)))
+                let name = found.and(Some(self.content.name.as_str()));
+                acl::write(acl::Kind::AuthMethod, name, &body).returning()
             }
-        };
-        if self.kind == ObjectKind::Token && found.is_none() {
-            body["AccessorID"] = json!(id);
-            if let Some(ttl) = &self.content.expiration_ttl {
-                body["ExpirationTTL"] = json!(ttl);
-            }
-        }
-        Request {
-            method: Method::PUT,
-            path,
-            body: body.to_string(),
         }
     }
 
     /// The request that deletes the object that was found.
     pub fn delete_request(&self, found: &Value) -> Request {
-        let path = match self.kind {
-            ObjectKind::ConfigEntry => {
-                let name = escape_path(&self.content.key);
-                format!("/v1/config/{name}?cas={}", modify_index(found))
+        let id = self.id_of(found).unwrap_or_default();
+        match self.kind {
+            ObjectKind::ConfigEntry => config_entry::delete_by_key(&self.content.key)
+                .cas(cas_index(found))
+                .returning(),
+            ObjectKind::Policy => acl::delete(acl::Kind::Policy, id).returning(),
+            ObjectKind::Role => acl::delete(acl::Kind::Role, id).returning(),
+            ObjectKind::Token => acl::delete(acl::Kind::Token, id).returning(),
+            ObjectKind::AuthMethod => {
+                acl::delete(acl::Kind::AuthMethod, &self.content.name).returning()
             }
-            ObjectKind::Policy => acl_path("policy", self.id_of(found)),
-            ObjectKind::Role => acl_path("role", self.id_of(found)),
-            ObjectKind::Token => acl_path("token", self.id_of(found)),
-            ObjectKind::AuthMethod => acl_path("auth-method", Some(&self.content.name)),
-        };
-        Request {
-            method: Method::DELETE,
-            path,
-            body: String::new(),
         }
     }
 
@@ -130,17 +117,15 @@ impl Declared {
     }
 }
 
-pub(super) fn acl_path(kind: &str, id: Option<&str>) -> String {
-    match id {
-        Some(id) => format!("/v1/acl/{kind}/{id}"),
-        None => format!("/v1/acl/{kind}"),
-    }
-}
-
 /// `ModifyIndex` of an object in Consul.
 pub(super) fn modify_index(found: &Value) -> i64 {
     let index = found.get("ModifyIndex").and_then(Value::as_i64);
     index.unwrap_or_default()
+}
+
+/// [`modify_index`] as the index of a check-and-set. Only the status needs a signed number.
+fn cas_index(found: &Value) -> u64 {
+    u64::try_from(modify_index(found)).unwrap_or_default()
 }
 
 /// The object in an answer to a read; None if Consul has none.

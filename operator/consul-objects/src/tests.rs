@@ -36,7 +36,12 @@ fn entry_name_defaults_to_the_resource_name_except_for_singletons() {
     }
     let spec = json!({"kind": "service-intentions", "name": "*"});
     let any = declared(ObjectKind::ConfigEntry, "default-deny", spec);
-    assert_eq!(any.read_paths(None), ["/v1/config/service-intentions/%2A"]);
+    let paths: Vec<_> = any
+        .read_requests(None)
+        .into_iter()
+        .map(|request| request.path)
+        .collect();
+    assert_eq!(paths, ["/v1/config/service-intentions/%2A"]);
 }
 
 #[test]

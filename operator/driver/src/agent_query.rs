@@ -4,30 +4,39 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
+use agent_client::api::{self, Request, autopilot, raft};
 use http::StatusCode;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use operator_plan::observe::{Answers, RaftRole, answers};
+use operator_plan::observe::{Answers, RaftRole, Unreadable, answers};
 
 /// Fetches JSON from one agent.
 pub trait Fetch {
     /// Error of a request.
     type Error: Display;
 
-    /// Requests that path.
-    fn fetch(&self, path: &str) -> impl Future<Output = Result<Value, Self::Error>>;
+    /// Sends a request, and parses the response.
+    fn fetch(&self, request: Request<Value>) -> impl Future<Output = Result<Value, Self::Error>>;
 
-    /// Requests [`READY`], and returns status and text of the agent's answer.
+    /// Sends [`api::agent::ready`], and returns status and text of the agent's answer.
     fn readiness(&self) -> impl Future<Output = Result<(StatusCode, String), Self::Error>>;
 }
 
-/// Path of the readiness check, which needs no token.
-pub const READY: &str = "/v1/agent/ready";
-
-/// Path of the servers' autopilot state. Unlike `health`, it returns 200 even if servers are unhealthy.
-const AUTOPILOT_STATE: &str = "/v1/operator/autopilot/state?stale";
+/// Why an agent gave no usable answers. `E` is the error of a request.
+#[derive(Debug, thiserror::Error)]
+pub enum Error<E> {
+    /// A request failed.
+    #[error("{0}")]
+    Request(E),
+    /// An agent with another node name responded. The name is quoted as JSON.
+    #[error("the agent {0} responds at its address")]
+    OtherAgent(String),
+    /// A response cannot be parsed.
+    #[error("its answer cannot be read: {0}")]
+    Unreadable(Unreadable),
+}
 
 /// Time limit for the autopilot state. The query is optional, and a local agent has one second for all answers.
 const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
@@ -36,9 +45,6 @@ const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
 /// happens on any busy machine.
 const UNHEALTHY_TIME_MIN: SignedDuration = SignedDuration::from_secs(5);
 
-/// Path of the autopilot settings.
-pub const AUTOPILOT: &str = "/v1/operator/autopilot/configuration";
-
 /// Time limit for the autopilot settings, which are optional.
 const SETTINGS_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -46,23 +52,23 @@ const SETTINGS_TIME_MAX: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// The agent did not respond, another agent responded, or the response cannot be parsed.
-pub async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, String> {
+pub async fn ask<F: Fetch>(name: &str, agent: &F) -> Result<Answers, Error<F::Error>> {
     let (own, members, configuration) = fetch_state(agent).await.map_err(|error| {
         tracing::trace!(node = name, %error, "no answer");
-        error.to_string()
+        Error::Request(error)
     })?;
 
     // Another agent may use the address by now.
     let found = &own["Config"]["NodeName"];
     if found.as_str() != Some(name) {
         tracing::debug!(node = name, %found, "a different agent responds at this address");
-        return Err(format!("the agent {found} responds at its address"));
+        return Err(Error::OtherAgent(found.to_string()));
     }
 
     let peers = configuration.as_ref().and_then(|read| read.as_ref().ok());
     let mut answers = answers(&own, &members, peers).map_err(|error| {
         tracing::warn!(node = name, %error, "unreadable answer");
-        format!("its answer cannot be read: {error}")
+        Error::Unreadable(error)
     })?;
     if let Some(Err(error)) = configuration {
         let error = error.to_string();
@@ -74,10 +80,11 @@ pub async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, String> {
 
     if leads(&answers) {
         // Use a stale read: a leader without a quorum would block on a consistent read and then count as unresponsive.
-        let path = format!("{AUTOPILOT}?stale");
+        let settings = autopilot::configuration().stale().returning();
+        let state = autopilot::state().stale().returning();
         let (settings, health) = futures::join!(
-            timeout(SETTINGS_TIME_MAX, agent.fetch(&path)),
-            timeout(HEALTH_TIME_MAX, agent.fetch(AUTOPILOT_STATE))
+            timeout(SETTINGS_TIME_MAX, agent.fetch(settings)),
+            timeout(HEALTH_TIME_MAX, agent.fetch(state))
         );
         if let Ok(Ok(health)) = health {
             answers.unhealthy = unhealthy(&health, Timestamp::now());
@@ -128,13 +135,12 @@ fn min_quorum(settings: &Value) -> Option<u32> {
     settings["MinQuorum"].as_u64()?.try_into().ok()
 }
 
-/// Path and body of a request that only changes `MinQuorum`. It fails if the settings changed in
-/// the meantime.
-pub fn with_min_quorum(settings: &Value, servers: u32) -> (String, String) {
+/// A request that only changes `MinQuorum`. Its response is `false` if the settings changed in the meantime.
+pub fn with_min_quorum(settings: &Value, servers: u32) -> Request<bool> {
     let mut changed = settings.clone();
     changed["MinQuorum"] = servers.into();
     let seen = settings["ModifyIndex"].as_u64().unwrap_or(0);
-    (format!("{AUTOPILOT}?cas={seen}"), changed.to_string())
+    autopilot::set_configuration(&changed).cas(seen)
 }
 
 /// Name of the agent that says it is the leader.
@@ -147,11 +153,11 @@ pub fn leader(all: &BTreeMap<String, Answers>) -> Option<String> {
 type Fetched<E> = (Value, Value, Option<Result<Value, E>>);
 
 async fn fetch_state<F: Fetch>(agent: &F) -> Result<Fetched<F::Error>, F::Error> {
-    let own = agent.fetch("/v1/agent/self").await?;
-    let members = agent.fetch("/v1/agent/members").await?;
+    let own = agent.fetch(api::agent::self_()).await?;
+    let members = agent.fetch(api::agent::members().returning()).await?;
     // Only servers have a Raft configuration.
     let configuration = match own["Config"]["Server"].as_bool() {
-        Some(true) => Some(agent.fetch("/v1/operator/raft/configuration?stale").await),
+        Some(true) => Some(agent.fetch(raft::configuration().stale().returning()).await),
         _ => None,
     };
     Ok((own, members, configuration))
@@ -159,6 +165,8 @@ async fn fetch_state<F: Fetch>(agent: &F) -> Result<Fetched<F::Error>, F::Error>
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
     use serde_json::json;
 
     use super::*;
@@ -167,11 +175,11 @@ mod tests {
     struct Alone;
 
     impl Fetch for Alone {
-        type Error = String;
+        type Error = Infallible;
 
-        async fn fetch(&self, path: &str) -> Result<Value, String> {
+        async fn fetch(&self, request: Request<Value>) -> Result<Value, Infallible> {
             let member = json!({"Name": "a", "Addr": "10.0.0.1", "Port": 8301, "Status": 1, "Tags": {"role": "consul"}});
-            match path {
+            match request.path.as_str() {
                 "/v1/agent/self" => {
                     let raft = json!({"state": "Leader", "term": "2", "num_peers": "1", "last_log_index": "3", "commit_index": "3", "last_log_term": "2", "latest_configuration_index": "1"});
                     let config =
@@ -184,7 +192,7 @@ mod tests {
             }
         }
 
-        async fn readiness(&self) -> Result<(StatusCode, String), String> {
+        async fn readiness(&self) -> Result<(StatusCode, String), Infallible> {
             let why = "no contact with a quorum\n".to_owned();
             Ok((StatusCode::SERVICE_UNAVAILABLE, why))
         }

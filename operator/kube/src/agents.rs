@@ -7,9 +7,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_client::{Address, Client};
+use agent_client::api::{Request, acl, autopilot};
+use agent_client::{Address, Client, Response};
 use futures::future::join_all;
-use http::{Method, Request, StatusCode};
+use http::StatusCode;
 use serde_json::Value;
 
 use super::client::TimeLimit;
@@ -24,9 +25,6 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Time limit for a mutating request. The slowest one, a graceful leave, takes much less.
 const CALL_TIME_MAX: Duration = Duration::from_secs(30);
-
-/// The API path that returns the caller's own ACL token.
-pub(super) const TOKEN_SELF: &str = "/v1/acl/token/self";
 
 /// How agents are reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,13 +156,41 @@ pub struct AgentError {
     pub is_internal: bool,
 }
 
+/// Why a request through the pod proxy got no response.
+#[derive(Debug, thiserror::Error)]
+pub enum ProxyError {
+    /// The path or the token contains characters that are invalid in an HTTP request.
+    #[error(transparent)]
+    InvalidRequest(#[from] http::Error),
+    /// The connection to the API server failed.
+    #[error(transparent)]
+    Api(Box<kube::Error>),
+}
+
+/// Why a request to an agent failed. Unlike [`AgentError`], the message does not name the agent.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error(transparent)]
+    Direct(#[from] agent_client::Error),
+    #[error(transparent)]
+    Proxy(#[from] ProxyError),
+    /// The API server answered with this message instead of the agent.
+    #[error("{0}")]
+    ApiServer(String),
+    #[error("{}", .0.reason)]
+    Agent(#[from] AgentError),
+    #[error(transparent)]
+    Parse(#[from] serde_json::Error),
+}
+
 /// Why an agent does not respond.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Silence {
     #[error("its certificate has expired, and it is restarted as soon as there is a valid one")]
     Expired,
+    /// A query failed. The message is ready for the status.
     #[error("{0}")]
-    Other(String),
+    QueryFailed(String),
 }
 
 /// Says whether the certificate of an agent has expired.
@@ -265,8 +291,12 @@ impl Agents {
 
         let mut answered = Vec::new();
         for result in join_all(asked).await {
-            let failed =
-                |error: AgentError| (error.node, Err(Silence::Other(silence(&error.reason))));
+            let failed = |error: AgentError| {
+                (
+                    error.node,
+                    Err(Silence::QueryFailed(silence(&error.reason))),
+                )
+            };
             match result.unwrap_or_else(failed) {
                 (node, Ok(answers)) => answered.push((node, answers)),
                 (node, Err(why)) => drop(silences.insert(node, why)),
@@ -275,18 +305,12 @@ impl Agents {
         answered
     }
 
-    /// Sends a request without a body.
+    /// Sends a request and ignores the response body.
     ///
     /// # Errors
     /// The agent rejected it or did not respond. In the latter case it may still have acted on it.
-    pub async fn tell(
-        &self,
-        target: &Target,
-        method: Method,
-        path: &str,
-    ) -> Result<(), AgentError> {
-        let said = self.call(target, method, path, String::new(), None);
-        said.await.map(drop)
+    pub async fn tell(&self, target: &Target, request: Request) -> Result<(), AgentError> {
+        self.call(target, request, None).await.map(drop)
     }
 
     /// Changes autopilot's `MinQuorum` and keeps the other settings.
@@ -297,10 +321,10 @@ impl Agents {
         let call = async {
             let way = self.way(target)?;
             let agent = Asked { target, way };
-            let settings = agent.fetch(agent_query::AUTOPILOT).await;
+            let settings = agent.fetch(autopilot::configuration().returning()).await;
             let settings = settings.map_err(|e| target.error(e))?;
-            let (path, body) = agent_query::with_min_quorum(&settings, servers);
-            let said = agent.way.call(target, Method::PUT, &path, body).await?;
+            let request = agent_query::with_min_quorum(&settings, servers).returning();
+            let said = agent.way.call(target, &request).await?;
             match said.trim() {
                 "true" => Ok(()),
                 _ => Err(target.error("the autopilot settings were modified concurrently")),
@@ -313,32 +337,24 @@ impl Agents {
     ///
     /// # Errors
     /// As for [`Agents::tell`].
-    pub async fn call(
+    pub async fn call<T>(
         &self,
         target: &Target,
-        method: Method,
-        path: &str,
-        body: String,
+        request: Request<T>,
         token: Option<&str>,
     ) -> Result<String, AgentError> {
         let other = token.filter(|token| Some(*token) != target.credentials.management.as_deref());
         let target = other.map_or_else(|| target.clone(), |token| target.with_token(token));
         let call = async {
             let way = self.way(&target)?;
-            way.call(&target, method, path, body).await
+            way.call(&target, &request.returning()).await
         };
         bounded(&target, CALL_TIME_MAX, call).await
     }
 
-    /// Sends a GET request, as [`Agents::call`] does.
-    pub async fn get(&self, target: &Target, path: &str) -> Result<String, AgentError> {
-        self.call(target, Method::GET, path, String::new(), None)
-            .await
-    }
-
     /// Whether the agent confirms that this token exists.
     pub(crate) async fn knows_token(&self, target: &Target, token: &str) -> bool {
-        let own = self.call(target, Method::GET, TOKEN_SELF, String::new(), Some(token));
+        let own = self.call(target, acl::token_self(), Some(token));
         Box::pin(own).await.is_ok()
     }
 
@@ -361,12 +377,6 @@ impl Agents {
             }
         }
     }
-}
-
-/// The API path that transfers leadership to the server with this node ID.
-pub fn transfer_path(node_id: &str) -> String {
-    let id = agent_client::escape_path(node_id);
-    format!("/v1/operator/raft/transfer-leader?id={id}")
 }
 
 /// Formats the error of an unresponsive agent for the status, and adds a remedy if the operator's credentials are wrong.
@@ -405,44 +415,29 @@ enum Way {
 }
 
 impl Way {
-    async fn call(
-        &self,
-        target: &Target,
-        method: Method,
-        path: &str,
-        body: String,
-    ) -> Result<String, AgentError> {
+    async fn call(&self, target: &Target, request: &Request) -> Result<String, AgentError> {
         let credentials = &target.credentials;
         if let Some(own) = &credentials.operator
-            && path != TOKEN_SELF
-            && credentials.token(path) == credentials.management.as_deref()
+            && request.path != acl::TOKEN_SELF_PATH
+            && credentials.token(&request.path) == credentials.management.as_deref()
         {
-            match self
-                .call_once(&target.with_token(own), method.clone(), path, body.clone())
-                .await
-            {
+            match self.call_once(&target.with_token(own), request).await {
                 Err(failure) if failure.is_forbidden => {}
                 other => return other,
             }
         }
-        self.call_once(target, method, path, body).await
+        self.call_once(target, request).await
     }
 
-    async fn call_once(
-        &self,
-        target: &Target,
-        method: Method,
-        path: &str,
-        body: String,
-    ) -> Result<String, AgentError> {
+    async fn call_once(&self, target: &Target, request: &Request) -> Result<String, AgentError> {
         match self {
             Way::Direct(client) => {
-                let client = match target.credentials.token(path) {
+                let client = match target.credentials.token(&request.path) {
                     Some(token) => &client.with_token(token).map_err(|e| target.error(e))?,
                     None => client,
                 };
                 let response = client
-                    .request(method, path, body.into())
+                    .response_to(request)
                     .await
                     .map_err(|e| target.error(e))?;
                 let status = response.status;
@@ -454,7 +449,7 @@ impl Way {
                 Ok(String::from_utf8_lossy(&response.body).into_owned())
             }
             Way::Proxy(client) => {
-                let request = proxy_request(target, method, path, body);
+                let request = proxy_request(target, request);
                 let request = request.map_err(|e| target.error(e))?;
                 client.request_text(request).await.map_err(|e| AgentError {
                     is_forbidden: matches!(&e, kube::Error::Api(status) if status.code == 403),
@@ -470,12 +465,10 @@ impl Way {
 ///
 /// # Errors
 /// The path or the token contains characters that are invalid in an HTTP request.
-pub fn proxy_request(
+pub fn proxy_request<T>(
     target: &Target,
-    method: Method,
-    path: &str,
-    body: String,
-) -> Result<Request<Vec<u8>>, http::Error> {
+    request: &Request<T>,
+) -> Result<http::Request<Vec<u8>>, http::Error> {
     let Target {
         pod,
         namespace,
@@ -488,16 +481,36 @@ pub fn proxy_request(
         ""
     };
     let port = credentials.port();
+    let path = &request.path;
     let uri = format!("/api/v1/namespaces/{namespace}/pods/{scheme}{pod}:{port}/proxy{path}");
     // Use the agents' time limit, because an agent may respond more slowly than the API server itself.
-    let mut request = Request::builder()
-        .method(method)
+    let mut builder = http::Request::builder()
+        .method(request.method.clone())
         .uri(uri)
         .extension(TimeLimit(CALL_TIME_MAX));
     if let Some(token) = credentials.token(path) {
-        request = request.header("X-Consul-Token", token);
+        builder = builder.header("X-Consul-Token", token);
     }
-    request.body(body.into_bytes())
+    builder.body(request.body.to_vec())
+}
+
+/// Sends a request through the API server's pod proxy, and returns the response whatever its status.
+///
+/// # Errors
+/// No complete response arrived. The agent may still have carried out the request.
+pub async fn send_through_proxy(
+    client: &kube::Client,
+    target: &Target,
+    request: &Request,
+) -> Result<Response, ProxyError> {
+    let failed = |error| ProxyError::Api(Box::new(error));
+    let request = proxy_request(target, request)?.map(kube::client::Body::from);
+    let (head, body) = client.send(request).await.map_err(failed)?.into_parts();
+    Ok(Response {
+        status: head.status,
+        headers: head.headers,
+        body: body.collect_bytes().await.map_err(failed)?,
+    })
 }
 
 /// One agent to be queried.
@@ -507,21 +520,16 @@ struct Asked<'a> {
 }
 
 impl Fetch for Asked<'_> {
-    type Error = String;
+    type Error = RequestError;
 
-    async fn fetch(&self, path: &str) -> Result<Value, String> {
-        let way = &self.way;
-        let target = self.target;
-        let text = way.call(target, Method::GET, path, String::new()).await;
-        let text = text.map_err(|failure| failure.reason)?;
-        serde_json::from_str(&text).map_err(|e| e.to_string())
+    async fn fetch(&self, request: Request<Value>) -> Result<Value, RequestError> {
+        let text = self.way.call(self.target, &request.returning()).await?;
+        Ok(serde_json::from_str(&text)?)
     }
 
-    async fn readiness(&self) -> Result<(StatusCode, String), String> {
-        let way = &self.way;
-        let path = agent_query::READY;
-        way.send(self.target, Method::GET, path, String::new())
-            .await
+    async fn readiness(&self) -> Result<(StatusCode, String), RequestError> {
+        let request = agent_client::api::agent::ready();
+        self.way.send(self.target, &request).await
     }
 }
 
@@ -529,7 +537,7 @@ impl Fetch for Asked<'_> {
 mod tests {
     use std::convert::Infallible;
 
-    use http::Response;
+    use agent_client::api::{agent, config_entry};
     use kube::client::Body;
     use tokio::time::Instant;
 
@@ -573,8 +581,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn proxied_calls_use_the_agent_time_limits() {
-        let service = tower::service_fn(|_: Request<Body>| {
-            std::future::pending::<Result<Response<Body>, Infallible>>()
+        let service = tower::service_fn(|_: http::Request<Body>| {
+            std::future::pending::<Result<http::Response<Body>, Infallible>>()
         });
         let silent = kube::Client::new(service, "default");
         let silent = client::limited(silent, client::CALL_TIME_MAX);
@@ -593,13 +601,13 @@ mod tests {
         assert_eq!(began.elapsed().as_secs(), ANSWER_TIME_MAX.as_secs());
 
         let began = Instant::now();
-        let left = agents.tell(&target, Method::PUT, "/v1/agent/leave").await;
+        let left = agents.tell(&target, agent::leave()).await;
         let error = left.unwrap_err().to_string();
         assert!(error.contains("within 30 s"), "{error}");
         assert_eq!(began.elapsed().as_secs(), CALL_TIME_MAX.as_secs());
 
         let connection = agents.connect(target).unwrap();
-        let read = connection.exchange(Method::GET, "/v1/config/mesh/mesh", String::new());
+        let read = connection.exchange(config_entry::read("mesh", "mesh"));
         let error = read.await.unwrap_err().to_string();
         assert!(error.contains("within 10 s"), "{error}");
     }

@@ -23,8 +23,7 @@ mod templates;
 mod upkeep;
 pub(super) mod writer;
 
-use agent_client::escape_path;
-use http::Method;
+use agent_client::api::{self, Request, raft};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
@@ -32,7 +31,7 @@ use kube::api::PropagationPolicy;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::agents::{Target, transfer_path};
+use super::agents::Target;
 use super::objects::{self, Kind, Workload, replica_count};
 use super::stop_lock::{self, Holder};
 use super::trial::Fallback;
@@ -107,29 +106,22 @@ impl Kube {
             Step::StopClients => self.stop_clients().await,
             Step::Hibernate { servers } => self.hibernate(*servers).await,
             Step::EndHibernation => self.end_hibernation().await,
-            Step::Join { agent, address, .. } => {
-                let path = format!("/v1/agent/join/{}", escape_path(address));
-                self.tell(agent, Method::PUT, &path).await
-            }
+            Step::Join { agent, address, .. } => self.tell(agent, api::agent::join(address)).await,
             Step::TransferLeader { from, to_id, .. } => {
-                self.tell(from, Method::PUT, &transfer_path(to_id)).await
+                self.tell(from, raft::transfer_leader(Some(to_id))).await
             }
-            Step::RemoveGhost { id, leader, .. } => {
-                let path = format!("/v1/operator/raft/peer?id={}", escape_path(id));
-                self.tell(leader, Method::DELETE, &path).await
-            }
+            Step::RemoveGhost { id, leader, .. } => self.tell(leader, raft::remove_peer(id)).await,
             Step::ForgetServer { server, leader } => {
-                let path = format!("/v1/agent/force-leave/{}", escape_path(server));
-                self.tell(leader, Method::PUT, &path).await
+                self.tell(leader, api::agent::force_leave(server)).await
             }
         }
     }
 
     /// Sends a request to an agent.
-    async fn tell(&self, node: &str, method: Method, path: &str) -> Result<(), Error> {
+    async fn tell(&self, node: &str, request: Request) -> Result<(), Error> {
         self.check_leadership()?;
         let target = self.target(node)?;
-        Ok(self.shared.agents.tell(&target, method, path).await?)
+        Ok(self.shared.agents.tell(&target, request).await?)
     }
 
     fn target(&self, node: &str) -> Result<Target, Error> {
@@ -475,10 +467,8 @@ impl Kube {
         self.lock_stop(number).await?;
         if let Ok(target) = self.target(server) {
             self.check_leadership()?;
-            self.shared
-                .agents
-                .tell(&target, Method::PUT, "/v1/agent/leave?linger")
-                .await?;
+            let leave = api::agent::leave().flag("linger");
+            self.shared.agents.tell(&target, leave).await?;
         }
         self.apply_servers(number).await
     }

@@ -3,8 +3,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use agent_client::api::Request;
+use agent_client::api::acl::{self, NewToken};
 use anyhow::{Context as _, anyhow, bail};
-use http::Method;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::ResourceExt as _;
 use serde_json::Value;
@@ -99,40 +100,27 @@ impl AclApi {
         })
     }
 
-    /// Sends a request to `/v1/acl/PATH`.
-    pub(super) async fn call(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> anyhow::Result<Value> {
-        let body = body.map(Value::to_string).unwrap_or_default();
-        let path = format!("/v1/acl/{path}");
-        let answer = self.agents.call(&self.server, method, &path, body, None);
-        let answer = answer.await.with_context(|| format!("{path} failed"))?;
+    /// Sends a request and parses the response.
+    pub(super) async fn call(&self, request: Request<Value>) -> anyhow::Result<Value> {
+        let answer = self.text(&request).await?;
         // Drop the parser's error, because it may quote a token.
-        serde_json::from_str(&answer).map_err(|_| anyhow!("the answer to {path} is not JSON"))
+        let parsed = request.parse(answer.as_bytes());
+        parsed.map_err(|_| anyhow!("the answer to {} is not JSON", request.path))
     }
 
-    /// Sends a request to `/v1/agent/PATH`.
-    pub(super) async fn call_agent(&self, method: Method, path: &str) -> anyhow::Result<String> {
-        let path = format!("/v1/agent/{path}");
-        let answer = self
-            .agents
-            .call(&self.server, method, &path, String::new(), None);
-        answer.await.with_context(|| format!("{path} failed"))
+    /// Sends a request and returns the response body.
+    pub(super) async fn text<T>(&self, request: &Request<T>) -> anyhow::Result<String> {
+        let answer = self.agents.call(&self.server, request.clone(), None).await;
+        answer.with_context(|| format!("{} failed", request.path))
     }
 
     /// Creates a token, or updates the one with the same description, and returns its secret ID.
-    pub(super) async fn put_token(&self, token: &Value) -> anyhow::Result<String> {
-        let tokens = self.call(Method::GET, "tokens", None).await?;
+    pub(super) async fn put_token(&self, token: &NewToken) -> anyhow::Result<String> {
+        let tokens = self.call(acl::list(acl::Kind::Token)).await?;
         let mut tokens = tokens.as_array().into_iter().flatten();
-        let known = tokens.find(|known| known["Description"] == token["Description"]);
-        let path = match known.and_then(|known| known["AccessorID"].as_str()) {
-            Some(id) => format!("token/{}", agent_client::escape_path(id)),
-            None => "token".to_owned(),
-        };
-        let stored = self.call(Method::PUT, &path, Some(token)).await?;
+        let known = tokens.find(|known| known["Description"] == token.description);
+        let id = known.and_then(|known| known["AccessorID"].as_str());
+        let stored = self.call(acl::write(acl::Kind::Token, id, token)).await?;
         let secret = stored["SecretID"].as_str().map(str::to_owned);
         secret.context("the server returned a token without a secret ID")
     }

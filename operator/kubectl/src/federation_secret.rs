@@ -1,12 +1,11 @@
 //! `kubectl consulcluster federation-secret`: exports the Secret with which a secondary datacenter joins.
 
+use agent_client::api::acl::{self, Link, NewToken};
 use anyhow::bail;
 use clap::Args as ClapArgs;
-use http::Method;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use serde_json::json;
 
 use super::access::{self, AclApi};
 use super::read::KubeContext;
@@ -67,21 +66,21 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
     let mut export = Export::new(&cluster, &secrets, secondary, &addresses, now, &OsIssuer)?;
 
     let api = AclApi::new(context, &cluster).await?;
-    let policies = api.call(Method::GET, "policies", None).await?;
+    let policies = api.call(acl::list(acl::Kind::Policy)).await?;
     // Keep an existing record, because it may belong to a running datacenter.
     if Record::listed(&policies).all(|(datacenter, _)| datacenter != secondary) {
         if Record::listed(&policies).count() >= DATACENTERS_MAX {
             bail!("a federation has at most {DATACENTERS_MAX} datacenters");
         }
-        let record = export.expected_record(now);
-        api.call(Method::PUT, "policy", Some(&record.policy(secondary, &own)))
-            .await?;
+        let policy = export.expected_record(now).policy(secondary, &own);
+        api.call(acl::create(acl::Kind::Policy, &policy)).await?;
     }
 
-    let token = json!({
-        "Description": format!("{} datacenter {secondary}", operator_plan::security::REPLICATION_TOKEN),
-        "Policies": [{"Name": policy_name(secondary)}],
-    });
+    let token = NewToken {
+        description: format!("{} datacenter {secondary}", security::REPLICATION_TOKEN),
+        policies: vec![Link::Name(policy_name(secondary))],
+        ..NewToken::default()
+    };
     export.replication_token = api.put_token(&token).await?;
     crate::print(&manifest(&export)?)
 }

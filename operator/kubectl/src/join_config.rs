@@ -6,12 +6,13 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use agent_client::api::acl::{Link, NewToken, NodeIdentity, ServiceIdentity};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args as ClapArgs;
 use kube::ResourceExt as _;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::access::{self, AclApi};
 use super::read::KubeContext;
@@ -106,15 +107,26 @@ fn check_arguments(cluster: &ConsulCluster, args: &JoinArgs) -> anyhow::Result<(
 }
 
 /// A token that may write this node and these services, and read what DNS needs.
-fn token_request(cluster: &ConsulCluster, args: &JoinArgs) -> Value {
+fn token_request(cluster: &ConsulCluster, args: &JoinArgs) -> NewToken {
     let datacenter = cluster.spec.datacenter.to_ascii_lowercase();
-    let service = |name: &String| json!({"ServiceName": name, "Datacenters": [datacenter]});
-    json!({
-        "Description": format!("Agent {} of datacenter {datacenter}, from join-config", args.node),
-        "NodeIdentities": [{"NodeName": args.node, "Datacenter": datacenter}],
-        "ServiceIdentities": args.services.iter().map(service).collect::<Vec<_>>(),
-        "Policies": [{"Name": DNS_POLICY}],
-    })
+    let node = NodeIdentity {
+        node_name: args.node.clone(),
+        datacenter: datacenter.clone(),
+    };
+    let service = |name: &String| ServiceIdentity {
+        service_name: name.clone(),
+        datacenters: vec![datacenter.clone()],
+    };
+    NewToken {
+        description: format!(
+            "Agent {} of datacenter {datacenter}, from join-config",
+            args.node
+        ),
+        node_identities: Some(vec![node]),
+        service_identities: Some(args.services.iter().map(service).collect()),
+        policies: vec![Link::Name(DNS_POLICY.to_owned())],
+        ..NewToken::default()
+    }
 }
 
 /// The agent's files. The configuration comes last, because it refers to the others.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use agent_types::diagnosis::{self, Step, quote};
+use agent_client::api;
+use agent_types::diagnosis::{Step, quote};
 use anyhow::{Context as _, bail, ensure};
 use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::{Event, Pod};
@@ -176,8 +177,9 @@ pub(super) async fn status_text_of(
 
 /// The diagnosis of a server.
 async fn findings(agents: &Agents, server: Option<&Target>) -> Option<Findings> {
-    let text = agents.get(server?, diagnosis::PATH);
-    serde_json::from_str(&text.await.ok()?).ok()
+    let request = api::agent::diagnosis();
+    let text = agents.call(server?, request.clone(), None).await.ok()?;
+    request.parse(text.as_bytes()).ok()
 }
 
 /// The commands with which printed remedies reach the cluster, and its API through this server.

@@ -1,8 +1,9 @@
 //! `kubectl consulcluster remove-datacenter`: removes what a deleted secondary datacenter has left in the primary.
 
+use agent_client::MemberStatus;
+use agent_client::api::{acl, agent};
 use anyhow::bail;
 use clap::Args as ClapArgs;
-use http::Method;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::Value;
@@ -12,9 +13,6 @@ use super::federation_secret::datacenter_name;
 use super::read::KubeContext;
 use operator_plan::security::federation::{Record, policy_name};
 use operator_plan::security::{AGENT_TOKEN, DNS_TOKEN, OPERATOR_TOKEN, accessor_in};
-
-/// Serf's number for a member that is alive.
-const ALIVE: u64 = 1;
 
 /// Arguments of `remove-datacenter`.
 #[derive(Debug, ClapArgs)]
@@ -41,42 +39,41 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
     }
 
     let api = AclApi::new(context, &cluster).await?;
-    let members = api.call_agent(Method::GET, "members?wan=1").await?;
-    let members: Value = serde_json::from_str(&members)?;
-    let members: Vec<_> = items(&members)
-        .filter(|member| member["Tags"]["dc"] == removed)
-        .collect();
-    if let Some(alive) = members.iter().find(|member| member["Status"] == ALIVE) {
+    let request = agent::members_wan();
+    let mut members = request.parse(api.text(&request).await?.as_bytes())?;
+    members.retain(|member| member.tags.get("dc").is_some_and(|dc| dc == removed));
+    if let Some(alive) = members
+        .iter()
+        .find(|member| member.status == MemberStatus::Alive)
+    {
         bail!(
             "{} is alive: delete the ConsulCluster of {removed} first, and wait until gossip has noticed, which takes up to two minutes",
-            text(alive, "Name")
+            alive.name
         );
     }
 
-    let tokens = api.call(Method::GET, "tokens", None).await?;
+    let tokens = api.call(acl::list(acl::Kind::Token)).await?;
     let tokens: Vec<_> = items(&tokens)
         .filter(|token| is_of(token, removed))
         .collect();
-    let policies = api.call(Method::GET, "policies", None).await?;
+    let policies = api.call(acl::list(acl::Kind::Policy)).await?;
     let record = Record::listed(&policies).find(|(datacenter, _)| *datacenter == removed);
     if members.is_empty() && tokens.is_empty() && record.is_none() {
         bail!("\"{name}\" knows no datacenter {removed}");
     }
 
     for member in &members {
-        let member = agent_client::escape_path(text(member, "Name"));
-        api.call_agent(Method::PUT, &format!("force-leave/{member}?wan=1&prune=1"))
-            .await?;
+        let request = agent::force_leave(&member.name)
+            .param("wan", "1")
+            .param("prune", "1");
+        api.text(&request).await?;
     }
     for token in &tokens {
-        let id = agent_client::escape_path(text(token, "AccessorID"));
-        api.call(Method::DELETE, &format!("token/{id}"), None)
-            .await?;
+        let id = text(token, "AccessorID");
+        api.call(acl::delete(acl::Kind::Token, id)).await?;
     }
     if let Some((_, id)) = record {
-        let id = agent_client::escape_path(id);
-        api.call(Method::DELETE, &format!("policy/{id}"), None)
-            .await?;
+        api.call(acl::delete(acl::Kind::Policy, id)).await?;
     }
 
     let servers = members.len();

@@ -1,9 +1,9 @@
 //! Sub-commands for one server: `transfer-leader` and `replace`. They query the servers directly instead of reading the status,
 //! so they are safe while no operator runs.
 
+use agent_client::api::raft;
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args as ClapArgs;
-use http::Method;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -14,7 +14,7 @@ use super::access;
 use super::read::KubeContext;
 use operator_api::crd::ConsulCluster;
 use operator_api::names;
-use operator_kube::agents::{Agents, Reach, Target, transfer_path};
+use operator_kube::agents::{Agents, Reach, Target};
 use operator_kube::stop_lock::{self, Holder};
 use operator_kube::{Error, delete_params, running};
 use operator_plan::observe::{Agent, Observed, Process};
@@ -287,13 +287,13 @@ impl Servers {
             let (Some(answers), true) = (answers, state.caught_up(to)) else {
                 bail!("{} is not a caught-up voter, {unchanged}", to.name);
             };
-            let path = transfer_path(&answers.node_id);
+            let request = raft::transfer_leader(Some(&answers.node_id));
             let target = self
                 .targets
                 .iter()
                 .find(|target| target.node == leader.name);
             let target = target.context("the leader has no pod")?;
-            self.agents.tell(target, Method::PUT, &path).await?;
+            self.agents.tell(target, request).await?;
         }
         Ok(format!("{} is the leader\n", to.name))
     }

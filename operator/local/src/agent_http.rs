@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agent_client::api::{self, Request};
 use agent_client::{Client, Error};
 use futures::future::join_all;
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -94,18 +95,16 @@ async fn ask_one(name: &str, client: &AgentClient) -> Option<Answers> {
 impl Fetch for AgentClient {
     type Error = Error;
 
-    async fn fetch(&self, path: &str) -> Result<Value, Error> {
-        if path.starts_with("/v1/agent/") {
-            self.agent.get_json(path).await
+    async fn fetch(&self, request: Request<Value>) -> Result<Value, Error> {
+        if request.path.starts_with("/v1/agent/") {
+            self.agent.send(&request).await
         } else {
-            self.servers.get_json(path).await
+            self.servers.send(&request).await
         }
     }
 
     async fn readiness(&self) -> Result<(StatusCode, String), Error> {
-        let path = agent_query::READY;
-        let body = Vec::new().into();
-        let response = self.agent.request(Method::GET, path, body).await?;
+        let response = self.agent.response_to(&api::agent::ready()).await?;
         let text = String::from_utf8_lossy(&response.body).into_owned();
         Ok((response.status, text))
     }

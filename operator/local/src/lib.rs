@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Instant;
 
+use agent_client::api::autopilot;
 use k8s_openapi::jiff::Timestamp;
 use rustix::process::Signal;
 
@@ -280,9 +281,9 @@ async fn set_min_quorum(
     client: &agent_client::Client,
     servers: u32,
 ) -> Result<(), agent_client::Error> {
-    let settings: serde_json::Value = client.get_json(agent_query::AUTOPILOT).await?;
-    let (path, body) = agent_query::with_min_quorum(&settings, servers);
-    client.put_json::<bool>(&path, body.into()).await.map(drop)
+    let settings: serde_json::Value = client.send(&autopilot::configuration().returning()).await?;
+    let request = agent_query::with_min_quorum(&settings, servers);
+    client.send(&request).await.map(drop)
 }
 
 /// The tokens from the spec. Empty if any is missing, in which case `operator local up` refuses to start the cluster.

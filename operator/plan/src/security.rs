@@ -27,8 +27,9 @@ pub use cluster_secrets::{
     ClusterSecrets, InvalidSecret, NextCertificates, RebuildState, STAGES, Tokens, is_temporary,
 };
 pub use decide::{Action, Evidence, decide, decide_at_rest, decide_renewal, unapplied};
-pub use gossip_key::{KeyOp, Keyring, is_key_pending, rotation_in_progress};
+pub use gossip_key::{KeyOp, is_key_pending, rotation_in_progress};
 pub use issue::{IssueError, Issuer, issue, issues_certificates, reissue};
+pub use operator_api::agent::api::keyring::Keyring;
 pub use rebuild::{RebuildError, rebuild};
 pub use stages::{Stages, next, wanted};
 pub use user_secrets::{Data, UserSecretError, UserSecrets, names as user_secret_names};

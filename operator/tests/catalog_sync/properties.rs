@@ -321,9 +321,19 @@ fn health_updates_need_no_transaction_and_failures_are_sent_first() {
     list(&mut sync, &settings(), "EndpointSlice", &[changed]);
     assert!(matches!(sync.step(), Step::Write(_)));
     let updates = sync.health_updates();
+    let bodies: Vec<serde_json::Value> = updates
+        .iter()
+        .map(|update| serde_json::from_slice(&update.request.body).unwrap())
+        .collect();
     let sent: Vec<_> = updates
         .iter()
-        .map(|it| (it.path, it.body["Check"]["Status"].as_str()))
+        .zip(&bodies)
+        .map(|(update, body)| {
+            (
+                update.request.path.as_str(),
+                body["Check"]["Status"].as_str(),
+            )
+        })
         .collect();
     assert_eq!(
         sent,

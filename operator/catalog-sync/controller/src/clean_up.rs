@@ -1,11 +1,12 @@
 //! Removes what a sync has created, when a direction is turned off or the sync is deleted.
 
+use agent_client::api::{Slashes, catalog};
 use k8s_openapi::api::core::v1::Service;
 use kube::api::ListParams;
 use kube::{Api, Resource as _, ResourceExt as _};
 
 use super::connect::SECRET_MISSING;
-use super::consul::{Consul, escaped, refusal};
+use super::consul::{Consul, refusal};
 use super::task::Task;
 use super::{MISSING_PERMISSIONS, blocker};
 use operator_api::crd::{ConsulCatalogSync, DeletionPolicy};
@@ -113,8 +114,8 @@ impl Task {
         // Only an external cluster's token can have instances hidden from it. For a ConsulCluster, cleanup uses a management
         // token.
         if self.spec.external.is_some() {
-            let path = format!("/v1/catalog/node/{}", escaped(node));
-            registered.is_filtered = consul.get(&path).await?.is_filtered;
+            let request = catalog::node(node, Slashes::Escaped);
+            registered.is_filtered = consul.execute(request).await?.is_filtered;
         }
         for transaction in removal(&registered, owner) {
             self.check_leadership()?;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use agent_client::Client;
+use agent_client::api::Request;
+use agent_client::api::acl::{self, Kind, Link, NewPolicy, NewToken};
 use agent_client::tls::ClientTls;
-use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use serde_json::{Value, json};
@@ -172,41 +173,44 @@ impl Task {
         let _only_one = self.token_lock.lock().await;
         let names = AclNames::of(owner);
         let description = format!("Catalog sync {}, managed by the operator", self.key);
-        let policy = json!({
-            "Name": names.policy, "Description": description,
-            "Rules": acl_rules(&self.spec), "Datacenters": [datacenter],
-        });
+        let wanted = NewPolicy {
+            name: names.policy.clone(),
+            description: description.clone(),
+            rules: acl_rules(&self.spec),
+            datacenters: Some(vec![datacenter.to_owned()]),
+        };
 
         let policy: Value = match find_policy(admin, &names).await? {
             Some(found)
-                if found["Rules"] == policy["Rules"]
-                    && found["Datacenters"] == policy["Datacenters"] =>
+                if found["Rules"] == wanted.rules
+                    && found["Datacenters"] == json!(wanted.datacenters) =>
             {
                 found
             }
             found => {
                 let id = found.as_ref().and_then(|found| found["ID"].as_str());
-                let path = id.map_or("/v1/acl/policy".to_owned(), |id| {
-                    format!("/v1/acl/policy/{id}")
-                });
+                let request = acl::write(Kind::Policy, id, &wanted);
                 self.check_leadership()?;
-                admin.put(&path, &policy).await?.json()?
+                admin.execute(request).await?.json()?
             }
         };
 
         let token: Value = match find_token(admin, &names).await? {
             Some(found) if found["Policies"][0]["ID"] == policy["ID"] => found,
             found => {
-                let path = match found {
-                    Some(_) => format!("/v1/acl/token/{}", names.accessor_id),
-                    None => "/v1/acl/token".to_owned(),
+                let policy_id = policy["ID"].as_str().unwrap_or_default();
+                let token = NewToken {
+                    accessor_id: Some(names.accessor_id.clone()),
+                    description,
+                    policies: vec![Link::Id(policy_id.to_owned())],
+                    ..NewToken::default()
                 };
-                let token = json!({
-                    "AccessorID": names.accessor_id, "Description": description,
-                    "Policies": [{"ID": policy["ID"]}],
-                });
+                let request = match found {
+                    Some(_) => acl::update(Kind::Token, &names.accessor_id, &token),
+                    None => acl::create(Kind::Token, &token),
+                };
                 self.check_leadership()?;
-                admin.put(&path, &token).await?.json()?
+                admin.execute(request).await?.json()?
             }
         };
         Ok(token["SecretID"].as_str().unwrap_or_default().to_owned())
@@ -216,16 +220,13 @@ impl Task {
     pub(super) async fn delete_token(&self, admin: &Consul, owner: &str) -> Result<(), Blocker> {
         let names = AclNames::of(owner);
         let token = find_token(admin, &names).await?;
-        let token = token.map(|_| format!("/v1/acl/token/{}", names.accessor_id));
+        let token = token.map(|_| acl::delete(Kind::Token, &names.accessor_id));
         let policy = find_policy(admin, &names).await?;
         let policy =
-            policy.and_then(|found| Some(format!("/v1/acl/policy/{}", found["ID"].as_str()?)));
-        for path in [token, policy].into_iter().flatten() {
+            policy.and_then(|found| Some(acl::delete(Kind::Policy, found["ID"].as_str()?)));
+        for request in [token, policy].into_iter().flatten() {
             self.check_leadership()?;
-            admin
-                .send(Method::DELETE, &path, String::new())
-                .await?
-                .success()?;
+            admin.execute(request).await?;
         }
         Ok(())
     }
@@ -317,16 +318,16 @@ fn host(url: &str) -> String {
 }
 
 async fn find_policy(admin: &Consul, names: &AclNames) -> Result<Option<Value>, Blocker> {
-    find(admin, &format!("/v1/acl/policy/name/{}", names.policy)).await
+    find(admin, acl::read_by_name(Kind::Policy, &names.policy)).await
 }
 
 async fn find_token(admin: &Consul, names: &AclNames) -> Result<Option<Value>, Blocker> {
-    find(admin, &format!("/v1/acl/token/{}", names.accessor_id)).await
+    find(admin, acl::read(Kind::Token, &names.accessor_id)).await
 }
 
 /// Reads an ACL object. `None` if it does not exist, which Consul reports as 403 or 404.
-async fn find(admin: &Consul, path: &str) -> Result<Option<Value>, Blocker> {
-    let reply = admin.send(Method::GET, path, String::new()).await?;
+async fn find(admin: &Consul, request: Request<Value>) -> Result<Option<Value>, Blocker> {
+    let reply = admin.send(request).await?;
     match reply.status.as_u16() {
         403 | 404 => Ok(None),
         _ => reply.success()?.json(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_types::percent;
+use agent_client::api::{Request, Slashes, catalog, health, kv};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use operator_catalog_sync::catalog::{Outcome, Registered, Transaction};
 use operator_catalog_sync::{Blocker, excerpt};
-use operator_kube::agents::{Target, proxy_request};
+use operator_kube::agents::{ProxyError, Target, send_through_proxy};
 
 /// Time limit for a write. By default, agents wait up to 7 s for a leader.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -20,7 +20,7 @@ const READ_TIME_MAX: Duration = Duration::from_secs(30);
 /// Size limit of a response. It is above what a sync may register, and below the chart's memory limit.
 const BODY_BYTES_MAX: usize = 48 << 20;
 /// Longest wait of a blocking query.
-const WAIT: &str = "20s";
+pub(super) const WAIT: &str = "20s";
 /// Pause before a request that a rate limit refused is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Time after which a rate-limited request fails, so that the sync tries another server or a changed token.
@@ -53,9 +53,17 @@ pub(super) struct Reply {
     pub(super) body: Bytes,
 }
 
-/// Percent-encodes a name for a path or a query.
-pub(super) fn escaped(name: &str) -> String {
-    percent::encode(name, percent::COMPONENT).to_string()
+/// Why a request got no usable response.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error(transparent)]
+    Direct(#[from] agent_client::Error),
+    #[error(transparent)]
+    Proxy(#[from] ProxyError),
+    #[error("no response within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("a response has more than {BODY_BYTES_MAX} bytes")]
+    TooLarge,
 }
 
 /// Converts an error text from Consul into a [`Blocker`].
@@ -88,12 +96,11 @@ pub(super) fn refusal(text: &str) -> Blocker {
 
 async fn within<T>(
     limit: Duration,
-    request: impl Future<Output = Result<T, String>>,
+    request: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, Blocker> {
     let result = tokio::time::timeout(limit, request).await;
-    let result =
-        result.unwrap_or_else(|_| Err(format!("no response within {} s", limit.as_secs())));
-    result.map_err(|text| refusal(&text))
+    let result = result.unwrap_or(Err(RequestError::Timeout(limit)));
+    result.map_err(|error| refusal(&error.to_string()))
 }
 
 fn unreadable(error: &serde_json::Error) -> Blocker {
@@ -156,20 +163,17 @@ impl Consul {
         Ok(())
     }
 
-    pub(super) async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: String,
-    ) -> Result<Reply, Blocker> {
-        let limit = if method == Method::GET {
+    /// Sends a request, and returns the response whatever its status.
+    pub(super) async fn send<T>(&self, request: Request<T>) -> Result<Reply, Blocker> {
+        let request: Request = request.returning();
+        let limit = if request.method == Method::GET {
             READ_TIME_MAX
         } else {
             WRITE_TIME_MAX
         };
         let began = Instant::now();
         loop {
-            let reply = within(limit, self.exchange(method.clone(), path, body.clone())).await?;
+            let reply = within(limit, self.exchange(&request)).await?;
             let error = matches!(reply.status.as_u16(), 429 | 500..).then(|| reply.error());
             match error.filter(|error| error.is_rate_limited) {
                 Some(error) => self.pause_or_fail(error, began).await?,
@@ -178,52 +182,31 @@ impl Consul {
         }
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: String) -> Result<Reply, String> {
-        let (status, headers, body) = match &self.transport {
+    async fn exchange(&self, request: &Request) -> Result<Reply, RequestError> {
+        let response = match &self.transport {
             Transport::Direct(client) => {
                 let client = client.with_answer_bytes_max(BODY_BYTES_MAX);
-                let response = client.request(method, path, body.into()).await;
-                let response = response.map_err(|e| e.to_string())?;
-                (response.status, response.headers, response.body)
+                client.response_to(request).await?
             }
-            Transport::Proxy(client, target) => {
-                let request =
-                    proxy_request(target, method, path, body).map_err(|e| e.to_string())?;
-                let response = client.send(request.map(kube::client::Body::from)).await;
-                let (head, body) = response.map_err(|e| e.to_string())?.into_parts();
-                let body = body.collect_bytes().await.map_err(|e| e.to_string())?;
-                (head.status, head.headers, body)
-            }
+            Transport::Proxy(client, target) => send_through_proxy(client, target, request).await?,
         };
-        let index = headers.get("x-consul-index");
-        let index = index.and_then(|value| value.to_str().ok()?.parse().ok());
         Ok(Reply {
-            status,
-            index: index.unwrap_or(0),
-            is_filtered: headers.contains_key("x-consul-results-filtered-by-acls"),
-            body,
+            status: response.status,
+            index: response.index().unwrap_or(0),
+            is_filtered: response
+                .headers
+                .contains_key("x-consul-results-filtered-by-acls"),
+            body: response.body,
         })
     }
 
-    pub(super) async fn get(&self, path: &str) -> Result<Reply, Blocker> {
-        self.send(Method::GET, path, String::new()).await?.success()
-    }
-
-    pub(super) async fn put(&self, path: &str, body: &serde_json::Value) -> Result<Reply, Blocker> {
-        self.send(Method::PUT, path, body.to_string())
-            .await?
-            .success()
-    }
-
-    /// A blocking query. Index 0 does not block.
-    pub(super) async fn get_after(&self, path: &str, index: u64) -> Result<Reply, Blocker> {
-        self.get(&format!("{path}?index={index}&wait={WAIT}")).await
+    /// Sends a request, and fails unless the status is 2xx.
+    pub(super) async fn execute<T>(&self, request: Request<T>) -> Result<Reply, Blocker> {
+        self.send(request).await?.success()
     }
 
     pub(super) async fn transact(&self, transaction: &Transaction) -> Result<Outcome, Blocker> {
-        let reply = self
-            .send(Method::PUT, "/v1/txn", transaction.body())
-            .await?;
+        let reply = self.send(kv::transaction(transaction.body())).await?;
         if matches!(reply.status.as_u16(), 400 | 500)
             && let Some(outcome) = Outcome::of_refusal(&String::from_utf8_lossy(&reply.body))
         {
@@ -237,26 +220,25 @@ impl Consul {
 
     /// Reads a node with its services and checks.
     pub(super) async fn read_node(&self, node: &str) -> Result<Registered, Blocker> {
-        let node = escaped(node);
         // Parse each response before fetching the next, so that only one is in memory.
-        let registered =
-            Registered::read(&self.get_large(&format!("/v1/catalog/node/{node}")).await?);
-        let checks = self.get_large(&format!("/v1/health/node/{node}")).await?;
+        let services = catalog::node(node, Slashes::Escaped);
+        let registered = Registered::read(&self.get_large(services).await?);
+        let checks = self.get_large(health::node(node)).await?;
         let registered = registered.and_then(|it| it.with_checks(&checks));
         registered.map_err(|error| unreadable(&error))
     }
 
-    /// Streams a response of many megabytes into one buffer. [`Consul::get`] would briefly hold it twice.
-    async fn get_large(&self, path: &str) -> Result<Bytes, Blocker> {
+    /// Streams a response of many megabytes into one buffer. [`Consul::execute`] would briefly hold it twice.
+    async fn get_large<T>(&self, request: Request<T>) -> Result<Bytes, Blocker> {
         let Transport::Direct(client) = &self.transport else {
-            return Ok(self.get(path).await?.body);
+            return Ok(self.execute(request).await?.body);
         };
         let read = || async {
-            let mut stream = client.stream(path).await.map_err(|e| e.to_string())?;
+            let mut stream = client.follow(&request).await?;
             let mut body = Vec::new();
-            while let Some(chunk) = stream.chunk().await.map_err(|e| e.to_string())? {
+            while let Some(chunk) = stream.chunk().await? {
                 if body.len() + chunk.len() > BODY_BYTES_MAX {
-                    return Err(format!("a response has more than {BODY_BYTES_MAX} bytes"));
+                    return Err(RequestError::TooLarge);
                 }
                 body.extend_from_slice(&chunk);
             }
@@ -273,13 +255,12 @@ impl Consul {
 
     /// The indexes of the services and of the checks of a node, without the content.
     pub(super) async fn node_indexes(&self, node: &str) -> Result<[u64; 2], Blocker> {
-        let node = escaped(node);
-        let nothing = |field: &str| escaped(&format!("{field} == \"\""));
-        let services = format!("/v1/catalog/node/{node}?filter={}", nothing("ID"));
-        let checks = format!("/v1/health/node/{node}?filter={}", nothing("CheckID"));
+        // The filters match nothing.
+        let services = catalog::node(node, Slashes::Escaped).filter(r#"ID == """#);
+        let checks = health::node(node).filter(r#"CheckID == """#);
         Ok([
-            self.get(&services).await?.index,
-            self.get(&checks).await?.index,
+            self.execute(services).await?.index,
+            self.execute(checks).await?.index,
         ])
     }
 }
@@ -312,12 +293,7 @@ mod tests {
         let consul = consul.retrying(|_| true);
         consul.node_indexes("n").await.unwrap();
         consul.read_node("n").await.unwrap();
-        assert!(
-            consul
-                .put("/v1/txn", &serde_json::Value::Null)
-                .await
-                .is_err()
-        );
+        assert!(consul.execute(kv::transaction("null")).await.is_err());
         assert_eq!(server.lines().len(), answers.len());
     }
 }

@@ -219,7 +219,7 @@ impl Export<'_> {
         for update in &updates {
             self.task.check_leadership()?;
             self.meter.writes.inc();
-            consul.put(update.path, &update.body).await?;
+            consul.execute(update.request.clone()).await?;
             self.planner.lock().record_health(update);
         }
         Ok(updates.len())

@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
-use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use agent_client::api::Slashes;
+use agent_client::api::session::{self, NewSession, Session};
+use http::StatusCode;
 use tokio::time::Instant;
 
-use super::consul::{Consul, escaped};
+use super::consul::Consul;
 use operator_catalog_sync::Blocker;
 
 /// The session of one node.
@@ -42,8 +43,7 @@ impl Heartbeat {
         if let Some(id) = &self.id
             && Instant::now() >= self.due
         {
-            let path = format!("/v1/session/renew/{}", escaped(id));
-            let reply = consul.send(Method::PUT, &path, String::new()).await?;
+            let reply = consul.send(session::renew(id)).await?;
             if reply.status == StatusCode::NOT_FOUND {
                 self.id = None;
             } else {
@@ -57,18 +57,24 @@ impl Heartbeat {
     /// Takes over the session of a former operator, or creates one, which makes the instances pass again.
     pub(super) async fn begin(&mut self, consul: &Consul) -> Result<(), Blocker> {
         let sessions = consul
-            .get(&format!("/v1/session/node/{}", escaped(&self.node)))
+            .execute(session::on_node(&self.node, Slashes::Escaped))
             .await?;
-        let mut sessions = sessions.json::<Option<Vec<Value>>>()?.into_iter().flatten();
-        let session = match sessions.find(|session| session["Name"] == *self.name) {
+        let mut sessions = sessions
+            .json::<Option<Vec<Session>>>()?
+            .into_iter()
+            .flatten();
+        let session = match sessions.find(|session| session.name == self.name) {
             Some(session) => session,
             None => {
-                let ttl = format!("{}s", self.ttl.as_secs());
-                let session = json!({"Name": self.name, "Node": self.node, "TTL": ttl, "NodeChecks": [], "Checks": []});
-                consul.put("/v1/session/create", &session).await?.json()?
+                let new = NewSession::named(&self.name)
+                    .node(Some(&self.node))
+                    .ttl(&format!("{}s", self.ttl.as_secs()))
+                    .without_node_checks()
+                    .without_checks();
+                consul.execute(session::create(&new)).await?.json()?
             }
         };
-        self.id = Some(session["ID"].as_str().unwrap_or_default().to_owned());
+        self.id = Some(session.id);
         self.due = Instant::now();
         Ok(())
     }

@@ -15,8 +15,8 @@ use operator_kube::agents::Connection;
 pub(super) struct Consul<'a> {
     connection: Arc<Connection>,
     declared: &'a Declared,
-    /// Selects the datacenter from which the object is read.
-    query: String,
+    /// The datacenter from which the object is read, if it is not the cluster's own.
+    datacenter: Option<String>,
 }
 
 impl<'a> Consul<'a> {
@@ -29,37 +29,38 @@ impl<'a> Consul<'a> {
         Ok(Consul {
             connection: worker.connection(&declared.namespace, cluster).await?,
             declared,
-            query: agent_client::query(datacenter.map(|name| ("dc", Some(name)))),
+            datacenter: datacenter.map(str::to_owned),
         })
     }
 
     /// Reads the resource's object. `id` is its recorded ID.
     pub(super) async fn find(&self, id: Option<&str>) -> Result<Option<Value>, Interruption> {
-        for path in self.declared.read_paths(id) {
-            let Some(mut found) = self.get(&format!("{path}{}", self.query)).await? else {
+        for mut request in self.declared.read_requests(id) {
+            if let Some(datacenter) = &self.datacenter {
+                request = request.datacenter(datacenter);
+            }
+            let Some(mut found) = self.get(request).await? else {
                 continue;
             };
-            if let (Some(path), Value::Object(method)) = (self.declared.rules_path(), &mut found) {
-                method.insert(BINDING_RULES.to_owned(), json!(self.get(&path).await?));
+            if let Some(rules) = self.declared.list_rules_request()
+                && let Value::Object(method) = &mut found
+            {
+                method.insert(BINDING_RULES.to_owned(), json!(self.get(rules).await?));
             }
             return Ok(Some(found));
         }
         Ok(None)
     }
 
-    /// The object at this path, if Consul has it.
-    pub(super) async fn get(&self, path: &str) -> Result<Option<Value>, Interruption> {
-        let response = self
-            .connection
-            .exchange(http::Method::GET, path, String::new());
-        let (status, body) = response.await?;
+    /// The object that the request reads, if Consul has it.
+    pub(super) async fn get(&self, request: Request<Value>) -> Result<Option<Value>, Interruption> {
+        let (status, body) = self.connection.exchange(request).await?;
         answer_to_read(status, &body).map_err(Interruption::Consul)
     }
 
     /// Sends a write or a deletion.
     pub(super) async fn send(&self, request: Request) -> Result<(), Interruption> {
-        let Request { method, path, body } = request;
-        let (status, body) = self.connection.exchange(method, &path, body).await?;
+        let (status, body) = self.connection.exchange(request).await?;
         answer_to_write(status, &body).map_err(Interruption::Consul)
     }
 }

@@ -76,8 +76,8 @@ impl Worker {
             let secrets: Api<Secret> = Api::namespaced(self.shared.client.clone(), namespace);
             observed.secret = secrets.get_opt(name).await?;
         }
-        for (path, if_missing) in declared.rule_targets() {
-            if consul.get(&path).await?.is_none() {
+        for (request, if_missing) in declared.rule_targets() {
+            if consul.get(request).await?.is_none() {
                 observed.missing_target = Some(if_missing);
                 break;
             }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use http::{Method, StatusCode};
+use agent_client::api::Request;
+use http::StatusCode;
 use serde_json::Value;
 
-use super::{AgentError, Agents, Target, Way, bounded, proxy_request};
+use super::{AgentError, Agents, RequestError, Target, Way, bounded, send_through_proxy};
 
 /// Time limit for one request. By default, agents wait up to 7 s for a leader.
 const EXCHANGE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -50,14 +51,12 @@ impl Connection {
     ///
     /// # Errors
     /// The agent did not respond, or is currently unavailable. It may still have carried out the request.
-    pub async fn exchange(
+    pub async fn exchange<T>(
         &self,
-        method: Method,
-        path: &str,
-        body: String,
+        request: Request<T>,
     ) -> Result<(StatusCode, String), AgentError> {
         let call = async {
-            let response = self.way.send(&self.target, method, path, body).await;
+            let response = self.way.send(&self.target, &request.returning()).await;
             let (status, body) = response.map_err(|e| self.target.error(e))?;
             if is_unavailable(status, &body) {
                 Err(self.target.error(body))
@@ -74,29 +73,16 @@ impl Way {
     pub(super) async fn send(
         &self,
         target: &Target,
-        method: Method,
-        path: &str,
-        body: String,
-    ) -> Result<(StatusCode, String), String> {
-        let (status, body) = match self {
-            Way::Direct(client) => {
-                let response = client.request(method, path, body.into()).await;
-                let response = response.map_err(|e| e.to_string())?;
-                (response.status, response.body)
-            }
-            Way::Proxy(client) => {
-                let request = proxy_request(target, method, path, body);
-                let request = request.map_err(|e| e.to_string())?;
-                let response = client.send(request.map(kube::client::Body::from)).await;
-                let response = response.map_err(|e| e.to_string())?;
-                let status = response.status();
-                let body = response.into_body().collect_bytes().await;
-                (status, body.map_err(|e| e.to_string())?)
-            }
+        request: &Request,
+    ) -> Result<(StatusCode, String), RequestError> {
+        let response = match self {
+            Way::Direct(client) => client.response_to(request).await?,
+            Way::Proxy(client) => send_through_proxy(client, target, request).await?,
         };
-        let body = String::from_utf8_lossy(&body).into_owned();
+        let status = response.status;
+        let body = String::from_utf8_lossy(&response.body).into_owned();
         match api_server_error(&body) {
-            Some(message) if !status.is_success() => Err(message),
+            Some(message) if !status.is_success() => Err(RequestError::ApiServer(message)),
             _ => Ok((status, body)),
         }
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use agent_client::api::{acl, agent};
 use futures::future::{FutureExt as _, select_ok};
-use http::Method;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::agents::Target;
-use crate::read::federation::{REMOTE_TIME_MAX, silence};
+use crate::read::federation::{QueryError, REMOTE_TIME_MAX};
 use crate::{Error, Kube, targets};
 use operator_plan::observe::Observed;
 use operator_plan::problem::one_line;
@@ -31,11 +31,8 @@ impl Kube {
             ));
         }
         let join = |address: &String| {
-            let path = format!(
-                "/v1/agent/join/{}?wan=1",
-                agent_client::escape_path(address)
-            );
-            async move { self.shared.agents.tell(server, Method::PUT, &path).await }.boxed()
+            let request = agent::join_wan(address);
+            self.shared.agents.tell(server, request).boxed()
         };
         let attempts: Vec<_> = addresses.iter().map(join).collect();
         select_ok(attempts).await?;
@@ -51,7 +48,7 @@ impl Kube {
     ) -> Option<String> {
         let error = match timeout(REMOTE_TIME_MAX, attempt).await {
             Ok(result) => one_line(&result.err()?.to_string()),
-            Err(_) => silence(),
+            Err(_) => QueryError::Timeout.to_string(),
         };
         tracing::debug!(
             cluster = self.name,
@@ -67,14 +64,15 @@ impl Kube {
         let leader = self.leader_target(observed)?;
         let policies = self
             .reader()
-            .query(&leader, "/v1/acl/policies")
+            .query(&leader, acl::list(acl::Kind::Policy))
             .await
             .ok()?;
 
         let mut all = BTreeMap::new();
         let listed: Vec<(&str, &str)> = Record::listed(&policies).take(DATACENTERS_MAX).collect();
         for (datacenter, id) in listed {
-            let policy = self.reader().query(&leader, &policy_path(id)).await.ok()?;
+            let request = acl::read(acl::Kind::Policy, id);
+            let policy = self.reader().query(&leader, request).await.ok()?;
             // Treat a damaged record as empty. The operator of that datacenter will write it again.
             all.insert(
                 datacenter.to_owned(),
@@ -106,19 +104,14 @@ impl Kube {
     ) -> Result<(), Error> {
         let own = &self.desired.datacenter;
         let policy = record.policy(own, self.desired.secondary_of.as_ref().unwrap_or(own));
-        let policies = self.call_leader(observed, Method::GET, "/v1/acl/policies", String::new());
+        let policies = self.call_leader(observed, acl::list(acl::Kind::Policy));
         let policies: Value = serde_json::from_str(&policies.await?)?;
         let found = Record::listed(&policies).find(|(datacenter, _)| datacenter == own);
-        let path = found.map_or_else(|| "/v1/acl/policy".to_owned(), |(_, id)| policy_path(id));
-        let written = self.call_leader(observed, Method::PUT, &path, policy.to_string());
-        written.await.map(drop)
+        let request = acl::write(acl::Kind::Policy, found.map(|(_, id)| id), &policy);
+        self.call_leader(observed, request).await.map(drop)
     }
 }
 
 pub(crate) fn no_leader() -> Error {
     Error::Changed("there is no leader any more".to_owned())
-}
-
-fn policy_path(id: &str) -> String {
-    format!("/v1/acl/policy/{}", agent_client::escape_path(id))
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use agent_client::api::{Request, agent, catalog};
 use futures::future::join_all;
-use http::Method;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
@@ -51,7 +51,7 @@ impl Kube {
     async fn reload_targets(&self, targets: &[Target]) -> Result<(), AgentError> {
         let reloads = targets.iter().map(|target| async {
             let agents = &self.shared.agents;
-            agents.tell(target, Method::PUT, "/v1/agent/reload").await
+            agents.tell(target, agent::reload()).await
         });
         join_all(reloads).await.into_iter().collect()
     }
@@ -63,10 +63,8 @@ impl Kube {
         observed: &Observed,
     ) -> Result<Option<String>, Error> {
         let wanted = &self.desired.live_settings;
-        let path = nodes_with_other_settings(wanted);
-        let nodes = self
-            .call_leader(observed, Method::GET, &path, String::new())
-            .await?;
+        let request = nodes_with_other_settings(wanted);
+        let nodes = self.call_leader(observed, request).await?;
         let nodes = match behind(&nodes, wanted) {
             Ok(nodes) if nodes.is_empty() => return Ok(None),
             Ok(nodes) => nodes,
@@ -94,15 +92,14 @@ impl Kube {
     }
 }
 
-/// The API path that lists the catalog nodes whose live settings hash differs from `wanted`.
-fn nodes_with_other_settings(wanted: &str) -> String {
+/// The request that lists the catalog nodes whose live settings hash differs from `wanted`.
+fn nodes_with_other_settings(wanted: &str) -> Request<Vec<catalog::Node>> {
     let key = names::LIVE_SETTINGS;
     let filter = match wanted {
         "" => format!("{key:?} in Meta"),
         wanted => format!("Meta[{key:?}] != {wanted:?}"),
     };
-    let query = agent_client::query([("stale", None), ("filter", Some(filter.as_str()))]);
-    format!("/v1/catalog/nodes{query}")
+    catalog::nodes().stale().filter(&filter)
 }
 
 /// The names of the nodes in a catalog response whose live settings differ from `wanted`.
@@ -121,11 +118,11 @@ mod tests {
     #[test]
     fn the_catalog_is_asked_for_nodes_with_other_settings() {
         assert_eq!(
-            nodes_with_other_settings("0a1b"),
+            nodes_with_other_settings("0a1b").path,
             "/v1/catalog/nodes?stale&filter=Meta%5B%22operator-live-settings%22%5D%20%21%3D%20%220a1b%22"
         );
         assert_eq!(
-            nodes_with_other_settings(""),
+            nodes_with_other_settings("").path,
             "/v1/catalog/nodes?stale&filter=%22operator-live-settings%22%20in%20Meta"
         );
     }

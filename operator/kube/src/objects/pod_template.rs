@@ -1,5 +1,6 @@
 //! Pod templates, for the Pod Security level `restricted`.
 
+use agent_client::api::agent::{READY_PATH, VERSION_PATH};
 use kube::ResourceExt as _;
 use serde_json::Value;
 
@@ -260,14 +261,14 @@ fn probes(container: &mut Container, cluster: &ConsulCluster, what: PodRole) {
     };
 
     // Probe every second, because evictions, and so all planned restarts, wait for readiness.
-    container.readiness_probe = Some(probe("/v1/agent/ready", 1, 2, 3));
+    container.readiness_probe = Some(probe(READY_PATH, 1, 2, 3));
     if what != PodRole::FirstServer {
         // The first server has no liveness probe: a failure would make it leave and restart with
         // `-bootstrap`. Liveness never depends on a leader, because the loss of a quorum must not
         // restart all servers. The startup probe allows ten minutes for replaying a long log, and
         // runs every second because readiness is only probed after it succeeds.
-        container.startup_probe = Some(probe("/v1/agent/version", 1, 2, 600));
-        container.liveness_probe = Some(probe("/v1/agent/version", 10, 10, 6));
+        container.startup_probe = Some(probe(VERSION_PATH, 1, 2, 600));
+        container.liveness_probe = Some(probe(VERSION_PATH, 10, 10, 6));
     }
 }
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_client::api::{Request, acl, agent, raft};
 use futures::future::join_all;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::Reader;
-use crate::agents::{AgentCredentials, Target};
+use crate::agents::{AgentCredentials, AgentError, Target};
 use crate::observe::{Observation, observe};
 use crate::snapshot::{FederationAnswers, Snapshot};
 use crate::{Error, targets};
@@ -19,6 +20,17 @@ use operator_plan::security::federation::DATACENTERS_MAX;
 
 /// Time limit for a request that involves another datacenter, so that an unreachable datacenter does not delay local steps.
 pub(crate) const REMOTE_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Why a query that may involve another datacenter has no result.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum QueryError {
+    #[error("no response within {} s", REMOTE_TIME_MAX.as_secs())]
+    Timeout,
+    #[error("{}", one_line(&.0.reason))]
+    Agent(#[from] AgentError),
+    #[error(transparent)]
+    Parse(#[from] serde_json::Error),
+}
 
 impl Reader<'_> {
     /// The federation as the leader sees it.
@@ -30,7 +42,7 @@ impl Reader<'_> {
 
         answers.datacenters = self.datacenters(&leader).await;
         if self.cluster.spec.secondary_of().is_some() {
-            let status = self.query(&leader, "/v1/acl/replication").await;
+            let status = self.query(&leader, acl::replication()).await;
             answers.replication =
                 status.map_or(Replication::Pending, |status| Replication::of(&status));
         }
@@ -38,16 +50,22 @@ impl Reader<'_> {
     }
 
     /// The response to a query that may involve another datacenter, or why there is none.
-    pub(crate) async fn query(&self, target: &Target, path: &str) -> Result<Value, String> {
-        let answer = timeout(REMOTE_TIME_MAX, self.agents.get(target, path)).await;
-        let answer = answer.map_err(|_| silence())?;
-        let text = answer.map_err(|error| one_line(&error.reason))?;
-        serde_json::from_str(&text).map_err(|error| error.to_string())
+    pub(crate) async fn query(
+        &self,
+        target: &Target,
+        request: Request<Value>,
+    ) -> Result<Value, QueryError> {
+        let answer = timeout(REMOTE_TIME_MAX, self.agents.call(target, request, None)).await;
+        let text = answer.map_err(|_| QueryError::Timeout)??;
+        Ok(serde_json::from_str(&text)?)
     }
 
     /// The datacenters in the WAN pool, each with the result of a test request.
     async fn datacenters(&self, leader: &Target) -> Option<BTreeMap<String, Datacenter>> {
-        let members = self.query(leader, "/v1/agent/members?wan=1").await.ok()?;
+        let members = self
+            .query(leader, agent::members_wan().returning())
+            .await
+            .ok()?;
         let own = self.cluster.spec.agent_datacenter();
         let mut all = Datacenter::all_of(&members);
         let mut requests = Vec::new();
@@ -62,13 +80,11 @@ impl Reader<'_> {
 
     /// Sends a request to the leader of another datacenter, and notes why it fails.
     async fn check_request(&self, leader: &Target, name: &str, datacenter: &mut Datacenter) {
-        let query = agent_client::query([("dc", Some(name))]);
-        datacenter.error = match self
-            .query(leader, &format!("/v1/status/leader{query}"))
-            .await
-        {
+        let request = raft::leader().datacenter(name).returning();
+        datacenter.error = match self.query(leader, request).await {
             Ok(address) if address == "" => Some("it has no leader".to_owned()),
-            answer => answer.err(),
+            Ok(_) => None,
+            Err(error) => Some(error.to_string()),
         };
     }
 }
@@ -92,9 +108,4 @@ fn federated_leader(snapshot: &Snapshot) -> Result<Option<Target>, Error> {
         }),
         ..leader
     }))
-}
-
-/// The error of a request that has reached [`REMOTE_TIME_MAX`].
-pub(crate) fn silence() -> String {
-    format!("no response within {} s", REMOTE_TIME_MAX.as_secs())
 }

@@ -1,9 +1,9 @@
 //! Carries out security actions by updating the Secrets that pods mount and by calling the agents.
 
-use http::Method;
+use agent_client::api::acl::{self, Link, NewPolicy, NewToken};
+use agent_client::api::{Request, agent, keyring};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
-use serde_json::json;
 
 use super::super::apply::attempts::Attempts;
 use super::super::objects::{Kind, Object};
@@ -55,7 +55,7 @@ impl Kube {
             .await
     }
 
-    /// Carries out an action. `None` and `Wait` do nothing.
+    /// Carries out an action. [`Action::Nothing`] and [`Action::Wait`] need no request.
     pub(super) async fn carry_out_action(
         &self,
         next: &Action,
@@ -68,15 +68,12 @@ impl Kube {
             Action::Token(op) => self.change_token(observed, op).await,
             Action::Publish(record) => self.publish_record(observed, record).await,
             Action::Keyring(op, key) => {
-                let method = match op {
-                    KeyOp::Install => Method::POST,
-                    KeyOp::Use => Method::PUT,
-                    KeyOp::Remove => Method::DELETE,
+                let request = match op {
+                    KeyOp::Install => keyring::install(key),
+                    KeyOp::Use => keyring::use_key(key),
+                    KeyOp::Remove => keyring::remove(key),
                 };
-                let body = json!({"Key": key}).to_string();
-                self.call_leader(observed, method, "/v1/operator/keyring", body)
-                    .await
-                    .map(drop)
+                self.call_leader(observed, request).await.map(drop)
             }
             Action::Restart(names) => {
                 for pod in self.reader().daemon_pods().await? {
@@ -94,7 +91,7 @@ impl Kube {
                 for target in targets.iter().filter(|t| agents.contains(&t.node)) {
                     let agents = &self.shared.agents;
                     // Agents that fail to reload are asked again at the next reconciliation.
-                    if let Err(error) = agents.tell(target, Method::PUT, "/v1/agent/reload").await {
+                    if let Err(error) = agents.tell(target, agent::reload()).await {
                         tracing::debug!(%error, "cannot reload the agent");
                     }
                 }
@@ -103,40 +100,40 @@ impl Kube {
         }
     }
 
-    /// The body of the request that creates a management token.
-    fn management_token(&self, secret: &str) -> String {
+    /// A management token with this secret ID.
+    fn management_token(&self, secret: &str) -> NewToken {
         self.new_token(secret, &description(&self.cluster), "global-management")
     }
 
-    /// The body of the request that creates a token with one policy.
-    fn new_token(&self, secret: &str, description: &str, policy: &str) -> String {
-        let policies = json!([{"Name": policy}]);
-        let mut token =
-            json!({"SecretID": secret, "Description": description, "Policies": policies});
+    /// A token with one policy.
+    fn new_token(&self, secret: &str, description: &str, policy: &str) -> NewToken {
+        let mut token = NewToken {
+            secret_id: Some(secret.to_owned()),
+            description: description.to_owned(),
+            policies: vec![Link::Name(policy.to_owned())],
+            ..NewToken::default()
+        };
         if self.desired.secondary_of.is_some() {
-            token["AccessorID"] = json!(security::accessor_in(&self.desired.datacenter, secret));
+            token.accessor_id = Some(security::accessor_in(&self.desired.datacenter, secret));
         }
-        token.to_string()
+        token
     }
 
     async fn change_token(&self, observed: &Observed, op: &TokenOp) -> Result<(), Error> {
-        let token_path =
-            |accessor: &str| format!("/v1/acl/token/{}", agent_client::escape_path(accessor));
-        let (method, path, body) = match op {
-            TokenOp::Create(secret) => (
-                Method::PUT,
-                "/v1/acl/token".to_owned(),
-                self.management_token(secret),
-            ),
-            TokenOp::Revoke(accessor) => {
-                let token = json!({"Description": description(&self.cluster)});
-                (Method::PUT, token_path(accessor), token.to_string())
+        let request = match op {
+            TokenOp::Create(secret) => {
+                acl::create(acl::Kind::Token, &self.management_token(secret))
             }
-            TokenOp::Delete(accessor) => (Method::DELETE, token_path(accessor), String::new()),
+            TokenOp::Revoke(accessor) => {
+                let without_policies = NewToken {
+                    description: description(&self.cluster),
+                    ..NewToken::default()
+                };
+                acl::update(acl::Kind::Token, accessor, &without_policies)
+            }
+            TokenOp::Delete(accessor) => acl::delete(acl::Kind::Token, accessor),
         };
-        self.call_leader(observed, method, &path, body)
-            .await
-            .map(drop)
+        self.call_leader(observed, request).await.map(drop)
     }
 
     /// Revokes the former management tokens that a restore has brought back.
@@ -170,9 +167,9 @@ impl Kube {
         }
 
         for token in tokens {
-            let body = self.management_token(&secrets.tokens.management);
-            let created =
-                self.ask_leader(observed, Method::PUT, "/v1/acl/token", body, Some(&token));
+            let management = self.management_token(&secrets.tokens.management);
+            let request = acl::create(acl::Kind::Token, &management);
+            let created = self.ask_leader(observed, request, Some(&token));
             // The request is refused until replication has started, and also if the token already exists.
             let Err(error) = created.await else {
                 tracing::info!(cluster = self.name, "created the management token");
@@ -213,13 +210,15 @@ impl Kube {
         (name, description, rules): (&str, &str, &str),
         secret: &str,
     ) -> Result<(), Error> {
-        let known = format!("/v1/acl/policy/name/{name}");
-        let found = self
-            .call_leader(observed, Method::GET, &known, String::new())
-            .await;
-        if found.is_err() {
-            let policy = json!({"Name": name, "Description": description, "Rules": rules});
-            self.call_leader(observed, Method::PUT, "/v1/acl/policy", policy.to_string())
+        let read = acl::read_by_name(acl::Kind::Policy, name);
+        if self.call_leader(observed, read).await.is_err() {
+            let policy = NewPolicy {
+                name: name.to_owned(),
+                description: description.to_owned(),
+                rules: rules.to_owned(),
+                datacenters: None,
+            };
+            self.call_leader(observed, acl::create(acl::Kind::Policy, &policy))
                 .await?;
         }
         if !self.knows_token(observed, secret).await {
@@ -228,40 +227,35 @@ impl Kube {
                 None => description.to_owned(),
             };
             let token = self.new_token(secret, &description, name);
-            self.call_leader(observed, Method::PUT, "/v1/acl/token", token)
+            self.call_leader(observed, acl::create(acl::Kind::Token, &token))
                 .await?;
         }
         Ok(())
     }
 
     /// Sends a request to the leader, with the management token.
-    pub(crate) async fn call_leader(
+    pub(crate) async fn call_leader<T>(
         &self,
         observed: &Observed,
-        method: Method,
-        path: &str,
-        body: String,
+        request: Request<T>,
     ) -> Result<String, Error> {
         self.check_leadership()?;
         let secrets = self.secrets.as_ref();
         let management = secrets.map(|secrets| secrets.tokens.management.as_str());
-        self.ask_leader(observed, method, path, body, management)
-            .await
+        self.ask_leader(observed, request, management).await
     }
 
     /// Sends a request to the leader without checking the operator's leadership. `token` is ignored while ACLs are disabled.
-    pub(super) async fn ask_leader(
+    pub(super) async fn ask_leader<T>(
         &self,
         observed: &Observed,
-        method: Method,
-        path: &str,
-        body: String,
+        request: Request<T>,
         token: Option<&str>,
     ) -> Result<String, Error> {
         let target = self.leader_target(observed).ok_or_else(no_leader)?;
         let has_acls = security::stages(&self.cluster).acl > Stage::Disabled;
         let token = if has_acls { token } else { None };
-        let said = self.shared.agents.call(&target, method, path, body, token);
+        let said = self.shared.agents.call(&target, request, token);
         Ok(said.await?)
     }
 }

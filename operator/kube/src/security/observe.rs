@@ -3,20 +3,20 @@
 
 use std::collections::BTreeSet;
 
+use agent_client::api::{self, acl, keyring};
 use futures::FutureExt as _;
-use http::Method;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 
-use super::super::agents::{Agents, TOKEN_SELF, Target};
+use super::super::agents::{Agents, Target};
 use super::super::{Error, Kube, Shared, names, pod_status};
 use crate::targets::{ready_servers, recorded_leader};
 use operator_api::crd::{ConsulCluster, Stage};
 use operator_plan::observe::{GossipStatus, Observed, tls_files};
 use operator_plan::plan::Scope;
 use operator_plan::security::token_rotation::{KnownToken, State, after_rotation};
-use operator_plan::security::{self, ClusterSecrets, Evidence, Keyring};
+use operator_plan::security::{self, ClusterSecrets, Evidence};
 
 impl Kube {
     /// Collects the input of [`security::decide`]. Anything that cannot be read is recorded as unknown.
@@ -68,15 +68,14 @@ impl Kube {
         let awaited =
             security::federation::awaited_key(&self.cluster, secrets, evidence.records.as_ref());
         if security::rotation_in_progress(secrets) || awaited.is_some() {
-            let path = match self.desired.secondary_of {
-                Some(_) => "/v1/operator/keyring?local-only=true",
-                None => "/v1/operator/keyring",
+            let request = match self.desired.secondary_of {
+                Some(_) => keyring::list_local(),
+                None => keyring::list(),
             };
             let token = Some(secrets.tokens.management.as_str());
-            let said = self.ask_leader(observed, Method::GET, path, String::new(), token);
+            let said = self.ask_leader(observed, request.clone(), token);
             let pools = said.await.ok();
-            evidence.keyring =
-                pools.and_then(|text| serde_json::from_str::<Vec<Keyring>>(&text).ok());
+            evidence.keyring = pools.and_then(|text| request.parse(text.as_bytes()).ok());
         }
         evidence
     }
@@ -125,7 +124,7 @@ impl Kube {
         let targets = self.daemons(&pods);
         let asked = targets.iter().map(|target| async {
             let agents = &self.shared.agents;
-            let response = agents.get(target, "/v1/agent/self").await.ok();
+            let response = agents.call(target, api::agent::self_(), None).await.ok();
             let has_expired = response.is_none() && agents.has_expired(target).await;
             let own: Option<Value> = response.and_then(|text| serde_json::from_str(&text).ok());
             (own.as_ref().map(tls_files), has_expired)
@@ -202,7 +201,7 @@ async fn known_tokens(
 ) -> Option<Vec<KnownToken>> {
     let mut known = Vec::new();
     for secret in state.watched() {
-        let response = agents.call(leader, Method::GET, TOKEN_SELF, String::new(), Some(secret));
+        let response = agents.call(leader, acl::token_self(), Some(secret));
         match response.await {
             Err(error) if error.is_forbidden => {}
             other => known.push(KnownToken::read(cluster, secret, &other.ok()?)?),

@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
+use agent_client::api::{Request, agent, autopilot, raft};
 use futures::future::join_all;
-use http::Method;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -15,30 +15,34 @@ use super::redact::Redactor;
 use operator_kube::agents::{Target, proxy_request};
 use operator_kube::client::Endless;
 
-/// File names and the API paths whose responses they hold. The names up to `metrics.json` match those in an archive of `agent
+/// File names and the requests whose responses they hold. The names up to `metrics.json` match those in an archive of `agent
 /// debug`.
-const QUERIES: [(&str, &str); 7] = [
-    ("agent.json", "/v1/agent/self"),
-    ("host.json", "/v1/agent/host"),
-    ("members.json", "/v1/agent/members"),
-    ("metrics.json", "/v1/agent/metrics"),
-    (
-        "raft-configuration.json",
-        "/v1/operator/raft/configuration?stale",
-    ),
-    (
-        "autopilot-configuration.json",
-        "/v1/operator/autopilot/configuration?stale",
-    ),
-    // `health` is not used, because it returns an error while a server is unhealthy.
-    ("autopilot-state.json", "/v1/operator/autopilot/state"),
-];
+fn queries() -> [(&'static str, Request<Value>); 7] {
+    [
+        ("agent.json", agent::self_()),
+        ("host.json", agent::host()),
+        ("members.json", agent::members().returning()),
+        ("metrics.json", agent::metrics()),
+        (
+            "raft-configuration.json",
+            raft::configuration().stale().returning(),
+        ),
+        (
+            "autopilot-configuration.json",
+            autopilot::configuration().stale().returning(),
+        ),
+        // `health` is not used, because it returns an error while a server is unhealthy.
+        ("autopilot-state.json", autopilot::state().returning()),
+    ]
+}
 
 /// Streams that are recorded for a while, as `agent debug` does.
-const RECORDINGS: [(&str, &str); 2] = [
-    ("metrics-recorded.json", "/v1/agent/metrics/stream"),
-    ("consul.log", "/v1/agent/monitor?loglevel=DEBUG"),
-];
+fn streams() -> [(&'static str, Request); 2] {
+    [
+        ("metrics-recorded.json", agent::metrics_stream()),
+        ("consul.log", agent::monitor("DEBUG")),
+    ]
+}
 
 /// Maximum size of each recording. Those of all servers are in memory at the same time.
 const RECORDING_BYTES_MAX: usize = 4 << 20;
@@ -65,9 +69,10 @@ impl Collector<'_> {
         let context = self.context;
         let redactor = &self.redactor;
         let recordings = reached.iter().flat_map(move |server| {
-            RECORDINGS.map(move |(name, path)| async move {
+            streams().map(move |(name, request)| async move {
                 let file = format!("agents/{}/{name}", server.pod);
-                let (tail, ended) = record(&context.client, redactor, server, path, recorded).await;
+                let (tail, ended) =
+                    record(&context.client, redactor, server, &request, recorded).await;
                 (file, tail, ended)
             })
         });
@@ -80,9 +85,9 @@ impl Collector<'_> {
 
     /// Adds the responses of one server. Returns whether the server responded.
     async fn answers(&mut self, server: &Target) -> io::Result<bool> {
-        for (name, path) in QUERIES {
+        for (name, request) in queries() {
             let file = format!("agents/{}/{name}", server.pod);
-            match ask(&self.context.client, server, path).await {
+            match ask(&self.context.client, server, &request).await {
                 Ok(answer) => {
                     let answer = match serde_json::from_str::<Value>(&answer) {
                         Ok(mut json) => {
@@ -96,7 +101,7 @@ impl Collector<'_> {
                 Err(why) => {
                     self.gap(format!("{file}: {why}"));
                     // The first query needs no other server and only the weakest token. If it fails, the others would fail too.
-                    if path == "/v1/agent/self" {
+                    if request.path == agent::SELF_PATH {
                         return Ok(false);
                     }
                 }
@@ -106,8 +111,12 @@ impl Collector<'_> {
     }
 }
 
-async fn ask(client: &kube::Client, server: &Target, path: &str) -> Result<String, ReadError> {
-    let request = proxy_request(server, Method::GET, path, String::new())?;
+async fn ask(
+    client: &kube::Client,
+    server: &Target,
+    request: &Request<Value>,
+) -> Result<String, ReadError> {
+    let request = proxy_request(server, request)?;
     bounded(client.request_text(request)).await
 }
 
@@ -116,13 +125,13 @@ async fn record(
     client: &kube::Client,
     redactor: &Redactor,
     server: &Target,
-    path: &str,
+    request: &Request,
     duration: Duration,
 ) -> (Tail, Result<(), ReadError>) {
     let mut tail = Tail::new(RECORDING_BYTES_MAX);
     let mut redactor = redactor.log();
     let read = async {
-        let mut request = proxy_request(server, Method::GET, path, String::new())?;
+        let mut request = proxy_request(server, request)?;
         request.extensions_mut().insert(Endless);
         let answer = client.request_stream(request).await?;
         read_lines(answer, &mut redactor, &mut tail).await?;

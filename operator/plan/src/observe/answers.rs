@@ -9,6 +9,8 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::{Answers, GossipMember, GossipStatus, Peer, QuotaUse, Raft, RaftRole};
+use operator_api::agent::api::agent::{MEMBERS_PATH, SELF_PATH};
+use operator_api::agent::api::raft::CONFIGURATION_PATH;
 use operator_api::names;
 
 /// Error for a response that is not a valid agent response.
@@ -23,10 +25,6 @@ pub struct Unreadable {
 
 /// Default port for a server that has no `port` tag.
 const SERVER_PORT: u16 = 8300;
-
-const SELF: &str = "/v1/agent/self";
-const MEMBERS: &str = "/v1/agent/members";
-const CONFIGURATION: &str = "/v1/operator/raft/configuration";
 
 /// Entry of `/v1/agent/members`, and `Member` of `/v1/agent/self`.
 #[derive(Deserialize)]
@@ -98,10 +96,10 @@ pub fn answers(
         problem: problem.to_string(),
     };
 
-    let member = Member::deserialize(&own["Member"]).map_err(|e| unreadable(SELF, e))?;
-    let all = Vec::<Member>::deserialize(members).map_err(|e| unreadable(MEMBERS, e))?;
+    let member = Member::deserialize(&own["Member"]).map_err(|e| unreadable(SELF_PATH, e))?;
+    let all = Vec::<Member>::deserialize(members).map_err(|e| unreadable(MEMBERS_PATH, e))?;
     let configuration = configuration.map(Configuration::deserialize).transpose();
-    let configuration = configuration.map_err(|e| unreadable(CONFIGURATION, e))?;
+    let configuration = configuration.map_err(|e| unreadable(CONFIGURATION_PATH, e))?;
     let servers = configuration.unwrap_or_default().servers;
 
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -195,7 +193,7 @@ fn peer(server: Server) -> Peer {
 /// Parses `Stats.raft`. All values are strings, as in `info`.
 fn raft(stats: &Value) -> Result<Raft, Unreadable> {
     let unreadable = |problem| Unreadable {
-        path: SELF,
+        path: SELF_PATH,
         problem,
     };
     let text = |key: &'static str| {

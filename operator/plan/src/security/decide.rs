@@ -7,12 +7,13 @@ use operator_api::agent::Random;
 
 use super::ca_bundle::{self, Published};
 use super::federation::{self, Record, Records};
-use super::gossip_key::{self, KeyOp, Keyring, ROTATE_KEY};
+use super::gossip_key::{self, KeyOp, ROTATE_KEY};
 use super::token_rotation::{self, KnownToken, TokenOp};
 use super::{
     ClusterSecrets, Issuer, RebuildState, Stages, UserSecrets, certificate_rotation,
     external_agents, next, wanted,
 };
+use operator_api::agent::api::keyring::Keyring;
 use operator_api::crd::{ConsulCluster, Stage};
 
 /// Observed security state of the agents.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use agent_types::GossipKey;
 use operator_api::agent::Random;
-use serde::Deserialize;
+use operator_api::agent::api::keyring::Keyring;
 
 use super::decide::rotation_request;
 use super::{Action, ClusterSecrets, RebuildState, UserSecrets};
@@ -15,18 +15,6 @@ use operator_api::crd::{ConsulCluster, Stage};
 pub(super) const ROTATE_KEY: &str = "consulcluster.dev/rotate-gossip-key";
 
 const DAY: i64 = 86_400;
-
-/// The keyring of one gossip pool, as `/v1/operator/keyring` reports it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Keyring {
-    /// Number of members that have each key.
-    pub keys: BTreeMap<String, u64>,
-    /// Number of members that encrypt with each key.
-    pub primary_keys: BTreeMap<String, u64>,
-    /// Number of members in the pool.
-    pub num_nodes: u64,
-}
 
 /// Operation on the keyring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_client::Client;
+use agent_client::api::snapshot;
 use agent_client::archive;
 use agent_env::UnfinishedFile;
 use agent_state::Store as State;
@@ -34,7 +35,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let mut local = locate::driver(ClusterDir::open_read_only(&dir)?)?;
     let observed = local.observe().await?;
     let client = leader(&local, &observed)?;
-    let answer = client.get("/v1/snapshot").await?.success()?;
+    let answer = client.execute(&snapshot::save()).await?;
     let about = check(&answer.body)?;
     let path = args.file.display();
     write(&args.file, &answer.body).with_context(|| format!("cannot write {path}"))?;
@@ -118,9 +119,7 @@ pub(super) async fn restore_initial(
     let client = leader(local, observed)?;
     note(local, JobPhase::Running, "started; the result is unknown")?;
 
-    let put = client.put("/v1/snapshot", bytes).await;
-    let put = put.and_then(agent_client::Response::success);
-    match put {
+    match client.execute(&snapshot::restore(bytes)).await {
         Ok(answer) => {
             let text = format!("restored to index {}", about.index);
             note(local, JobPhase::Completed, &text)?;

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use agent_client::Client;
+use agent_client::{Client, api};
 use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
 
@@ -145,7 +145,7 @@ async fn findings(local: &Local, status: &ConsulClusterStatus) -> Option<(Findin
         .for_servers(&Client::new(&address).ok()?)
         .ok()?;
     let client = client.with_timeout(DIAGNOSIS_TIME_MAX);
-    Some((client.get_json(diagnosis::PATH).await.ok()?, address))
+    Some((client.send(&api::agent::diagnosis()).await.ok()?, address))
 }
 
 fn access(local: &Local, server: &str) -> Access {

@@ -6,17 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use agent_client::api::{Slashes, catalog, health};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
-use super::super::consul::{Consul, Reply, escaped};
+use super::super::consul::{Consul, Reply, WAIT};
 use operator_catalog_sync::Blocker;
 use operator_catalog_sync::import::{Backend, CatalogService, Planner, Visibility};
 
-const NAMES: &str = "/v1/catalog/services";
-const CRITICAL: &str = "/v1/health/state/critical";
+/// The status of a failed check.
+const CRITICAL: &str = "critical";
 /// Maximum number of services whose instances are read concurrently.
 const CONCURRENCY: usize = 8;
 /// Interval for reading all instances again. A check that flaps during a read does not show in the list of critical checks.
@@ -61,21 +62,22 @@ impl Catalog {
         planner: &Planner,
     ) -> Result<(), Blocker> {
         tokio::time::sleep(self.pause.min(PAUSE_MAX)).await;
+        let next_critical = health::state(CRITICAL).blocking(self.critical_index, WAIT);
         let (names, critical) = tokio::select! {
             names = next_names(consul, planner, self.names_index) => (Some(names?), None),
-            critical = consul.get_after(CRITICAL, self.critical_index), if planner.needs_backends() => (None, Some(critical?)),
+            critical = consul.execute(next_critical), if planner.needs_backends() => (None, Some(critical?)),
         };
 
         let began = Instant::now();
         let names = match names {
             Some(names) => names,
-            None => consul.get(NAMES).await?,
+            None => consul.execute(catalog::services()).await?,
         };
         let mut stale = self.read_names(&names, planner)?;
         if planner.needs_backends() {
             let critical = match critical {
                 Some(critical) => critical,
-                None => consul.get(CRITICAL).await?,
+                None => consul.execute(health::state(CRITICAL)).await?,
             };
             stale.extend(self.read_critical(&critical)?);
             if self
@@ -108,8 +110,8 @@ impl Catalog {
         let mut hidden = BTreeMap::new();
         let began = Instant::now();
         for name in sources.difference(&self.names) {
-            let path = format!("/v1/catalog/service/{}", escaped(name));
-            let reply = consul.get(&path).await?;
+            let request = catalog::service(name, Slashes::Escaped);
+            let reply = consul.execute(request).await?;
             // The token may have got its permission back since the list was read.
             let instances: Option<Vec<IgnoredAny>> = reply.json()?;
             if reply.is_filtered || instances.is_some_and(|all| !all.is_empty()) {
@@ -171,7 +173,8 @@ impl Catalog {
         let changed: BTreeSet<String> = changed
             .map(|check| check.service_name.to_lowercase())
             .collect();
-        (self.critical, self.critical_index) = (critical, reply.index);
+        self.critical = critical;
+        self.critical_index = reply.index;
         let is_affected =
             |name: &&String| changed.contains("") || changed.contains(&name.to_lowercase());
         Ok(self.services.keys().filter(is_affected).cloned().collect())
@@ -183,11 +186,13 @@ impl Catalog {
 /// case.
 async fn next_names(consul: &Consul, planner: &Planner, index: u64) -> Result<Reply, Blocker> {
     if !planner.needs_backends() {
-        return consul.get_after(NAMES, index).await;
+        return consul
+            .execute(catalog::services().blocking(index, WAIT))
+            .await;
     }
     loop {
         let reply = consul
-            .get(&format!("{NAMES}?index={index}&wait=1s"))
+            .execute(catalog::services().blocking(index, "1s"))
             .await?;
         if reply.index != index || index == 0 {
             return Ok(reply);
@@ -199,9 +204,7 @@ async fn backends(
     consul: &Consul,
     name: String,
 ) -> Result<(String, Vec<Backend>, Visibility), Blocker> {
-    let reply = consul
-        .get(&format!("/v1/health/service/{}", escaped(&name)))
-        .await?;
+    let reply = consul.execute(health::service(&name)).await?;
     let visibility = if reply.is_filtered {
         Visibility::Partial
     } else {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use operator_api::agent::api::acl::NewPolicy;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -67,16 +68,19 @@ impl Record {
     }
 
     /// The policy with this record.
-    pub fn policy(&self, datacenter: &str, primary: &str) -> Value {
+    pub fn policy(&self, datacenter: &str, primary: &str) -> NewPolicy {
         let rules = if datacenter == primary {
             ""
         } else {
             REPLICATION_RULES
         };
-        json!({
-            "Name": policy_name(datacenter),
-            "Description": format!("CAs and key digests of datacenter {datacenter}, maintained by its operator"),
-            "Rules": format!("{rules}{MARKER}{}\n", json!(self)),
-        })
+        NewPolicy {
+            name: policy_name(datacenter),
+            description: format!(
+                "CAs and key digests of datacenter {datacenter}, maintained by its operator"
+            ),
+            rules: format!("{rules}{MARKER}{}\n", json!(self)),
+            datacenters: None,
+        }
     }
 }

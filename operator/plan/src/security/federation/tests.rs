@@ -8,7 +8,7 @@ use operator_api::agent::{Random as _, SeededRandom};
 use super::*;
 use crate::security::tests::{TestIssuer, now};
 use crate::security::{
-    Data, IssueError, KeyOp, Stages, certificate_name, decide, decide_at_rest, issue,
+    Data, IssueError, KeyOp, Keyring, Stages, certificate_name, decide, decide_at_rest, issue,
 };
 
 const TOKEN: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
@@ -77,6 +77,7 @@ impl World {
         .unwrap();
         export.replication_token = TOKEN.to_owned();
         let policy = export.expected_record(now()).policy(datacenter, "dc1");
+        let policy = serde_json::to_value(policy).unwrap();
         self.records
             .insert(datacenter.to_owned(), Record::of_policy(&policy).unwrap());
         [("exported".to_owned(), export.data())].into()
@@ -134,6 +135,7 @@ impl World {
                 keys: self.keys.iter().map(|key| (key.clone(), 1)).collect(),
                 primary_keys: [(self.keys[0].clone(), 1)].into(),
                 num_nodes: 1,
+                ..Keyring::default()
             }]),
             records: Some(Records {
                 all: self.records.clone(),
