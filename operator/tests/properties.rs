@@ -207,7 +207,8 @@ fn a_cluster_hibernates_clients_first_and_wakes_before_it_changes() {
     let hibernate = Step::Hibernate { servers: 3 };
     assert_eq!(fake.steps, [Step::StopClients, hibernate]);
     fake.steps.clear();
-    (fake.desired.servers, fake.desired.hibernate) = (5, false);
+    fake.desired.servers = 5;
+    fake.desired.hibernate = false;
     assert!(fake.run(ROUNDS), "{:?}", fake.steps);
     let at = |wanted: fn(&Step) -> bool| fake.steps.iter().position(wanted);
     let back = at(|step| *step == Step::EndHibernation);

@@ -1,15 +1,13 @@
 //! Distinguishes a planned restart of a server from a failure, by the server's pod. Pure.
 
+use agent_types::restart::RESTART_TIME_MAX;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
 use operator_api::crd::{ConsulClusterStatus, condition};
 use operator_api::names;
-
-/// How long a new pod may take to become healthy before that is a problem. It may have to pull an image and attach a volume.
-const START_TIME_MAX: SignedDuration = SignedDuration::from_mins(2);
 
 /// The node names of the servers whose pod is being replaced, by the operator, a drain or a user.
 pub(super) fn restarting(
@@ -74,8 +72,10 @@ fn is_starting(pod: &Pod, now: Timestamp) -> bool {
     !has_exited && is_recent(pod.metadata.creation_timestamp.as_ref(), now)
 }
 
+/// Whether a restart that began at `time` may still be in progress.
 fn is_recent(time: Option<&Time>, now: Timestamp) -> bool {
-    time.is_some_and(|time| now.duration_since(time.0) < START_TIME_MAX)
+    let deadline = time.and_then(|time| time.0.checked_add(RESTART_TIME_MAX).ok());
+    deadline.is_some_and(|deadline| now < deadline)
 }
 
 #[cfg(test)]

@@ -76,7 +76,8 @@ impl Local {
         tracing::debug!(node = launch.name, pid = child.id(), ?args, "started");
 
         let agent = self.agents.entry(launch.name.clone()).or_default();
-        (agent.answered, agent.seen_first) = (false, Instant::now());
+        agent.answered = false;
+        agent.seen_first = Instant::now();
         if let Some(identity) = Identity::of(&child) {
             agent.found = Some(Found {
                 identity,

@@ -129,7 +129,9 @@ impl Local {
             } else {
                 agent.failed_starts = 0;
             }
-            (agent.found, agent.answered, agent.stop_since) = (None, false, None);
+            agent.found = None;
+            agent.answered = false;
+            agent.stop_since = None;
         }
     }
 
@@ -190,7 +192,8 @@ impl Local {
             };
             agent.answered = true;
             if agent.seen_first.elapsed() >= SHORT_LIFE {
-                (agent.failed_starts, agent.failed_at) = (0, None);
+                agent.failed_starts = 0;
+                agent.failed_at = None;
             }
         }
     }

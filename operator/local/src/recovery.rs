@@ -22,7 +22,8 @@ impl Local {
         }
         // The cause of its failed starts is gone.
         if let Some(agent) = self.agents.get_mut(name) {
-            (agent.failed_starts, agent.failed_at) = (0, None);
+            agent.failed_starts = 0;
+            agent.failed_at = None;
         }
         Ok(())
     }

@@ -273,7 +273,8 @@ fn dead_pods_are_marked_critical_even_if_registrations_are_refused() {
         let mut catalog = Catalog::default();
         let mut sync = planner(OWNER, &kubernetes, KINDS.len());
         catalog.settle(&mut sync);
-        (catalog.is_full, catalog.denied) = (is_full, (!is_full).then(|| "n0".to_owned()));
+        catalog.is_full = is_full;
+        catalog.denied = (!is_full).then(|| "n0".to_owned());
         let mut tagged = service(0, 0);
         tagged["metadata"]["annotations"]["consul.hashicorp.com/service-tags"] = json!("new");
         let objects = [tagged, slice(0, &(0, [(1, false), (3, true)].into()))];
@@ -284,7 +285,8 @@ fn dead_pods_are_marked_critical_even_if_registrations_are_refused() {
         assert_eq!(catalog.instances(), ["n0 10.0.0.1:8080 critical"]);
         assert_eq!(sync.failures().len(), 1);
 
-        (catalog.is_full, catalog.denied) = (false, None);
+        catalog.is_full = false;
+        catalog.denied = None;
         sync.retry_refused();
         catalog.settle(&mut sync);
         assert_eq!((catalog.instances().len(), sync.failures().len()), (2, 0));

@@ -207,7 +207,9 @@ impl Fake {
             lost: false,
             late: true,
         };
-        (node.run, node.server, node.ran) = (Some(run), true, true);
+        node.run = Some(run);
+        node.server = true;
+        node.ran = true;
         self.form(name);
     }
 
@@ -573,7 +575,8 @@ impl Fake {
         };
         let node = self.nodes.entry(launch.name.clone()).or_default();
         assert!(node.run.is_none(), "{} started twice", launch.name);
-        (node.server, node.ran) = (launch.server, true);
+        node.server = launch.server;
+        node.ran = true;
         node.run = Some(Run {
             flag: launch.bootstrap,
             revision,
@@ -735,7 +738,8 @@ impl Fake {
                     .folder(to)
                     .is_some_and(|f| f.log >= self.clusters[&id].committed);
             if full && let Some(cluster) = self.clusters.get_mut(&id) {
-                (cluster.leader, cluster.term) = (Some(to.to_owned()), cluster.term + 1);
+                cluster.leader = Some(to.to_owned());
+                cluster.term = cluster.term + 1;
             }
         }
     }

@@ -147,7 +147,8 @@ impl Fake {
                     .get_mut(&member.name)
                     .and_then(|n| n.folder.as_mut())
             {
-                (folder.cluster, folder.log) = (Some(id), cluster.committed);
+                folder.cluster = Some(id);
+                folder.log = cluster.committed;
             }
         }
 

@@ -4,7 +4,7 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 
 use super::api::{Answer, decode, refuse};
-use super::{Looked, Objects, Outage, World};
+use super::{Objects, Outage, Reconciled, World};
 
 /// A fault that is injected into a write request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -150,8 +150,8 @@ impl World {
     }
 
     /// Appends the name of a reconcile's step to the requests that the reconcile made.
-    pub(super) fn note_step(&mut self, earlier: usize, looked: &Looked) {
-        let Looked::Step(step) = looked else {
+    pub(super) fn note_step(&mut self, earlier: usize, reconciled: &Reconciled) {
+        let Reconciled::Step(step) = reconciled else {
             return;
         };
         let step = format!("{step:?}");
@@ -190,7 +190,8 @@ impl World {
 
     /// Ends stale reads.
     pub(crate) fn see_all(&mut self) {
-        (self.stale, self.stale_next) = (0, 0);
+        self.stale = 0;
+        self.stale_next = 0;
     }
 
     /// Whether the next reconciliation reads the current state, and no request of it is delayed.

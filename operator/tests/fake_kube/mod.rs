@@ -178,7 +178,7 @@ pub(crate) struct FakeKube {
 
 /// Result of a reconciliation.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Looked {
+pub(crate) enum Reconciled {
     /// The reconcile took this step.
     Step(Step),
     /// The reconcile failed with this error.
@@ -336,37 +336,37 @@ impl FakeKube {
     /// One reconciliation and one turn of everything else. None if the operator failed or ended.
     pub(crate) async fn round(&self, operator: &Worker) -> Option<Step> {
         match self.round_beside(operator, operator).await {
-            Looked::Step(step) => Some(step),
-            Looked::Failed(_) | Looked::Died | Looked::Parked => None,
+            Reconciled::Step(step) => Some(step),
+            Reconciled::Failed(_) | Reconciled::Died | Reconciled::Parked => None,
         }
     }
 
     /// Like [`Self::round`], but `other` reconciles while a request of `operator` is parked.
-    pub(crate) async fn round_beside(&self, operator: &Worker, other: &Worker) -> Looked {
+    pub(crate) async fn round_beside(&self, operator: &Worker, other: &Worker) -> Reconciled {
         {
             let mut world = self.world();
             world.stale = std::mem::take(&mut world.stale_next).max(world.stale);
         }
         let earlier = self.world().requests.len();
         let mut reconcile = pin!(operator.reconcile(PLACE.0, PLACE.1));
-        let mut looked = Looked::Parked;
-        while looked == Looked::Parked {
-            looked = poll_fn(|cx| match reconcile.as_mut().poll(cx) {
-                Poll::Ready(Ok((step, _))) => Poll::Ready(Looked::Step(step)),
-                Poll::Ready(Err(error)) => Poll::Ready(Looked::Failed(error.to_string())),
+        let mut reconciled = Reconciled::Parked;
+        while reconciled == Reconciled::Parked {
+            reconciled = poll_fn(|cx| match reconcile.as_mut().poll(cx) {
+                Poll::Ready(Ok((step, _))) => Poll::Ready(Reconciled::Step(step)),
+                Poll::Ready(Err(error)) => Poll::Ready(Reconciled::Failed(error.to_string())),
                 Poll::Pending => {
                     let mut world = self.world();
                     if std::mem::take(&mut world.died) {
-                        Poll::Ready(Looked::Died)
+                        Poll::Ready(Reconciled::Died)
                     } else if std::mem::take(&mut world.parked) {
-                        Poll::Ready(Looked::Parked)
+                        Poll::Ready(Reconciled::Parked)
                     } else {
                         Poll::Pending
                     }
                 }
             })
             .await;
-            if looked == Looked::Parked {
+            if reconciled == Reconciled::Parked {
                 self.world().stale = 0;
                 for _ in 0..PARKED_ROUNDS {
                     let _ = other.reconcile(PLACE.0, PLACE.1).await;
@@ -383,14 +383,14 @@ impl FakeKube {
         {
             let mut world = self.world();
             world.stale = 0;
-            world.note_step(earlier, &looked);
-            if matches!(&looked, Looked::Step(step) if format!("{step:?}").starts_with("Wait(Trial"))
+            world.note_step(earlier, &reconciled);
+            if matches!(&reconciled, Reconciled::Step(step) if format!("{step:?}").starts_with("Wait(Trial"))
             {
                 world.skip(TRIAL_ROUND_SECONDS - 1);
             }
         }
         self.pass(operator);
-        looked
+        reconciled
     }
 
     /// One turn of everything except the operator.

@@ -124,14 +124,14 @@ impl Scene {
     }
 
     async fn snapshot(&self, name: &str) -> Value {
-        let looked = self.worker.snapshot(PLACE.0, name).await;
-        looked.unwrap_or_else(|error| panic!("{name}: {error}"));
+        let reconciled = self.worker.snapshot(PLACE.0, name).await;
+        reconciled.unwrap_or_else(|error| panic!("{name}: {error}"));
         self.get("consulsnapshots", name)["status"].clone()
     }
 
     async fn restore(&self, name: &str) -> Value {
-        let looked = self.worker.restore(PLACE.0, name).await;
-        looked.unwrap_or_else(|error| panic!("{name}: {error}"));
+        let reconciled = self.worker.restore(PLACE.0, name).await;
+        reconciled.unwrap_or_else(|error| panic!("{name}: {error}"));
         self.get("consulrestores", name)["status"].clone()
     }
 

@@ -96,7 +96,7 @@ async fn the_quick_check_detects_a_lost_or_changed_secret() {
     let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     let operator = platform.operator();
-    let looks = async |count: usize| {
+    let reconcile_times = async |count: usize| {
         for _ in 0..count {
             let (step, _) = operator
                 .reconcile_if_changed(PLACE.0, PLACE.1, Some("1".to_owned()))
@@ -105,7 +105,7 @@ async fn the_quick_check_detects_a_lost_or_changed_secret() {
             assert_eq!(step, Step::Steady);
         }
     };
-    looks(5).await;
+    reconcile_times(5).await;
     let before = cluster_secret(&platform);
     for rendered in RENDERED {
         for changed in [false, true] {
@@ -115,17 +115,17 @@ async fn the_quick_check_detects_a_lost_or_changed_secret() {
                 object["data"]["ca.pem"] = json!("");
                 platform.world().store("secrets", rendered, object);
             }
-            looks(1).await;
+            reconcile_times(1).await;
             let data = platform.world().get("secrets", rendered).unwrap()["data"].clone();
             assert_eq!(
                 data, kept,
                 "{rendered} must be restored, changed: {changed}"
             );
-            looks(3).await;
+            reconcile_times(3).await;
         }
     }
     lose(&platform, &[SECRET]);
-    looks(1).await;
+    reconcile_times(1).await;
     assert_eq!(cluster_secret(&platform)["token"], before["token"]);
 }
 

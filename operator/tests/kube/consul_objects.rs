@@ -110,10 +110,10 @@ impl Scene {
     }
 
     /// Advances the clock by a minute, reconciles a resource, and returns its status.
-    async fn look(&self, kind: ObjectKind, name: &str) -> Value {
+    async fn reconcile(&self, kind: ObjectKind, name: &str) -> Value {
         self.pass(60);
-        let looked = self.worker.reconcile(kind, PLACE.0, name).await;
-        looked.unwrap_or_else(|error| panic!("{name}: {error}"));
+        let reconciled = self.worker.reconcile(kind, PLACE.0, name).await;
+        reconciled.unwrap_or_else(|error| panic!("{name}: {error}"));
         self.get(kind, name)["status"].clone()
     }
 
@@ -143,7 +143,7 @@ async fn a_config_entry_follows_its_resource() {
     let scene = Scene::with(unprotected(3)).await;
     let spec = json!({"kind": "service-intentions", "name": "db", "entry": intention("allow")});
     scene.make(kind, "web-to-db", spec);
-    let status = scene.look(kind, "web-to-db").await;
+    let status = scene.reconcile(kind, "web-to-db").await;
     assert_eq!(synced(&status).0, "True Synced");
     assert_eq!(
         (&status["name"], &status["observedGeneration"]),
@@ -158,14 +158,14 @@ async fn a_config_entry_follows_its_resource() {
 
     // Defaults that Consul adds do not count as drift, so nothing is written again.
     let writes = scene.platform.world().writes.len();
-    assert_eq!(scene.look(kind, "web-to-db").await, status);
+    assert_eq!(scene.reconcile(kind, "web-to-db").await, status);
     assert_eq!(scene.platform.world().writes.len(), writes);
     scene.change(kind, "web-to-db", "entry", intention("deny"));
-    scene.look(kind, "web-to-db").await;
+    scene.reconcile(kind, "web-to-db").await;
     assert_eq!(scene.read(PATH)["Sources"][0]["Action"], "deny");
 
     scene.delete(kind, "web-to-db");
-    scene.look(kind, "web-to-db").await;
+    scene.reconcile(kind, "web-to-db").await;
     assert_eq!(scene.read(PATH), Value::Null);
     assert_eq!(scene.get(kind, "web-to-db"), Value::Null);
 }
@@ -176,32 +176,32 @@ async fn manual_changes_are_reverted_or_reported() {
     let scene = Scene::with(unprotected(1)).await;
     let spec = json!({"kind": "service-intentions", "name": "db", "entry": intention("allow")});
     scene.make(kind, "db", spec);
-    scene.look(kind, "db").await;
+    scene.reconcile(kind, "db").await;
     const PATH: &str = "/v1/config/service-intentions/db";
 
     // Like `consul config write`, this also removes the operator's `Meta` keys.
     let by_hand = json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]});
     scene.consul(&Method::PUT, "/v1/config", by_hand.clone());
-    let status = scene.look(kind, "db").await;
+    let status = scene.reconcile(kind, "db").await;
     assert_eq!(synced(&status).0, "True Synced");
     assert_eq!(scene.read(PATH)["Sources"][0]["Action"], "allow");
     let events = scene.platform.world().events.clone();
     assert!(events.contains(&"Reverted".to_owned()), "{events:?}");
 
     scene.change(kind, "db", "manualChanges", json!("Report"));
-    scene.look(kind, "db").await;
+    scene.reconcile(kind, "db").await;
     scene.consul(&Method::PUT, "/v1/config", by_hand);
-    let (state, message) = synced(&scene.look(kind, "db").await);
+    let (state, message) = synced(&scene.reconcile(kind, "db").await);
     assert_eq!(state, "False ChangedInConsul");
     assert!(message.contains("Sources[0].Action"), "{message}");
     assert_eq!(scene.read(PATH)["Sources"][0]["Action"], "deny");
     scene.consul(&Method::DELETE, PATH, Value::Null);
-    let (state, _) = synced(&scene.look(kind, "db").await);
+    let (state, _) = synced(&scene.reconcile(kind, "db").await);
     assert_eq!(state, "False DeletedInConsul");
 
     // A new spec is written in any case.
     scene.change(kind, "db", "entry", intention("allow"));
-    assert_eq!(synced(&scene.look(kind, "db").await).0, "True Synced");
+    assert_eq!(synced(&scene.reconcile(kind, "db").await).0, "True Synced");
     assert_eq!(scene.read(PATH)["Sources"][0]["Action"], "allow");
 }
 
@@ -211,20 +211,20 @@ async fn policies_roles_and_tokens_work_together() {
     let grants = json!({"policies": ["kv"], "serviceIdentities": [{"serviceName": "web"}]});
     scene.make(ObjectKind::Role, "team", grants);
     // The policy does not exist yet, and the agent's error names it.
-    let (state, message) = synced(&scene.look(ObjectKind::Role, "team").await);
+    let (state, message) = synced(&scene.reconcile(ObjectKind::Role, "team").await);
     assert_eq!(state, "False Refused");
     assert!(message.contains("No such ACL policy"), "{message}");
 
     let rules = json!({"rules": "key_prefix \"\" { policy = \"read\" }"});
     scene.make(ObjectKind::Policy, "kv", rules);
-    let status = scene.look(ObjectKind::Policy, "kv").await;
+    let status = scene.reconcile(ObjectKind::Policy, "kv").await;
     assert_eq!(synced(&status).0, "True Synced");
     assert_eq!(
         status["consulID"],
         scene.read("/v1/acl/policy/name/kv")["ID"]
     );
     assert_eq!(
-        synced(&scene.look(ObjectKind::Role, "team").await).0,
+        synced(&scene.reconcile(ObjectKind::Role, "team").await).0,
         "True Synced"
     );
 
@@ -233,7 +233,7 @@ async fn policies_roles_and_tokens_work_together() {
         "app",
         json!({"roles": ["team"], "secretName": "app-token"}),
     );
-    let status = scene.look(ObjectKind::Token, "app").await;
+    let status = scene.reconcile(ObjectKind::Token, "app").await;
     assert_eq!(synced(&status).0, "True Synced");
     let secret = |key: &str| scene.platform.world().secret("app-token", key).unwrap();
     let own = scene.read(&format!("/v1/acl/token/{}", secret("accessor")));
@@ -254,16 +254,16 @@ async fn policies_roles_and_tokens_work_together() {
     // A deleted Secret is recreated with the same token, and a deleted token is replaced by a new one.
     let before = secret("token");
     scene.platform.world().remove("secrets", "app-token");
-    scene.look(ObjectKind::Token, "app").await;
+    scene.reconcile(ObjectKind::Token, "app").await;
     assert_eq!(secret("token"), before);
     let path = format!("/v1/acl/token/{}", secret("accessor"));
     scene.consul(&Method::DELETE, &path, Value::Null);
-    scene.look(ObjectKind::Token, "app").await;
+    scene.reconcile(ObjectKind::Token, "app").await;
     assert_ne!(secret("token"), before);
     let path = format!("/v1/acl/token/{}", secret("accessor"));
     assert_eq!(scene.read(&path)["SecretID"], secret("token"));
     scene.delete(ObjectKind::Token, "app");
-    scene.look(ObjectKind::Token, "app").await;
+    scene.reconcile(ObjectKind::Token, "app").await;
     assert_eq!(scene.read(&path), Value::Null);
 }
 
@@ -293,8 +293,8 @@ async fn a_missing_dependency_stalls_a_resource_only_at_the_deadline() {
     }
 
     scene.make(ObjectKind::Policy, "kv", json!({"rules": ""}));
-    scene.look(ObjectKind::Policy, "kv").await;
-    let status = scene.look(ObjectKind::Role, "app").await;
+    scene.reconcile(ObjectKind::Policy, "kv").await;
+    let status = scene.reconcile(ObjectKind::Role, "app").await;
     assert_eq!(synced(&status).0, "True Synced");
     assert!(!is_stalled(&status));
 }
@@ -304,7 +304,7 @@ async fn a_restored_token_resource_keeps_its_token_and_a_copy_gets_another() {
     let kind = ObjectKind::Token;
     let scene = Scene::with(json!({"servers": 1})).await;
     scene.make(kind, "app", json!({}));
-    let id = scene.look(kind, "app").await["consulID"].clone();
+    let id = scene.reconcile(kind, "app").await["consulID"].clone();
     let annotations = scene.get(kind, "app")["metadata"]["annotations"].clone();
     // Velero drops UIDs, owners and the status.
     scene.platform.world().edit("secrets", "app")["metadata"]["ownerReferences"] = json!([]);
@@ -312,7 +312,7 @@ async fn a_restored_token_resource_keeps_its_token_and_a_copy_gets_another() {
         scene.make(kind, name, json!({}));
         scene.platform.world().edit(plural(kind), name)["metadata"]["annotations"] =
             annotations.clone();
-        let status = scene.look(kind, name).await;
+        let status = scene.reconcile(kind, name).await;
         assert_eq!(synced(&status).0, "True Synced");
         assert_eq!(status["consulID"] == id, name == "app");
         let secret = scene.platform.world().get("secrets", name).unwrap().clone();
@@ -322,7 +322,7 @@ async fn a_restored_token_resource_keeps_its_token_and_a_copy_gets_another() {
         );
     }
     scene.delete(kind, "app");
-    scene.look(kind, "app").await;
+    scene.reconcile(kind, "app").await;
     let path = format!("/v1/acl/token/{}", id.as_str().unwrap());
     assert!(scene.read(&path).is_null());
 }
@@ -333,19 +333,19 @@ async fn a_role_is_relinked_to_a_recreated_policy() {
     let scene = Scene::new().await;
     scene.make(ObjectKind::Policy, "kv", json!({"rules": ""}));
     scene.make(ObjectKind::Role, "team", json!({"policies": ["KV", "kv"]}));
-    let id = scene.look(ObjectKind::Policy, "kv").await["consulID"].clone();
-    let status = scene.look(ObjectKind::Role, "team").await;
+    let id = scene.reconcile(ObjectKind::Policy, "kv").await["consulID"].clone();
+    let status = scene.reconcile(ObjectKind::Role, "team").await;
     assert_eq!(synced(&status).0, "True Synced");
     let writes = scene.platform.world().writes.len();
-    assert_eq!(scene.look(ObjectKind::Role, "team").await, status);
+    assert_eq!(scene.reconcile(ObjectKind::Role, "team").await, status);
     assert_eq!(scene.platform.world().writes.len(), writes);
     let path = format!("/v1/acl/policy/{}", id.as_str().unwrap());
     scene.consul(&Method::DELETE, &path, Value::Null);
-    let status = scene.look(ObjectKind::Role, "team").await;
+    let status = scene.reconcile(ObjectKind::Role, "team").await;
     assert_eq!(synced(&status).0, "False Refused");
-    let other = scene.look(ObjectKind::Policy, "kv").await["consulID"].clone();
+    let other = scene.reconcile(ObjectKind::Policy, "kv").await["consulID"].clone();
     assert_ne!(other, id);
-    let status = scene.look(ObjectKind::Role, "team").await;
+    let status = scene.reconcile(ObjectKind::Role, "team").await;
     assert_eq!(synced(&status).0, "True Synced");
     let role = scene.read("/v1/acl/role/name/team");
     assert_eq!(role["Policies"][0]["ID"], other);
@@ -360,12 +360,12 @@ async fn a_secret_that_is_refused_is_reported() {
     scene.make(kind, "app", json!({}));
     scene.platform.world().forbidden = "secrets";
     for _ in 0..2 {
-        let (state, message) = synced(&scene.look(kind, "app").await);
+        let (state, message) = synced(&scene.reconcile(kind, "app").await);
         assert_eq!(state, "False Refused");
         assert!(message.contains("admission webhook"), "{message}");
     }
     scene.platform.world().forbidden = "";
-    assert_eq!(synced(&scene.look(kind, "app").await).0, "True Synced");
+    assert_eq!(synced(&scene.reconcile(kind, "app").await).0, "True Synced");
     assert_eq!(scene.platform.world().consul.count("token"), tokens + 1);
 }
 
@@ -374,11 +374,11 @@ async fn a_token_is_renewed_before_it_expires() {
     let kind = ObjectKind::Token;
     let scene = Scene::new().await;
     scene.make(kind, "app", json!({"expirationTTL": "1h"}));
-    let first = scene.look(kind, "app").await["consulID"].clone();
+    let first = scene.reconcile(kind, "app").await["consulID"].clone();
     scene.pass(30 * 60);
-    assert_eq!(scene.look(kind, "app").await["consulID"], first);
+    assert_eq!(scene.reconcile(kind, "app").await["consulID"], first);
     scene.pass(10 * 60);
-    let status = scene.look(kind, "app").await;
+    let status = scene.reconcile(kind, "app").await;
     assert_ne!(status["consulID"], first);
     assert_eq!(status["previousID"], first);
     let accessor = scene.platform.world().secret("app", "accessor").unwrap();
@@ -391,13 +391,13 @@ async fn a_token_is_renewed_before_it_expires() {
         "serviceIdentities",
         json!([{"serviceName": "web"}]),
     );
-    scene.look(kind, "app").await;
+    scene.reconcile(kind, "app").await;
     assert_eq!(
         scene.read(&path(&first))["ServiceIdentities"][0]["ServiceName"],
         "web"
     );
     scene.delete(kind, "app");
-    scene.look(kind, "app").await;
+    scene.reconcile(kind, "app").await;
     assert_eq!(scene.read(&path(&first)), Value::Null);
     assert_eq!(scene.read(&path(&status["consulID"])), Value::Null);
 }
@@ -409,7 +409,7 @@ async fn a_foreign_object_is_only_adopted_on_request() {
     let by_hand = json!({"Name": "kv", "Rules": "acl = \"read\""});
     let id = scene.consul(&Method::PUT, "/v1/acl/policy", by_hand)["ID"].clone();
     scene.make(kind, "kv", json!({"rules": ""}));
-    let (state, message) = synced(&scene.look(kind, "kv").await);
+    let (state, message) = synced(&scene.reconcile(kind, "kv").await);
     assert_eq!(state, "False AlreadyExists");
     assert!(message.contains("spec.adopt"), "{message}");
     const PATH: &str = "/v1/acl/policy/name/kv";
@@ -418,7 +418,7 @@ async fn a_foreign_object_is_only_adopted_on_request() {
     scene.delete(kind, "kv");
     assert_eq!(scene.get(kind, "kv"), Value::Null);
     scene.make(kind, "kv", json!({"rules": "", "adopt": true}));
-    let status = scene.look(kind, "kv").await;
+    let status = scene.reconcile(kind, "kv").await;
     assert_eq!(synced(&status).0, "True Synced");
     assert_eq!(status["consulID"], id);
     assert_eq!(scene.read(PATH)["Rules"], "");
@@ -430,7 +430,7 @@ async fn a_foreign_object_is_only_adopted_on_request() {
     );
     let other = json!({"Name": "kv", "Rules": "acl = \"write\""});
     let other = scene.consul(&Method::PUT, "/v1/acl/policy", other)["ID"].clone();
-    assert_eq!(scene.look(kind, "kv").await["consulID"], other);
+    assert_eq!(scene.reconcile(kind, "kv").await["consulID"], other);
     assert_eq!(scene.read(PATH)["Rules"], "");
 }
 
@@ -443,7 +443,7 @@ async fn the_older_of_two_resources_wins() {
         "new",
         json!({"name": "kv", "rules": "acl = \"write\""}),
     );
-    assert_eq!(synced(&scene.look(kind, "new").await).0, "True Synced");
+    assert_eq!(synced(&scene.reconcile(kind, "new").await).0, "True Synced");
     // The operator did not see the older one before, for example because it was invalid.
     scene.make(
         kind,
@@ -453,8 +453,8 @@ async fn the_older_of_two_resources_wins() {
     scene.platform.world().edit(plural(kind), "old")["metadata"]["creationTimestamp"] =
         json!("2026-01-01T00:00:00Z");
     for _ in 0..2 {
-        assert_eq!(synced(&scene.look(kind, "old").await).0, "True Synced");
-        let (state, message) = synced(&scene.look(kind, "new").await);
+        assert_eq!(synced(&scene.reconcile(kind, "old").await).0, "True Synced");
+        let (state, message) = synced(&scene.reconcile(kind, "new").await);
         assert_eq!(state, "False Conflict");
         assert!(
             message.contains("ConsulACLPolicy \"old\" is older"),
@@ -482,7 +482,7 @@ async fn a_renamed_resource_takes_over_its_object_without_a_gap() {
         (ObjectKind::Policy, policy, "/v1/acl/policy/name/kv"),
     ] {
         scene.make(kind, "old", spec.clone());
-        let id = scene.look(kind, "old").await["consulID"].clone();
+        let id = scene.reconcile(kind, "old").await["consulID"].clone();
         scene.make(kind, "new", spec);
         scene.delete(kind, "old");
         // The cached list of resources lacks the new one.
@@ -492,13 +492,13 @@ async fn a_renamed_resource_takes_over_its_object_without_a_gap() {
             synced(&scene.get(kind, "old")["status"]).0,
             "False HandingOver"
         );
-        let status = scene.look(kind, "new").await;
+        let status = scene.reconcile(kind, "new").await;
         assert_eq!(synced(&status).0, "True Synced");
         assert_eq!(status["consulID"], id);
-        assert!(scene.look(kind, "old").await.is_null());
+        assert!(scene.reconcile(kind, "old").await.is_null());
         assert!(scene.read(path).is_object());
         scene.delete(kind, "new");
-        scene.look(kind, "new").await;
+        scene.reconcile(kind, "new").await;
         assert!(scene.read(path).is_null());
     }
 }
@@ -507,13 +507,13 @@ async fn a_renamed_resource_takes_over_its_object_without_a_gap() {
 async fn resources_report_why_their_cluster_is_unusable() {
     let scene = Scene::with(unprotected(1)).await;
     scene.make(ObjectKind::Policy, "kv", json!({"rules": ""}));
-    let (state, message) = synced(&scene.look(ObjectKind::Policy, "kv").await);
+    let (state, message) = synced(&scene.reconcile(ObjectKind::Policy, "kv").await);
     assert_eq!(state, "False ACLsDisabled");
     assert!(message.contains("spec.acl.enabled"), "{message}");
     let spec = json!({"kind": "service-defaults", "entry": {"Protocol": "http"}});
     scene.make(ObjectKind::ConfigEntry, "web", spec);
     scene.platform.world().change("paused", json!(true));
-    let (state, _) = synced(&scene.look(ObjectKind::ConfigEntry, "web").await);
+    let (state, _) = synced(&scene.reconcile(ObjectKind::ConfigEntry, "web").await);
     assert_eq!(state, "False ClusterPaused");
     scene.platform.world().change("paused", json!(false));
     let source = json!({"from": {"address": "http://old:8500"}});
@@ -523,11 +523,11 @@ async fn resources_report_why_their_cluster_is_unusable() {
         let cluster = world.edit("consulclusters", PLACE.1);
         cluster["status"]["copied"] = json!({"message": "failed: the token was refused"});
     }
-    let (state, message) = synced(&scene.look(ObjectKind::ConfigEntry, "web").await);
+    let (state, message) = synced(&scene.reconcile(ObjectKind::ConfigEntry, "web").await);
     assert_eq!(state, "False ClusterCopying");
     assert!(message.ends_with("the token was refused"), "{message}");
     scene.platform.world().change("bootstrap", Value::Null);
-    scene.look(ObjectKind::ConfigEntry, "web").await;
+    scene.reconcile(ObjectKind::ConfigEntry, "web").await;
     // Once the cluster is gone, the finalizer is removed, so the resource can be deleted.
     let finalizers = |scene: &Scene| {
         let metadata = scene.get(ObjectKind::ConfigEntry, "web")["metadata"].clone();
@@ -535,7 +535,7 @@ async fn resources_report_why_their_cluster_is_unusable() {
     };
     assert_eq!(finalizers(&scene), 1);
     scene.platform.world().delete_cluster();
-    let (state, _) = synced(&scene.look(ObjectKind::ConfigEntry, "web").await);
+    let (state, _) = synced(&scene.reconcile(ObjectKind::ConfigEntry, "web").await);
     assert_eq!(state, "False ClusterNotFound");
     assert_eq!(finalizers(&scene), 0);
 }
@@ -547,7 +547,7 @@ async fn consul_objects_are_kept_when_a_crd_or_the_cluster_is_deleted() {
     for terminating_crd in ["consulconfigentries", "consulclusters", ""] {
         let scene = Scene::with(unprotected(1)).await;
         scene.make(kind, "web", json!({"kind": "service-defaults"}));
-        scene.look(kind, "web").await;
+        scene.reconcile(kind, "web").await;
         scene.delete(kind, "web");
         let now = scene.now.lock().unwrap().to_string();
         let deleted = |object: &mut Value| object["metadata"]["deletionTimestamp"] = json!(now);
@@ -577,7 +577,7 @@ async fn deletion_protection_requires_a_confirmation_to_delete_an_object() {
     };
     for name in ["revoked", "kept"] {
         scene.make(kind, name, json!({"rules": "operator = \"read\""}));
-        scene.look(kind, name).await;
+        scene.reconcile(kind, name).await;
         scene.delete(kind, name);
         for is_protected in [true, false] {
             scene
@@ -585,7 +585,7 @@ async fn deletion_protection_requires_a_confirmation_to_delete_an_object() {
                 .world()
                 .change("deletionProtection", json!(is_protected));
             assert_eq!(
-                synced(&scene.look(kind, name).await).0,
+                synced(&scene.reconcile(kind, name).await).0,
                 "False DeletionNotConfirmed"
             );
             assert!(exists(name));
@@ -602,7 +602,7 @@ async fn deletion_protection_requires_a_confirmation_to_delete_an_object() {
         json!({"consulcluster.dev/confirm-deletion": "true"});
     scene.change(kind, "kept", "deletionPolicy", json!("Retain"));
     for name in ["revoked", "kept"] {
-        scene.look(kind, name).await;
+        scene.reconcile(kind, name).await;
         assert_eq!(scene.get(kind, name), Value::Null);
         assert_eq!(exists(name), name == "kept");
     }
@@ -614,13 +614,13 @@ async fn an_unparsable_resource_is_released_when_its_cluster_is_deleted() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(1)).await;
     scene.make(kind, "web", json!({"kind": "service-defaults"}));
-    scene.look(kind, "web").await;
+    scene.reconcile(kind, "web").await;
     scene.change(kind, "web", "later", json!(true));
     scene.delete(kind, "web");
     for is_left in [true, false] {
         scene.pass(60);
-        let looked = scene.worker.reconcile(kind, PLACE.0, "web").await;
-        let error = looked.unwrap_err().to_string();
+        let reconciled = scene.worker.reconcile(kind, PLACE.0, "web").await;
+        let error = reconciled.unwrap_err().to_string();
         assert!(
             error.contains("does not match this operator version"),
             "{error}"
@@ -635,7 +635,7 @@ async fn an_invalid_entry_is_reported_with_the_agents_error() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(1)).await;
     scene.make(kind, "web", json!({"kind": "service-default", "entry": {}}));
-    let (state, message) = synced(&scene.look(kind, "web").await);
+    let (state, message) = synced(&scene.reconcile(kind, "web").await);
     assert_eq!(
         (state.as_str(), message.as_str()),
         (
@@ -648,7 +648,7 @@ async fn an_invalid_entry_is_reported_with_the_agents_error() {
         "api",
         json!({"kind": "service-defaults", "entry": {"Protokol": "http"}}),
     );
-    let (state, message) = synced(&scene.look(kind, "api").await);
+    let (state, message) = synced(&scene.reconcile(kind, "api").await);
     assert_eq!(state, "False Refused");
     assert!(message.contains("Protokol"), "{message}");
     assert!(is_stalled(&scene.get(kind, "api")["status"]));
@@ -662,10 +662,10 @@ async fn an_invalid_entry_is_reported_with_the_agents_error() {
         own.count()
     };
     let before = writes(&scene);
-    scene.look(kind, "api").await;
+    scene.reconcile(kind, "api").await;
     assert_eq!(writes(&scene), before);
     scene.change(kind, "api", "entry", json!({"Protocol": "http"}));
-    assert_eq!(synced(&scene.look(kind, "api").await).0, "True Synced");
+    assert_eq!(synced(&scene.reconcile(kind, "api").await).0, "True Synced");
 }
 
 /// The operator is interrupted at each write. In the end there is exactly one object, and the resource has its ID.
@@ -712,26 +712,26 @@ async fn resources_of_a_secondary_datacenter_are_changed_and_deleted_in_the_prim
     scene.platform.world().consul.is_secondary = true;
     let spec = json!({"kind": "service-intentions", "entry": intention("allow")});
     scene.make(kind, "db", spec);
-    scene.look(kind, "db").await;
+    scene.reconcile(kind, "db").await;
 
     scene.platform.world().consul.is_primary_away = true;
-    assert_eq!(synced(&scene.look(kind, "db").await).0, "True Synced");
+    assert_eq!(synced(&scene.reconcile(kind, "db").await).0, "True Synced");
     scene.change(kind, "db", "entry", intention("deny"));
     assert_eq!(
-        synced(&scene.look(kind, "db").await).0,
+        synced(&scene.reconcile(kind, "db").await).0,
         "False ClusterUnavailable"
     );
     scene.platform.world().consul.is_primary_away = false;
-    scene.look(kind, "db").await;
+    scene.reconcile(kind, "db").await;
     assert_eq!(scene.read(path)["Sources"][0]["Action"], "deny");
 
     let tokens = scene.platform.world().consul.count("token");
     scene.make(ObjectKind::Token, "db", json!({}));
-    scene.look(ObjectKind::Token, "db").await;
+    scene.reconcile(ObjectKind::Token, "db").await;
     assert_eq!(scene.platform.world().consul.count("token"), tokens + 1);
     for kind in [kind, ObjectKind::Token] {
         scene.delete(kind, "db");
-        assert!(scene.look(kind, "db").await.is_null());
+        assert!(scene.reconcile(kind, "db").await.is_null());
     }
     assert!(scene.read(path).is_null());
     assert_eq!(scene.platform.world().consul.count("token"), tokens);
@@ -746,7 +746,7 @@ async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
     let any = json!({"namespace": "mesh", "bindType": "service"});
     scene.make(kind, "pods", json!({"bindingRules": [web, any, any]}));
     assert!(
-        synced(&scene.look(kind, "pods").await)
+        synced(&scene.reconcile(kind, "pods").await)
             .1
             .contains("publishes no keys")
     );
@@ -754,7 +754,7 @@ async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
     let keys: Value = serde_json::from_str(include_str!("../fake_kube/signing-keys.json")).unwrap();
     scene.platform.world().store("openid", "jwks", keys.clone());
     assert_eq!(
-        synced(&scene.look(kind, "pods").await).0,
+        synced(&scene.reconcile(kind, "pods").await).0,
         "False BindNameNotFound"
     );
     scene.make(
@@ -762,14 +762,17 @@ async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
         "read",
         json!({"rules": "operator = \"read\""}),
     );
-    scene.look(ObjectKind::Policy, "read").await;
+    scene.reconcile(ObjectKind::Policy, "read").await;
 
     for key in keys["keys"].as_array().unwrap() {
         scene
             .platform
             .world()
             .store("openid", "jwks", json!({"keys": [key]}));
-        assert_eq!(synced(&scene.look(kind, "pods").await).0, "True Synced");
+        assert_eq!(
+            synced(&scene.reconcile(kind, "pods").await).0,
+            "True Synced"
+        );
         assert_eq!(
             scene.read(PATH)["Config"]["JWTValidationPubKeys"],
             json!([key["pem"]])
@@ -793,7 +796,7 @@ async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
     );
     assert_eq!(rules[1]["BindName"], "${value.serviceaccount}");
     let writes = scene.platform.world().writes.len();
-    scene.look(kind, "pods").await;
+    scene.reconcile(kind, "pods").await;
     assert_eq!(scene.platform.world().writes.len(), writes);
 
     let by_hand = json!({"AuthMethod": "pods", "BindType": "policy", "BindName": "all"});
@@ -802,14 +805,14 @@ async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
             .consul(&Method::PUT, "/v1/acl/binding-rule", by_hand)
             .is_object()
     );
-    scene.look(kind, "pods").await;
+    scene.reconcile(kind, "pods").await;
     assert_eq!(scene.read("/v1/acl/binding-rules"), rules);
     scene.change(kind, "pods", "bindingRules", json!([any]));
-    scene.look(kind, "pods").await;
+    scene.reconcile(kind, "pods").await;
     assert_eq!(scene.read("/v1/acl/binding-rules"), json!([rules[1]]));
 
     scene.delete(kind, "pods");
-    scene.look(kind, "pods").await;
+    scene.reconcile(kind, "pods").await;
     assert_eq!(scene.read(PATH), Value::Null);
 }
 
@@ -819,7 +822,7 @@ async fn the_secret_of_a_token_follows_the_common_metadata() {
     scene.make(ObjectKind::Token, "app", json!({}));
     for team in [Some("a"), Some("b"), None] {
         set_team(&scene.platform, team);
-        scene.look(ObjectKind::Token, "app").await;
+        scene.reconcile(ObjectKind::Token, "app").await;
         assert_team_of(&scene.platform, "secrets", "app", team);
     }
 }

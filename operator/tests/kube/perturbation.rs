@@ -7,7 +7,7 @@ use operator::plan::Step;
 use serde_json::{Value, json};
 
 use crate::ended;
-use crate::fake_kube::{CUTS, Cut, FakeKube, Looked, PLACE};
+use crate::fake_kube::{CUTS, Cut, FakeKube, PLACE, Reconciled};
 use crate::simulation::{Random, number};
 
 /// Maximum number of requests of a scenario in which `make soak` tries each fault.
@@ -75,8 +75,8 @@ pub(crate) async fn run_until(platform: &FakeKube, what: &str, is_end: impl Fn(&
     let other = platform.operator();
     for _ in 0..ROUNDS_MAX {
         match platform.round_beside(&operator, &other).await {
-            Looked::Step(step) if is_end(&step) => return,
-            Looked::Died => operator = platform.operator(),
+            Reconciled::Step(step) if is_end(&step) => return,
+            Reconciled::Died => operator = platform.operator(),
             _ => {}
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::fake_kube::{CUTS, Cut, FakeKube, Looked, PLACE, STALE_TURNS_MAX, TYPO};
+use crate::fake_kube::{CUTS, Cut, FakeKube, PLACE, Reconciled, STALE_TURNS_MAX, TYPO};
 use operator::controller::Worker;
 use operator::plan::Step;
 use serde_json::json;
@@ -109,7 +109,7 @@ struct Run {
     servers: usize,
     story: Vec<String>,
     faults: BTreeMap<Fault, usize>,
-    looks: usize,
+    reconciles: usize,
     /// Number of used tokens.
     tokens: usize,
 }
@@ -144,37 +144,37 @@ impl Run {
             servers,
             story: Vec::new(),
             faults: BTreeMap::new(),
-            looks: 0,
+            reconciles: 0,
             tokens: 0,
         }
     }
 
-    async fn round(&mut self) -> Looked {
+    async fn round(&mut self) -> Reconciled {
         let first = if self.rivals { self.random.below(2) } else { 0 };
         let active = &self.operators[first];
         let other = &self.operators[1 - first];
         let is_fresh =
             self.platform.world().sees_all() & !std::mem::take(&mut self.is_scaled_by_hand);
-        let looked = self.platform.round_beside(active, other).await;
+        let reconciled = self.platform.round_beside(active, other).await;
         self.check_config();
-        if is_fresh && self.is_ready(&looked) {
+        if is_fresh && self.is_ready(&reconciled) {
             self.check_reached();
         }
-        self.looks += 1;
-        let told = format!("  {}: {looked:?}", ["A", "B"][first]);
+        self.reconciles += 1;
+        let told = format!("  {}: {reconciled:?}", ["A", "B"][first]);
         if self.story.last() != Some(&told) {
             self.story.push(told);
         }
-        if looked == Looked::Died {
+        if reconciled == Reconciled::Died {
             self.operators[first] = self.platform.operator();
         }
-        looked
+        reconciled
     }
 
     /// Whether the cluster is ready. `Steady` alone is not enough, because it also occurs between the stages of a security
     /// change.
-    fn is_ready(&self, looked: &Looked) -> bool {
-        *looked == Looked::Step(Step::Steady)
+    fn is_ready(&self, reconciled: &Reconciled) -> bool {
+        *reconciled == Reconciled::Step(Step::Steady)
             && self.platform.world().condition("Ready").starts_with("True")
     }
 
@@ -471,11 +471,11 @@ impl Run {
             world.change("image", json!("agent:9"));
         }
         self.story.push("calm".into());
-        let mut looked = Looked::Died;
+        let mut reconciled = Reconciled::Died;
         for round in 0..600 {
-            looked = self.round().await;
-            match looked {
-                _ if self.is_ready(&looked) => break,
+            reconciled = self.round().await;
+            match reconciled {
+                _ if self.is_ready(&reconciled) => break,
                 // Intervene only every 20 rounds, because some problems heal without an administrator.
                 _ if round % 20 == 19 => self.person(),
                 _ => {}
@@ -483,8 +483,8 @@ impl Run {
         }
         let world = self.platform.world();
         assert_eq!(
-            looked,
-            Looked::Step(Step::Steady),
+            reconciled,
+            Reconciled::Step(Step::Steady),
             "the cluster does not converge: {}",
             world.condition("Stalled")
         );
@@ -584,14 +584,14 @@ fn safety_rules_hold_under_random_faults() {
     let first = number("FIRST").unwrap_or(0);
     let seeds = number("SEEDS").unwrap_or(0).max(SEEDS);
     let mut faults: BTreeMap<Fault, usize> = BTreeMap::new();
-    let mut looks = 0;
+    let mut reconciles = 0;
     let mut writes = 0;
     for seed in first..first + seeds {
         let Ok(run) = catch_unwind(|| simulate(seed, false)) else {
             broken.push(seed);
             continue;
         };
-        looks += run.looks;
+        reconciles += run.reconciles;
         writes += run.platform.world().writes.len();
         for (fault, times) in run.faults {
             *faults.entry(fault).or_default() += times;
@@ -606,7 +606,7 @@ fn safety_rules_hold_under_random_faults() {
         "seeds that break a rule, or never end: {broken:?}"
     );
     println!(
-        "{seeds} runs, {looks} reconciles, {writes} writes, no rule broken; faults: {}",
+        "{seeds} runs, {reconciles} reconciles, {writes} writes, no rule broken; faults: {}",
         kinds.join(", ")
     );
     assert!(

@@ -7,7 +7,7 @@ use operator::controller::Worker;
 use operator::plan::Step;
 use serde_json::Value;
 
-use crate::fake_kube::{FakeKube, Looked, World};
+use crate::fake_kube::{FakeKube, Reconciled, World};
 
 /// The shortest trial of the first server.
 const TRIAL_SECONDS_MIN: i64 = 15;
@@ -21,7 +21,7 @@ pub(crate) struct Timeline {
     /// Takes over while a request of the operator is parked.
     standby: Worker,
     start: Timestamp,
-    last: Option<Looked>,
+    last: Option<Reconciled>,
     /// The number of consecutive rounds with the same result (ignoring digits), and that result.
     idle: (usize, String),
     /// The settings of the servers that have not had their turn.
@@ -74,7 +74,7 @@ impl Timeline {
     /// The step of the last round.
     pub(crate) fn step(&self) -> Option<&Step> {
         match &self.last {
-            Some(Looked::Step(step)) => Some(step),
+            Some(Reconciled::Step(step)) => Some(step),
             _ => None,
         }
     }
@@ -96,16 +96,16 @@ impl Timeline {
     }
 
     pub(crate) async fn round(&mut self) {
-        let looked = self
+        let reconciled = self
             .platform
             .round_beside(&self.operator, &self.standby)
             .await;
         self.record_turns();
-        if looked == Looked::Died {
+        if reconciled == Reconciled::Died {
             self.operator = self.platform.operator();
         }
 
-        let text = format!("  {looked:?}");
+        let text = format!("  {reconciled:?}");
         let kind = text.replace(|c: char| c.is_ascii_digit(), "");
         if kind == self.idle.1 {
             self.idle.0 += 1;
@@ -113,7 +113,7 @@ impl Timeline {
             self.note(&text);
             self.idle.1 = kind;
         }
-        self.last = Some(looked);
+        self.last = Some(reconciled);
     }
 
     /// Lets time pass without a reconcile.

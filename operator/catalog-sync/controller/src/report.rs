@@ -159,7 +159,8 @@ pub(super) async fn run(task: &Task) {
         }
 
         if repeated.elapsed() >= EVENT_INTERVAL {
-            (published, repeated) = (BTreeSet::new(), Instant::now());
+            published = BTreeSet::new();
+            repeated = Instant::now();
         }
         let failures = progress.into_iter().flatten().flat_map(|it| &it.failures);
         let failures: BTreeSet<&Failure> = failures.collect();

@@ -145,7 +145,8 @@ impl Kube {
         let name = names::cluster_secrets(&self.name);
         let patch = json!({"metadata": {"resourceVersion": version, "ownerReferences": owners}});
         let stored = self.merge(objects::Kind::Secret, &name, &patch).await?;
-        (self.secrets_version, self.secrets_owners) = (stored.metadata.resource_version, owners);
+        self.secrets_version = stored.metadata.resource_version;
+        self.secrets_owners = owners;
         Ok(())
     }
 

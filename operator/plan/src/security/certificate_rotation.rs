@@ -45,10 +45,10 @@ pub(super) fn start(
     let rotation = due(cluster, secrets, user_secrets, now)?;
     let next = issue::certificates(cluster, user_secrets, rotation.signer, now, issuer).ok()?;
 
-    let mut kept = secrets.clone();
-    kept.next = Some(next);
-    kept.done.extend(rotation.requests);
-    Some(Action::save(kept, rotation.why))
+    let mut updated = secrets.clone();
+    updated.next = Some(next);
+    updated.done.extend(rotation.requests);
+    Some(Action::save(updated, rotation.why))
 }
 
 fn due<'a>(
@@ -60,7 +60,7 @@ fn due<'a>(
     let new_authority = rotation_request(cluster, secrets, ROTATE_AUTHORITY);
     let new_certificates = rotation_request(cluster, secrets, ROTATE_CERTIFICATES);
     let (signer, why) = if issue::issues_certificates(cluster) {
-        let kept = secrets
+        let reusable_signer = secrets
             .signer
             .as_ref()
             .filter(|signer| new_authority.is_none() && !expires_soon(&signer.cert, now));
@@ -74,7 +74,7 @@ fn due<'a>(
                 RebuildState::InProgress => "the private key of the CA was lost",
                 _ => "the operator issues the certificates from now on",
             },
-            (None, None) if kept.is_none() => "the CA expires soon",
+            (None, None) if reusable_signer.is_none() => "the CA expires soon",
             (None, None) if old => "the certificates expire soon",
             (None, None) if !issue::has_cluster_domain(cluster, &secrets.server.cert) => {
                 "spec.tls.clusterDomain changed"
@@ -84,7 +84,7 @@ fn due<'a>(
             }
             (None, None) => return None,
         };
-        (kept, why)
+        (reusable_signer, why)
     } else {
         // Certificates of the user are only replaced by valid ones; problems are reported in the
         // status.
@@ -147,25 +147,25 @@ pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> 
 /// Starts the next phase of a rotation. Call it once all agents have the current certificates. Both CAs are trusted while old and
 /// new certificates are in use.
 pub(super) fn continue_rotation(secrets: &ClusterSecrets, next: &NextCertificates) -> Action {
-    let mut kept = secrets.clone();
+    let mut updated = secrets.clone();
     let why = if secrets.server != next.server || secrets.client != next.client {
         if holds_all(&secrets.authorities, &next.authorities) {
-            kept.server = next.server.clone();
-            kept.client = next.client.clone();
-            kept.signer = next.signer.clone();
+            updated.server = next.server.clone();
+            updated.client = next.client.clone();
+            updated.signer = next.signer.clone();
             "all agents trust the new CA"
         } else {
-            kept.authorities = bundle(&secrets.authorities, &next.authorities);
+            updated.authorities = bundle(&secrets.authorities, &next.authorities);
             "distributing the new CA"
         }
     } else if secrets.authorities == next.authorities {
-        kept.next = None;
+        updated.next = None;
         "the certificate replacement is complete"
     } else {
-        kept.authorities = next.authorities.clone();
+        updated.authorities = next.authorities.clone();
         "all agents use the new certificates"
     };
-    Action::save(kept, why)
+    Action::save(updated, why)
 }
 
 /// Whether the certificates are due for renewal, or are being replaced under the same CA. Replacing expired certificates counts

@@ -252,10 +252,10 @@ pub fn unapplied(
 
 /// Marks the rebuild of a lost Secret as complete.
 fn finish_rebuild(secrets: &ClusterSecrets) -> Option<Action> {
-    let mut kept = secrets.clone();
-    kept.rebuild = RebuildState::Complete;
+    let mut updated = secrets.clone();
+    updated.rebuild = RebuildState::Complete;
     let why = "the lost Secret is fully rebuilt";
-    (secrets.rebuild == RebuildState::InProgress).then(|| Action::save(kept, why))
+    (secrets.rebuild == RebuildState::InProgress).then(|| Action::save(updated, why))
 }
 
 /// Starts the next rollout stages, unless that would disconnect an agent.
@@ -271,12 +271,12 @@ fn advance_stages(
     if let Some(what) = external_agents::at_risk(cluster, secrets.stages, stages, evidence) {
         return Action::Wait(what);
     }
-    let mut kept = secrets.clone();
-    kept.stages = stages;
+    let mut updated = secrets.clone();
+    updated.stages = stages;
     let word = |wanted: bool| if wanted { "on" } else { "off" };
     let [gossip, tls, acl] = wanted(&cluster.spec, secrets.stages).map(word);
     let why = format!("the spec has gossip encryption {gossip}, TLS {tls}, ACLs {acl}");
-    Action::save(kept, &why)
+    Action::save(updated, &why)
 }
 
 /// A rotation request that has not been applied yet.

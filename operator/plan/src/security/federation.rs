@@ -108,30 +108,30 @@ pub(super) fn follow(
     user_secrets: &UserSecrets,
     evidence: &Evidence,
 ) -> Option<Action> {
-    let mut kept = secrets.clone();
+    let mut updated = secrets.clone();
     let why = if cluster.spec.secondary_of().is_none()
-        && kept.federation.replication_token.take().is_some()
+        && updated.federation.replication_token.take().is_some()
     {
         "the cluster is no longer a secondary datacenter"
     } else if let Some(Ok(export)) = &user_secrets.federation
-        && export.update(&mut kept.federation)
+        && export.update(&mut updated.federation)
     {
         "the exported Secret changed"
     } else if let Some(Ok(export)) = &user_secrets.federation
         && export.gossip_key == secrets.gossip_key
         && digest_of(&export.gossip_key) != secrets.federation.exported_key
     {
-        kept.federation.exported_key = digest_of(&export.gossip_key);
+        updated.federation.exported_key = digest_of(&export.gossip_key);
         "the exported Secret has the current gossip key"
     } else if let Some(key) = key_of_primary(cluster, secrets, evidence) {
-        kept.gossip_key = key;
-        kept.gossip_key_created = evidence.now;
+        updated.gossip_key = key;
+        updated.gossip_key_created = evidence.now;
         "the primary datacenter is replacing the gossip key"
     } else {
-        kept.federation.trusted = trusted(cluster, secrets, evidence.records.as_ref()?);
+        updated.federation.trusted = trusted(cluster, secrets, evidence.records.as_ref()?);
         "the CAs of other datacenters changed"
     };
-    (kept != *secrets).then(|| Action::save(kept, why))
+    (updated != *secrets).then(|| Action::save(updated, why))
 }
 
 /// The CAs of the other datacenters. A live datacenter stays trusted even if its record is old or missing, as happens after a

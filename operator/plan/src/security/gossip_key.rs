@@ -78,11 +78,12 @@ pub(super) fn start_rotation(
 ) -> Option<Action> {
     let why = reason_to_rotate(cluster, secrets, user_secrets, now)?;
     let key = user_secrets.gossip_key.clone().and_then(Result::ok);
-    let mut kept = secrets.clone();
-    kept.gossip_next = key.or_else(|| Some(GossipKey::random(|| random.next_u64()).to_string()));
-    kept.done
+    let mut updated = secrets.clone();
+    updated.gossip_next = key.or_else(|| Some(GossipKey::random(|| random.next_u64()).to_string()));
+    updated
+        .done
         .extend(rotation_request(cluster, secrets, ROTATE_KEY));
-    Some(Action::save(kept, why))
+    Some(Action::save(updated, why))
 }
 
 /// Next action of a rotation.
@@ -93,16 +94,16 @@ pub(super) fn next(secrets: &ClusterSecrets, pools: &[Keyring], now: i64) -> Opt
             .all(|pool| count(pool).get(key).copied().unwrap_or(0) >= pool.num_nodes)
     };
 
-    let mut kept = secrets.clone();
-    if let Some(next) = kept.gossip_next.take() {
+    let mut updated = secrets.clone();
+    if let Some(next) = updated.gossip_next.take() {
         if !all(|pool| &pool.keys, &next) {
             return Some(Action::Keyring(KeyOp::Install, next));
         }
         // From now on agents start with the new key, because all others know it.
-        kept.gossip_key = next;
-        kept.gossip_old = Some(secrets.gossip_key.clone());
-        kept.gossip_key_created = now;
-        return Some(Action::save(kept, "all agents have the new gossip key"));
+        updated.gossip_key = next;
+        updated.gossip_old = Some(secrets.gossip_key.clone());
+        updated.gossip_key_created = now;
+        return Some(Action::save(updated, "all agents have the new gossip key"));
     }
 
     let Some(old) = &secrets.gossip_old else {
@@ -118,8 +119,8 @@ pub(super) fn next(secrets: &ClusterSecrets, pools: &[Keyring], now: i64) -> Opt
     if pools.iter().any(|pool| pool.keys.contains_key(old)) {
         return Some(Action::Keyring(KeyOp::Remove, old.clone()));
     }
-    kept.gossip_old = None;
-    Some(Action::save(kept, "the gossip key rotation is complete"))
+    updated.gossip_old = None;
+    Some(Action::save(updated, "the gossip key rotation is complete"))
 }
 
 /// Schedules the removal of a key that is in the keyring but not in a rebuilt Secret. Such a key is left over from a rotation,
@@ -127,8 +128,8 @@ pub(super) fn next(secrets: &ClusterSecrets, pools: &[Keyring], now: i64) -> Opt
 fn left_over(secrets: &ClusterSecrets, pools: &[Keyring]) -> Option<Action> {
     let mut known = pools.iter().flat_map(|pool| pool.keys.keys());
     let other = known.find(|key| **key != secrets.gossip_key)?;
-    let mut kept = secrets.clone();
-    kept.gossip_old = Some(other.clone());
+    let mut updated = secrets.clone();
+    updated.gossip_old = Some(other.clone());
     let why = "agents have a gossip key that is left over from a rotation";
-    Some(Action::save(kept, why))
+    Some(Action::save(updated, why))
 }

@@ -195,10 +195,14 @@ pub(super) fn next(
     let known = evidence.management_tokens.as_ref()?;
     let find = |secret: &String| known.iter().find(|token| token.secret.0 == *secret);
 
-    let mut kept = secrets.clone();
-    let Some(mut state) = kept.tokens.rotation.take() else {
-        kept.tokens.rotation = Some(State::new(&kept.tokens.management, user_secrets, random));
-        return Some(Action::save(kept, "the operator gets a token of its own"));
+    let mut updated = secrets.clone();
+    let Some(mut state) = updated.tokens.rotation.take() else {
+        updated.tokens.rotation =
+            Some(State::new(&updated.tokens.management, user_secrets, random));
+        return Some(Action::save(
+            updated,
+            "the operator gets a token of its own",
+        ));
     };
     if let Some(op) = state.repairs(known).into_iter().next() {
         return Some(Action::Token(op));
@@ -208,14 +212,20 @@ pub(super) fn next(
         |next: &mut Pair| find(&next.management).is_some_and(|token| !token.is_management);
     let why = if let Some(refused) = state.next.take_if(lacks_permissions) {
         state.revoked.insert(0, refused.operator);
-        kept.tokens.management.clone_from(&state.current.management);
+        updated
+            .tokens
+            .management
+            .clone_from(&state.current.management);
         "the management token stays, because the requested one exists without global-management"
     } else if let Some(next) = state.next.take() {
         let old = std::mem::replace(&mut state.current, next);
         state.revoked.splice(..0, [old.management, old.operator]);
         state.revoked.truncate(REVOKED_MAX);
         state.is_restart_due = true;
-        kept.tokens.management.clone_from(&state.current.management);
+        updated
+            .tokens
+            .management
+            .clone_from(&state.current.management);
         "switching to the new management token"
     } else if std::mem::take(&mut state.is_restart_due) {
         state.serial += 1;
@@ -239,11 +249,14 @@ pub(super) fn next(
             management,
             operator: random.uuid().to_string(),
         });
-        kept.done.extend(request);
+        updated.done.extend(request);
         if state.next.is_some() {
             "a new management token was requested"
         } else {
-            kept.tokens.management.clone_from(&state.current.management);
+            updated
+                .tokens
+                .management
+                .clone_from(&state.current.management);
             "the management token stays, because the requested one is in use or was revoked"
         }
     } else {
@@ -251,6 +264,6 @@ pub(super) fn next(
         return Some(Action::Token(TokenOp::Delete(left.accessor.clone())));
     };
 
-    kept.tokens.rotation = Some(state);
-    Some(Action::save(kept, why))
+    updated.tokens.rotation = Some(state);
+    Some(Action::save(updated, why))
 }

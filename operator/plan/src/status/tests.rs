@@ -149,7 +149,8 @@ fn conditions_are_unknown_while_no_server_responds() {
 fn a_hibernated_cluster_is_neither_ready_nor_stalled() {
     let mut observed = healthy();
     for agent in observed.servers.values_mut() {
-        (agent.process, agent.answers) = (Process::Absent, None);
+        agent.process = Process::Absent;
+        agent.answers = None;
     }
     let mut desired = desired();
     desired.hibernate = true;
@@ -168,7 +169,8 @@ fn a_hibernated_cluster_is_neither_ready_nor_stalled() {
         "still hibernated"
     );
     // Resume the cluster.
-    (desired.paused, desired.hibernate) = (false, false);
+    desired.paused = false;
+    desired.hibernate = false;
     observed.hibernation = Some(Hibernation {
         servers: 3,
         woken_revision: None,

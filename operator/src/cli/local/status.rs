@@ -128,11 +128,13 @@ fn mark_abandoned(status: &mut ConsulClusterStatus, step: &Step) {
         };
         // An existing stall keeps its reason, because scripts match on it.
         if found.status != value {
-            (found.status, found.reason) = (value.to_owned(), "OperatorNotRunning".to_owned());
+            found.status = value.to_owned();
+            found.reason = "OperatorNotRunning".to_owned();
             found.message.clone_from(&message);
         }
     }
-    (status.phase, status.message) = (Some(Phase::Stalled), Some(message));
+    status.phase = Some(Phase::Stalled);
+    status.message = Some(message);
 }
 
 /// Fetches the diagnosis from the leader, or else from another server. Also returns that server's HTTP address.

@@ -302,7 +302,8 @@ impl Up {
                 }
                 step => {
                     waiting_since = Instant::now();
-                    (self.steady, self.rests) = (false, None);
+                    self.steady = false;
+                    self.rests = None;
                     self.carry_out(step, &observed).await
                 }
             };
@@ -363,7 +364,8 @@ impl Up {
         if self.steady {
             return;
         }
-        (self.steady, self.ever_steady) = (true, true);
+        self.steady = true;
+        self.ever_steady = true;
         let state = ClusterState::new(self.local.desired(), observed);
         let leader = state.leader.map_or("", |leader| leader.slot.name.as_str());
         let voters = state.voters();

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::chart::Resource;
 use super::fields::admit;
 use super::script::{Action, DISTURBED_SECONDS_MAX, Day, Mishap};
-use crate::fake_kube::{Cut, FakeKube, Looked, Objects, Outage, PLACE};
+use crate::fake_kube::{Cut, FakeKube, Objects, Outage, PLACE, Reconciled};
 
 /// Maximum time without progress after the last disturbance. It allows for one automatic retry after two minutes.
 const STANDSTILL_SECONDS_MAX: i64 = 200;
@@ -429,15 +429,15 @@ impl Runner {
         let restart = self.operator.restart.take();
         self.platform.world().cut = restart.map(|(writes, _)| (writes, Cut::DiesAfter));
         let worker = &self.operator.clusters;
-        let looked = self.platform.round_beside(worker, worker).await;
+        let reconciled = self.platform.round_beside(worker, worker).await;
         self.totals.reconciles += 1;
-        self.operator.is_steady = looked == Looked::Step(Step::Steady);
+        self.operator.is_steady = reconciled == Reconciled::Step(Step::Steady);
 
         if let Some((_, down_seconds)) = restart {
             self.platform.world().cut = None;
             self.operator = Operator::start(&self.platform, after(self.now(), down_seconds));
         }
-        if let Looked::Failed(error) = looked {
+        if let Reconciled::Failed(error) = reconciled {
             self.note_change("error", &error);
         }
         let cluster = self.platform.world().cluster().clone();

@@ -177,7 +177,9 @@ fn arguments_contain_the_stages() {
             let acl = gossip;
             let status = cluster.status.get_or_insert_default();
             let security = status.security.get_or_insert_default();
-            (security.gossip, security.tls, security.acl) = (gossip, tls, acl);
+            security.gossip = gossip;
+            security.tls = tls;
+            security.acl = acl;
             let arguments = agent_files::arguments(&cluster);
             let seen = agent_files::stages_from_arguments(arguments.iter().map(String::as_str));
             assert_eq!(seen, Stages { gossip, tls, acl });

@@ -60,7 +60,8 @@ fn node_agents_with_an_expired_certificate_restart_when_there_is_a_valid_one() {
     let pods = vec!["c-client-agent-x".to_owned()];
     for (days, restarts) in [(0, true), (91, false)] {
         let mut evidence = world.evidence();
-        (evidence.expired, evidence.now) = (pods.clone(), world.now + days * DAY);
+        evidence.expired = pods.clone();
+        evidence.now = world.now + days * DAY;
         let cluster = &world.cluster;
         let secrets = &world.secrets;
         let next = decide_renewal(
@@ -91,10 +92,10 @@ fn certificates_of_a_hibernated_cluster_are_replaced_without_its_agents() {
     let now = world.now + 61 * DAY;
     let mut secrets = before.clone();
     for _ in 0..10 {
-        let Action::Save(kept, _) = next(&secrets, now) else {
+        let Action::Save(updated, _) = next(&secrets, now) else {
             break;
         };
-        secrets = *kept;
+        secrets = *updated;
     }
     assert!(next(&secrets, now) == Action::Nothing);
     assert!(secrets.next.is_none() && secrets.server != before.server);
@@ -119,7 +120,7 @@ fn a_renewal_that_is_due_does_not_wait_for_an_absent_agent() {
             &evidence,
             &TestIssuer,
         ) {
-            Action::Save(kept, _) => secrets = *kept,
+            Action::Save(updated, _) => secrets = *updated,
             other => panic!("{other}"),
         }
     }
@@ -163,7 +164,7 @@ fn certificates_whose_ca_has_expired_are_replaced_although_no_agent_responds() {
             &evidence,
             &TestIssuer,
         ) {
-            Action::Save(kept, _) => secrets = *kept,
+            Action::Save(updated, _) => secrets = *updated,
             other => panic!("{other}"),
         }
         assert!(is_renewing(&secrets, evidence.now));
