@@ -165,7 +165,7 @@ fn ingress(
     rows: &mut Vec<GatewayService>,
 ) {
     let before = rows.len();
-    let mut wild = Vec::new();
+    let mut wildcards = Vec::new();
     for listener in list(entry, "Listeners") {
         for service in list(listener, "Services") {
             let exposed = GatewayService {

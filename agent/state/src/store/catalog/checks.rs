@@ -56,7 +56,7 @@ impl Checks {
             .all
             .insert(check.check_id.as_str().into(), check.clone());
         if let Some(old) = old {
-            self.leave(&old);
+            self.remove_from_service_index(&old);
         }
         let others = self.of(&check.service_id);
         let at = others.partition_point(|other| other.check_id < check.check_id);
@@ -69,7 +69,7 @@ impl Checks {
 
     pub(super) fn remove(&mut self, id: &str) -> Option<(Arc<str>, Arc<Check>)> {
         let (id, check) = self.all.remove_with_key(id)?;
-        self.leave(&check);
+        self.remove_from_service_index(&check);
         Some((id, check))
     }
 

@@ -148,7 +148,7 @@ impl Tables {
                 None => names.insert((key, false)),
             };
         }
-        let is_gone = |(name, is_folder): &(&str, bool)| {
+        let is_gone = |&(name, is_folder): &(&str, bool)| {
             if is_folder {
                 self.kv.entries.with_prefix(name).next().is_none()
             } else {
