@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// Maximum number of remembered errors. Further errors are not logged, because so many distinct errors indicate abuse.
 const REPORTED_MAX: usize = 64;
@@ -12,8 +13,7 @@ pub struct ReportedErrors(Mutex<BTreeSet<(IpAddr, String)>>);
 impl ReportedErrors {
     /// Records an error for a remote address. Returns whether the error is new and should be logged.
     pub fn is_new(&self, from: IpAddr, error: &str) -> bool {
-        // A panic cannot leave the set inconsistent.
-        let mut reported = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.0.lock();
         reported.len() < REPORTED_MAX && reported.insert((from, error.to_owned()))
     }
 }

@@ -3,8 +3,9 @@
 //! Endpoints change far more often than other resources, and can be numerous. So they are encoded directly rather than from JSON,
 //! and only once for all proxies.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prost::Message;
 
 use crate::encode::{Kind, Resource};
@@ -110,8 +111,7 @@ impl Assignment {
     }
 
     fn shared(&self, cluster: &str, found: &Instances, worst: CheckStatus) -> Arc<Resource> {
-        // The cache is consistent even after a panic.
-        let mut cache = (found.encoded.0.lock()).unwrap_or_else(PoisonError::into_inner);
+        let mut cache = found.encoded.0.lock();
         let known = cache.iter().find(|(network, status, resource)| {
             (*network, *status, &*resource.name) == (self.network, worst, cluster)
         });

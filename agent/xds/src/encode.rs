@@ -1,9 +1,10 @@
 //! Encodes resources from Envoy's JSON form into protobuf, by the descriptors in `descriptors/`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions};
 use serde_json::Value;
@@ -172,7 +173,7 @@ impl Encoder {
         let mut text = Vec::with_capacity(USUAL_JSON_BYTES);
         serde_json::to_writer(&mut text, &content)?;
         let version = hash(&text);
-        let known = self.known().by_version.get(&version).map(Weak::upgrade);
+        let known = self.0.lock().by_version.get(&version).map(Weak::upgrade);
         if let Some(Some(resource)) = known {
             return Ok(resource);
         }
@@ -193,18 +194,13 @@ impl Encoder {
             ..encode(&draft.json, version)?
         });
 
-        let mut known = self.known();
+        let mut known = self.0.lock();
         if known.by_version.len() >= known.cleanup_at {
             known.by_version.retain(|_, weak| weak.strong_count() > 0);
             known.cleanup_at = known.by_version.len() * 2 + 1;
         }
         known.by_version.insert(version, Arc::downgrade(&resource));
         Ok(resource)
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        // The map is consistent even after a panic.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
