@@ -3,30 +3,50 @@
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::{Error as PemError, PemObject as _};
 
-/// The error message for a text without a certificate.
-pub const NONE: &str = "there is no certificate in it";
+/// Why the certificates of a PEM text cannot be parsed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The text has no certificate.
+    #[error("there is no certificate in it")]
+    NoCertificate,
+    /// A section of the text is damaged.
+    #[error("it is not in PEM format: {reason}")]
+    NotPem {
+        /// The parser's error, as described by [`reason`].
+        reason: String,
+    },
+}
+
+/// Why a PEM text cannot be used as CA certificates.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AuthoritiesError {
+    /// The text cannot be parsed.
+    #[error("invalid CA certificates: {0}")]
+    Parse(Error),
+    /// A certificate cannot be a trust anchor.
+    #[error("invalid CA certificates: a certificate is invalid: {0}")]
+    InvalidCertificate(webpki::Error),
+}
 
 /// Checks that a PEM text has CA certificates.
 ///
 /// # Errors
-/// A message that describes the problem.
-pub fn check_authorities(pem: &str) -> Result<(), String> {
-    let check = |root: &CertificateDer<'_>| match webpki::anchor_from_trusted_cert(root) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(format!("a certificate is invalid: {error}")),
-    };
-    let checked = certificates(pem).and_then(|roots| roots.iter().try_for_each(check));
-    checked.map_err(|why| format!("invalid CA certificates: {why}"))
+/// If the text has no certificate, or an invalid one.
+pub fn check_authorities(pem: &str) -> Result<(), AuthoritiesError> {
+    for root in certificates(pem).map_err(AuthoritiesError::Parse)? {
+        webpki::anchor_from_trusted_cert(&root).map_err(AuthoritiesError::InvalidCertificate)?;
+    }
+    Ok(())
 }
 
 /// Parses the certificates in a PEM text, at least one.
 ///
 /// # Errors
-/// A message about the first invalid certificate, or [`NONE`] if the text has no certificate.
-pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+/// If the text is damaged or has no certificate.
+pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let all = all(pem)?;
     if all.is_empty() {
-        Err(NONE.to_owned())
+        Err(Error::NoCertificate)
     } else {
         Ok(all)
     }
@@ -35,12 +55,14 @@ pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
 /// Parses the certificates in a PEM text; there may be none.
 ///
 /// # Errors
-/// A message about the first invalid certificate.
-pub fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+/// If the text is damaged.
+pub fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let pem = normalize(pem);
     CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
-        .map_err(|error| format!("it is not in PEM format: {}", reason(&error, &pem)))
+        .map_err(|error| Error::NotPem {
+            reason: reason(&error, &pem),
+        })
 }
 
 /// Describes why a normalized PEM text cannot be parsed. The library's own message is not used, because it quotes bytes of the

@@ -2,9 +2,17 @@
 
 use serde_json::{Value, json};
 
+/// Why the access logger cannot be built.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// `JSONFormat` is not a JSON object.
+    #[error("Invalid AccessLogs.JSONFormat in proxy-defaults: {0}")]
+    JsonFormat(serde_json::Error),
+}
+
 /// Builds the access logger from `AccessLogs` if they are enabled, and otherwise a logger that writes to `path`. Settings that
 /// Envoy may reject are ignored, because they would prevent Envoy from starting.
-pub fn logger(logs: &Value, path: Option<&str>) -> Result<Option<Value>, String> {
+pub fn logger(logs: &Value, path: Option<&str>) -> Result<Option<Value>, Error> {
     if logs["Enabled"] != true || crate::access_log_problem(logs).is_some() {
         return Ok(path.map(|path| file(json!({"path": path}))));
     }
@@ -34,11 +42,11 @@ fn file(fields: Value) -> Value {
     extension("envoy.access_loggers.file", message, fields)
 }
 
-fn format(logs: &Value) -> Result<Value, String> {
+fn format(logs: &Value) -> Result<Value, Error> {
     let given = |field: &str| logs[field].as_str().filter(|text| !text.is_empty());
     if let Some(text) = given("JSONFormat") {
-        let fields: serde_json::Map<String, Value> = serde_json::from_str(text)
-            .map_err(|error| format!("Invalid AccessLogs.JSONFormat in proxy-defaults: {error}"))?;
+        let fields: serde_json::Map<String, Value> =
+            serde_json::from_str(text).map_err(Error::JsonFormat)?;
         return Ok(json!({"json_format": fields}));
     }
     if let Some(text) = given("TextFormat") {
@@ -79,8 +87,8 @@ mod tests {
             ("Type", "file"),
         ] {
             assert_eq!(
-                logger(&json!({"Enabled": true, field: value}), None),
-                Ok(None)
+                logger(&json!({"Enabled": true, field: value}), None).unwrap(),
+                None
             );
         }
     }
