@@ -133,7 +133,7 @@ impl Tables {
                         self.replace_tables(change, saved);
                         Outcome::Done
                     }
-                    Err(why) => Outcome::refuse(Refusal::InvalidSnapshot, why),
+                    Err(why) => Outcome::refuse(Refusal::InvalidSnapshot, why.to_string()),
                 }
             }
         }
@@ -241,16 +241,30 @@ impl Tables {
     }
 }
 
-fn read(staging: &Staging, parts: u32, crc32c: u32) -> Result<Tables, String> {
+/// Why the staged parts are not a snapshot. The texts are part of replicated outcomes, and must not change.
+#[derive(Debug, thiserror::Error)]
+enum CommitError {
+    #[error("the snapshot has {found} parts of {expected}")]
+    PartCount { found: usize, expected: u32 },
+    #[error("the checksum of the snapshot does not match")]
+    Checksum,
+    #[error("the snapshot cannot be read: {0}")]
+    Decode(DecodeError),
+}
+
+fn read(staging: &Staging, parts: u32, crc32c: u32) -> Result<Tables, CommitError> {
     if u32::try_from(staging.parts.len()) != Ok(parts) {
         let found = staging.parts.len();
-        return Err(format!("the snapshot has {found} parts of {parts}"));
+        return Err(CommitError::PartCount {
+            found,
+            expected: parts,
+        });
     }
     let crc = |crc, part: &Bytes| ::crc32c::crc32c_append(crc, part);
     if staging.parts.iter().fold(0, crc) != crc32c {
-        return Err("the checksum of the snapshot does not match".to_owned());
+        return Err(CommitError::Checksum);
     }
-    decode(&staging.parts).map_err(|error| format!("the snapshot cannot be read: {error}"))
+    decode(&staging.parts).map_err(CommitError::Decode)
 }
 
 fn decode(parts: &Vector<Bytes>) -> Result<Tables, DecodeError> {

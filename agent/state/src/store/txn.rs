@@ -1,5 +1,7 @@
 //! Transactions: several operations at one log index, all or none.
 
+mod error;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -12,6 +14,7 @@ use super::command::{Deregister, KvCommand, KvOp, Outcome, Register};
 use super::kv::{KvEntry, KvMeta};
 use super::watch::ChangedTopics;
 use super::{Change, Tables};
+use error::{OpError, Row};
 
 /// Largest total size of a transaction's results in bytes: half of the largest frame between nodes. Without it, one answer
 /// could hold 128 listings of the whole KV store.
@@ -142,14 +145,12 @@ struct Results {
 }
 
 impl Results {
-    fn push(&mut self, result: TxnResult) -> Result<(), String> {
+    fn push(&mut self, result: TxnResult) -> Result<(), OpError> {
         if let TxnResult::Kv(entry) = &result {
             self.bytes += entry.key().len() + entry.value().len();
         }
         if self.bytes > TXN_RESULT_BYTES_MAX {
-            return Err(format!(
-                "the results of the transaction are larger than {TXN_RESULT_BYTES_MAX} bytes"
-            ));
+            return Err(OpError::ResultsTooLarge);
         }
         self.results.push(result);
         Ok(())
@@ -157,7 +158,7 @@ impl Results {
 
     /// Adds a checked entry without its value. The value still counts: 0.1.0 returned it, and all servers must refuse the
     /// same transactions.
-    fn push_checked(&mut self, entry: &KvEntry) -> Result<(), String> {
+    fn push_checked(&mut self, entry: &KvEntry) -> Result<(), OpError> {
         self.bytes += entry.value().len();
         self.push(without_value(entry))
     }
@@ -203,7 +204,7 @@ impl Tables {
         change: &mut Change<'_>,
         op: &TxnOp,
         results: &mut Results,
-    ) -> Result<(), String> {
+    ) -> Result<(), OpError> {
         match op {
             TxnOp::Kv(command) => self.write_key(change, command, results),
             TxnOp::KvRead { key, read } => self.read_key(key, read, results),
@@ -226,7 +227,7 @@ impl Tables {
         change: &mut Change<'_>,
         command: &KvCommand,
         results: &mut Results,
-    ) -> Result<(), String> {
+    ) -> Result<(), OpError> {
         let key = command.key.as_str();
         let delayed = matches!(command.op, KvOp::Lock { .. })
             && self.kv.delays.contains(key)
@@ -239,7 +240,7 @@ impl Tables {
         let exists = |id: &Uuid| sessions.contains_key(id);
         match self.kv.apply(change, command, exists) {
             Outcome::Bool(false) => return Err(unmet(command, delayed)),
-            Outcome::Error { text, .. } => return Err(text),
+            refusal @ Outcome::Error { .. } => return Err(OpError::Refused(refusal)),
             _ => {}
         }
         if command.op.value().is_none() {
@@ -251,10 +252,14 @@ impl Tables {
         }
     }
 
-    fn read_key(&self, key: &str, read: &KvRead, results: &mut Results) -> Result<(), String> {
+    fn read_key(&self, key: &str, read: &KvRead, results: &mut Results) -> Result<(), OpError> {
         let found = self.kv.entries.get(key);
         let entry = found.as_ref();
-        let there = || entry.ok_or_else(|| format!("key {key:?} doesn't exist"));
+        let there = || {
+            entry.ok_or_else(|| OpError::MissingKey {
+                key: key.to_owned(),
+            })
+        };
         match read {
             KvRead::Get => results.push(TxnResult::Kv(there()?.clone())),
             KvRead::GetOrEmpty => results.push(TxnResult::Kv(match entry {
@@ -271,9 +276,11 @@ impl Tables {
                 if found == *index {
                     return results.push_checked(there()?);
                 }
-                Err(format!(
-                    "failed index check for key {key:?}, current modify index {found} != {index}"
-                ))
+                Err(OpError::IndexCheck {
+                    key: key.to_owned(),
+                    found,
+                    expected: *index,
+                })
             }
             KvRead::CheckSession(session) => {
                 let holder = there()?.meta().session.map(|id| id.to_string());
@@ -281,11 +288,15 @@ impl Tables {
                 if holder == *session {
                     return results.push_checked(there()?);
                 }
-                Err(format!(
-                    "failed session check for key {key:?}, current session {holder:?} != {session:?}"
-                ))
+                Err(OpError::SessionCheck {
+                    key: key.to_owned(),
+                    holder,
+                    expected: session.clone(),
+                })
             }
-            KvRead::CheckNotExists if entry.is_some() => Err(format!("key {key:?} exists")),
+            KvRead::CheckNotExists if entry.is_some() => Err(OpError::KeyExists {
+                key: key.to_owned(),
+            }),
             KvRead::CheckNotExists => Ok(()),
         }
     }
@@ -296,10 +307,10 @@ impl Tables {
         verb: CatalogVerb,
         node: &Node,
         results: &mut Results,
-    ) -> Result<(), String> {
+    ) -> Result<(), OpError> {
         let name = &node.node;
         let found = self.catalog.node_row(name).map(|r| r.node.modify_index);
-        allowed(verb, found, || format!("node {name:?}"))?;
+        allowed(verb, found, || Row::node(name))?;
         match verb {
             CatalogVerb::Get => {}
             CatalogVerb::Set | CatalogVerb::Cas(_) => self.register_row(
@@ -327,12 +338,12 @@ impl Tables {
         node: &str,
         service: &Service,
         results: &mut Results,
-    ) -> Result<(), String> {
+    ) -> Result<(), OpError> {
         let id = &service.id;
         let row = self.catalog.node_row(node);
         let found = row.and_then(|row| row.services.get(id.as_str()));
         let found = found.map(|service| service.modify_index);
-        allowed(verb, found, || format!("service {id:?} on node {node:?}"))?;
+        allowed(verb, found, || Row::service(node, id))?;
         match verb {
             CatalogVerb::Get => {}
             CatalogVerb::Set | CatalogVerb::Cas(_) => {
@@ -354,13 +365,13 @@ impl Tables {
         verb: CatalogVerb,
         check: &Check,
         results: &mut Results,
-    ) -> Result<(), String> {
+    ) -> Result<(), OpError> {
         let node = &check.node;
         let id = &check.check_id;
         let row = self.catalog.node_row(node);
         let found = row.and_then(|row| row.checks.get(id.as_str()));
         let found = found.map(|check| check.modify_index);
-        allowed(verb, found, || format!("check {id:?} on node {node:?}"))?;
+        allowed(verb, found, || Row::check(node, id))?;
         match verb {
             CatalogVerb::Get => {}
             CatalogVerb::Set | CatalogVerb::Cas(_) => {
@@ -383,9 +394,9 @@ impl Tables {
         node: &str,
         services: Vec<Service>,
         checks: Vec<Check>,
-    ) -> Result<(), String> {
+    ) -> Result<(), OpError> {
         let row = self.catalog.node_row(node);
-        let row = row.ok_or("Missing node registration")?;
+        let row = row.ok_or(OpError::NodeNotRegistered)?;
         let register = Register {
             node: Node::clone(&row.node),
             skip_node_update: true,
@@ -395,13 +406,17 @@ impl Tables {
         self.register_row(change, &register)
     }
 
-    fn register_row(&mut self, change: &mut Change<'_>, register: &Register) -> Result<(), String> {
+    fn register_row(
+        &mut self,
+        change: &mut Change<'_>,
+        register: &Register,
+    ) -> Result<(), OpError> {
         match self.catalog.register(change, register) {
             Ok(unhealthy) => {
                 self.end_unhealthy(change, &unhealthy);
                 Ok(())
             }
-            Err(refusal) => Err(refusal.to_string()),
+            Err(refusal) => Err(OpError::Refused(refusal)),
         }
     }
 
@@ -410,28 +425,28 @@ impl Tables {
         self.end_unhealthy(change, &unhealthy);
     }
 
-    fn get_node(&self, node: &Node, results: &mut Results) -> Result<(), String> {
+    fn get_node(&self, node: &Node, results: &mut Results) -> Result<(), OpError> {
         match self.catalog.node_row(&node.node) {
             Some(row) => results.push(TxnResult::Node(row.node.clone())),
-            None => Err(missing(&format!("node {:?}", node.node))),
+            None => Err(OpError::MissingRow(Row::node(&node.node))),
         }
     }
 
-    fn get_service(&self, node: &str, id: &str, results: &mut Results) -> Result<(), String> {
+    fn get_service(&self, node: &str, id: &str, results: &mut Results) -> Result<(), OpError> {
         let row = self.catalog.node_row(node);
         match row.and_then(|row| row.services.get(id)) {
             Some(service) => results.push(TxnResult::Service(service.clone())),
-            None => Err(missing(&format!("service {id:?} on node {node:?}"))),
+            None => Err(OpError::MissingRow(Row::service(node, id))),
         }
     }
 
-    fn get_check(&self, check: &Check, results: &mut Results) -> Result<(), String> {
+    fn get_check(&self, check: &Check, results: &mut Results) -> Result<(), OpError> {
         let node = &check.node;
         let id = &check.check_id;
         let row = self.catalog.node_row(node);
         match row.and_then(|row| row.checks.get(id.as_str())) {
             Some(check) => results.push(TxnResult::Check(check.clone())),
-            None => Err(missing(&format!("check {id:?} on node {node:?}"))),
+            None => Err(OpError::MissingRow(Row::check(node, id))),
         }
     }
 }
@@ -439,12 +454,13 @@ impl Tables {
 /// Runs every operation in order. Continues after a failure, so that all errors are reported at once.
 fn run(
     ops: &[TxnOp],
-    mut operate: impl FnMut(&TxnOp, &mut Results) -> Result<(), String>,
+    mut operate: impl FnMut(&TxnOp, &mut Results) -> Result<(), OpError>,
 ) -> (Vec<TxnResult>, Vec<TxnError>) {
     let mut results = Results::default();
     let mut errors = Vec::new();
     for (op_index, op) in ops.iter().enumerate() {
-        if let Err(what) = operate(op, &mut results) {
+        if let Err(error) = operate(op, &mut results) {
+            let what = error.to_string();
             errors.push(TxnError { op_index, what });
         }
     }
@@ -452,14 +468,12 @@ fn run(
 }
 
 /// Checks the condition of a verb. `found` is the row's modify index, or `None` if the row does not exist.
-fn allowed(verb: CatalogVerb, found: Option<u64>, row: impl Fn() -> String) -> Result<(), String> {
+fn allowed(verb: CatalogVerb, found: Option<u64>, row: impl Fn() -> Row) -> Result<(), OpError> {
     match verb {
-        CatalogVerb::Get if found.is_none() => Err(missing(&row())),
-        CatalogVerb::Cas(index) if found.unwrap_or(0) != index => {
-            Err(format!("failed to set {}, index is stale", row()))
-        }
+        CatalogVerb::Get if found.is_none() => Err(OpError::MissingRow(row())),
+        CatalogVerb::Cas(index) if found.unwrap_or(0) != index => Err(OpError::StaleRowSet(row())),
         CatalogVerb::DeleteCas(index) if found != Some(index) => {
-            Err(format!("failed to delete {}, index is stale", row()))
+            Err(OpError::StaleRowDelete(row()))
         }
         _ => Ok(()),
     }
@@ -469,22 +483,16 @@ fn without_value(entry: &KvEntry) -> TxnResult {
     TxnResult::Kv(KvEntry::new(entry.key(), &Bytes::new(), entry.meta()))
 }
 
-fn missing(row: &str) -> String {
-    format!("{row} doesn't exist")
-}
-
-/// The error message for a KV write whose condition did not hold.
-fn unmet(command: &KvCommand, delayed: bool) -> String {
-    let key = &command.key;
+/// The error for a KV write whose condition did not hold.
+fn unmet(command: &KvCommand, delayed: bool) -> OpError {
+    let key = command.key.clone();
     match &command.op {
-        KvOp::Lock { .. } if delayed => format!("failed to lock key {key:?} due to lock delay"),
-        KvOp::Lock { .. } => format!("failed to lock key {key:?}, lock is already held"),
-        KvOp::Unlock { .. } => {
-            format!("failed to unlock key {key:?}, lock isn't held, or is held by another session")
-        }
-        KvOp::DeleteCas { .. } => format!("failed to delete key {key:?}, index is stale"),
+        KvOp::Lock { .. } if delayed => OpError::LockDelay { key },
+        KvOp::Lock { .. } => OpError::LockHeld { key },
+        KvOp::Unlock { .. } => OpError::LockNotHeld { key },
+        KvOp::DeleteCas { .. } => OpError::StaleKeyDelete { key },
         KvOp::Set(_) | KvOp::Cas { .. } | KvOp::Delete | KvOp::DeleteTree => {
-            format!("failed to set key {key:?}, index is stale")
+            OpError::StaleKeySet { key }
         }
     }
 }
