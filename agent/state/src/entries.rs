@@ -9,6 +9,7 @@ pub mod central_config;
 pub mod chain;
 pub mod consistency;
 pub mod envoy_syntax;
+mod error;
 pub mod gateways;
 pub mod intentions;
 mod kinds;
@@ -25,10 +26,15 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use error::together;
 use kinds::{KINDS, Kind};
 use shape::Shape;
 
 use agent_types::document::normalize_key;
+
+pub use error::{Error, ParseError, UnknownKind};
+pub use shape::TypeMismatch;
+pub use validation::error::ValidationError;
 
 /// Kind that only the leader writes, from gateways and routes.
 const BOUND_API_GATEWAY: &str = "bound-api-gateway";
@@ -62,17 +68,6 @@ pub struct ConfigEntry {
     pub modify_index: u64,
 }
 
-/// Why an entry was refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    /// The entry cannot be parsed.
-    #[error("{0}")]
-    Malformed(String),
-    /// The entry has invalid values.
-    #[error("{0}")]
-    Invalid(String),
-}
-
 /// Parses and validates an entry, and sets defaults. Its indexes are 0.
 ///
 /// # Errors
@@ -91,36 +86,30 @@ pub fn read_stored(raw: Value, ignored: &mut Vec<String>) -> Result<ConfigEntry,
 }
 
 fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, Error> {
-    let malformed = |text: String| Err(Error::Malformed(text));
     let Value::Object(mut fields) = raw else {
-        return malformed("the entry is not an object".to_owned());
+        return Err(ParseError::NotAnObject.into());
     };
 
     let kind = match take(&mut fields, "kind") {
-        None => {
-            let text = "Payload does not contain a kind/Kind key at the top level";
-            return malformed(text.to_owned());
-        }
+        None => return Err(ParseError::MissingKind.into()),
         Some(Value::String(kind)) => kind,
-        Some(_) => return malformed("Kind value in payload is not a string".to_owned()),
+        Some(_) => return Err(ParseError::KindNotString.into()),
     };
     if kind == SAMENESS_GROUP {
-        let text = "sameness-groups are an enterprise-only feature";
-        return Err(Error::Invalid(text.to_owned()));
+        return Err(ValidationError::SamenessGroup.into());
     }
-    let kind = find(&kind).map_err(Error::Malformed)?;
+    let kind = find(&kind).map_err(ParseError::UnknownKind)?;
     if kind.name == BOUND_API_GATEWAY {
-        let text = "bound-api-gateway config entries cannot be written";
-        return Err(Error::Invalid(text.to_owned()));
+        return Err(ValidationError::BoundApiGateway.into());
     }
 
     let name = match take(&mut fields, "name") {
         None | Some(Value::Null) => String::new(),
         Some(Value::String(name)) => name,
-        Some(_) => return malformed("'Name' expected a string".to_owned()),
+        Some(_) => return Err(ParseError::NameNotString.into()),
     };
     agent_types::name::check("config entry name", &name)
-        .map_err(|error| Error::Invalid(error.to_string()))?;
+        .map_err(ValidationError::NameNotPrintable)?;
 
     let mut wrong = Vec::new();
     refuse_scopes(&mut fields, &mut wrong);
@@ -132,20 +121,20 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     let shape = Shape::Object(kind.fields);
     let value = shape
         .read(Value::Object(fields), "", &mut unknown)
-        .map_err(|text| Error::Malformed(format!("1 error(s) decoding:\n\n* {text}")))?;
+        .map_err(ParseError::TypeMismatch)?;
     match ignored {
         Some(ignored) => ignored.append(&mut unknown),
         None => {
-            let unknown = unknown.iter();
-            wrong.extend(unknown.map(|key| format!("invalid config key {key:?}")));
+            let unknown = unknown.into_iter();
+            wrong.extend(unknown.map(|key| ParseError::UnknownKey { key }));
         }
     }
     if !wrong.is_empty() {
-        return malformed(together(&wrong));
+        return Err(ParseError::Several(wrong).into());
     }
 
     let Value::Object(mut fields) = value else {
-        return malformed("the entry is not an object".to_owned());
+        return Err(ParseError::NotAnObject.into());
     };
     let is_implied = !kind.named || name.is_empty() && kind.name == "proxy-defaults";
     let name = if is_implied {
@@ -166,7 +155,7 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     if kind.name == intentions::KIND {
         validation::rank(&name, &mut fields);
     }
-    validation::check(kind, &name, &fields).map_err(Error::Invalid)?;
+    validation::check(kind, &name, &fields)?;
     Ok(entry(kind, name, fields))
 }
 
@@ -174,9 +163,11 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
 ///
 /// # Errors
 /// Consul's message for an unknown kind.
-fn find(name: &str) -> Result<&'static Kind, String> {
+fn find(name: &str) -> Result<&'static Kind, UnknownKind> {
     let found = KINDS.iter().find(|kind| kind.name == name);
-    found.ok_or_else(|| format!("invalid config entry kind: {name}"))
+    found.ok_or_else(|| UnknownKind {
+        name: name.to_owned(),
+    })
 }
 
 /// Names of all kinds.
@@ -203,10 +194,10 @@ pub fn field_paths() -> Vec<(&'static str, String)> {
 /// # Errors
 /// Consul's message for an unknown kind.
 pub fn check_kind(name: &str) -> Result<(), Error> {
-    match name {
-        SAMENESS_GROUP => Ok(()),
-        name => find(name).map(drop).map_err(Error::Invalid),
+    if name != SAMENESS_GROUP {
+        find(name).map_err(ValidationError::UnknownKind)?;
     }
+    Ok(())
 }
 
 /// Builds the stored entry.
@@ -290,8 +281,8 @@ fn take(fields: &mut Map<String, Value>, name: &str) -> Option<Value> {
     fields.shift_remove(&key)
 }
 
-fn refuse_scopes(fields: &mut Map<String, Value>, wrong: &mut Vec<String>) {
-    for (name, what) in ENTERPRISE_SCOPES {
+fn refuse_scopes(fields: &mut Map<String, Value>, wrong: &mut Vec<ParseError>) {
+    for (name, feature) in ENTERPRISE_SCOPES {
         let Some(key) = fields
             .keys()
             .find(|key| normalize_key(key) == name)
@@ -301,22 +292,7 @@ fn refuse_scopes(fields: &mut Map<String, Value>, wrong: &mut Vec<String>) {
         };
         let value = fields.shift_remove(&key).unwrap_or(Value::Null);
         if !matches!(value.as_str(), Some("" | "default")) && !value.is_null() {
-            wrong.push(format!(
-                "invalid config key {key:?}, {what} are a consul enterprise feature"
-            ));
+            wrong.push(ParseError::EnterpriseKey { key, feature });
         }
     }
-}
-
-/// Joins several errors in Consul's format.
-fn together(errors: &[String]) -> String {
-    let count = match errors.len() {
-        1 => "1 error".to_owned(),
-        count => format!("{count} errors"),
-    };
-    let lines: String = errors
-        .iter()
-        .map(|error| format!("\t* {error}\n"))
-        .collect();
-    format!("{count} occurred:\n{lines}\n")
 }

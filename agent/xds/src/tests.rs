@@ -210,7 +210,7 @@ impl World {
                         Chain::parse(&chain.show(virtual_ips, Vec::new()).to_string()).unwrap(),
                     )
                 }
-                Err(why) => Fact::Unavailable(why),
+                Err(why) => Fact::Unavailable(why.to_string()),
             },
             Need::Instances(selection) => {
                 let name = Some(selection.name.clone());

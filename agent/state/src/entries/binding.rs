@@ -2,6 +2,7 @@
 //!
 //! The status of gateways and routes, and the configuration of Envoy, are both made from the result of [`bind`].
 
+mod error;
 mod hostnames;
 mod routes;
 pub(crate) mod status;
@@ -11,10 +12,11 @@ mod tests;
 
 use serde_json::Value;
 
-use super::chain::is_http;
+use super::chain::{self, is_http};
 use super::gateways::API;
 use super::validation::{list, text};
 
+pub use error::{BindError, ListenerError, Refusal, RuleError};
 pub use routes::services;
 
 /// Kind of the routes of `http`, `http2` and `grpc` listeners.
@@ -35,7 +37,7 @@ pub trait References {
     ///
     /// # Errors
     /// If the chain does not compile.
-    fn protocol(&self, service: &str) -> Result<Option<String>, String>;
+    fn protocol(&self, service: &str) -> Result<Option<String>, chain::Error>;
 }
 
 /// The listeners of a gateway with their routes.
@@ -75,7 +77,7 @@ pub struct Attachment<'a> {
     /// The reference in the route's `Parents`.
     parent: &'a Value,
     /// An error with the reason if the route is bound to no listener.
-    pub result: Result<(), String>,
+    pub result: Result<(), BindError>,
 }
 
 /// Binds the routes that refer to `gateway` to its listeners. Routes are ordered by `CreateIndex`, and then by name.
@@ -113,7 +115,7 @@ pub fn bind<'a>(
         for parent in list(route, "Parents").iter().filter(is_here) {
             let result = match &accepted {
                 Ok(()) => attach(&mut binding.listeners, route, text(parent, "SectionName")),
-                Err(refusal) => Err(format!("route has not been accepted: {}", refusal.message)),
+                Err(refusal) => Err(BindError::NotAccepted(refusal.clone())),
             };
             binding.attachments.push(Attachment {
                 route,
@@ -162,46 +164,58 @@ fn attach<'a>(
     listeners: &mut [Listener<'a>],
     route: &'a Value,
     section: &str,
-) -> Result<(), String> {
+) -> Result<(), BindError> {
     let protocol = match text(route, "Kind") {
         TCP_ROUTE => "tcp",
         _ => "http",
     };
     let mut result = Err(match section {
-        "" => format!("gateway has no {protocol} listener"),
-        name => format!("gateway has no {protocol} listener with the name {name:?}"),
+        "" => BindError::NoListener { protocol },
+        name => BindError::NoListenerWithName {
+            protocol,
+            name: name.to_owned(),
+        },
     });
     for listener in listeners {
         let name = text(listener.settings, "Name");
         let has_protocol = is_http(text(listener.settings, "Protocol")) == is_http(protocol);
         if has_protocol && ["", name].contains(&section) {
             let added = listener.add(route);
-            result = result.or(added.map_err(|why| format!("listener {name:?} {why}")));
+            result = result.or(added.map_err(|error| BindError::Listener {
+                name: name.to_owned(),
+                error,
+            }));
         }
     }
     result
 }
 
 impl<'a> Listener<'a> {
-    fn add(&mut self, route: &'a Value) -> Result<(), String> {
+    fn add(&mut self, route: &'a Value) -> Result<(), ListenerError> {
         if let Some(owner) = self.port_owner {
-            return Err(format!("has the same port as {owner:?}"));
+            return Err(ListenerError::PortConflict {
+                owner: owner.to_owned(),
+            });
         }
         if let Err(name) = self.certificates {
-            return Err(format!("lacks the certificate {name:?}"));
+            return Err(ListenerError::MissingCertificate {
+                name: name.to_owned(),
+            });
         }
         let is_tcp = text(route, "Kind") == TCP_ROUTE;
         match self.routes.last().map(|last| text(last.entry, "Name")) {
             Some(last) if last == text(route, "Name") => return Ok(()),
             Some(last) if is_tcp => {
                 self.has_route_conflict = true;
-                return Err(format!("already has the route {last:?}"));
+                return Err(ListenerError::RouteConflict {
+                    route: last.to_owned(),
+                });
             }
             _ => {}
         }
         let hostnames = hostnames::intersection(text(self.settings, "Hostname"), route);
         if hostnames.is_empty() && !is_tcp {
-            return Err("accepts none of the route's Hostnames".to_owned());
+            return Err(ListenerError::NoCommonHostname);
         }
         self.routes.push(BoundRoute {
             entry: route,

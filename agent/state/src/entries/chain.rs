@@ -13,12 +13,15 @@ use serde_json::{Map, Value};
 use super::validation::{list, text};
 use agent_types::go_hash;
 
+mod error;
 mod resolve;
 mod show;
 mod splits;
 
 #[cfg(test)]
 pub(crate) mod tests;
+
+pub use error::Error;
 
 /// Maximum nesting depth of splitters. Consul has no limit, but the recursion needs one.
 const DEPTH_MAX: usize = 64;
@@ -180,7 +183,7 @@ pub fn compile(
     request: &ChainRequest,
     trust_domain: &str,
     found: &dyn EntryLookup,
-) -> Result<Chain, String> {
+) -> Result<Chain, Error> {
     let mut compiler = Compiler {
         request,
         trust_domain,
@@ -256,7 +259,7 @@ impl Compiler<'_> {
         slot.as_ref()
     }
 
-    fn record_protocol(&mut self, service: &str) -> Result<(), String> {
+    fn record_protocol(&mut self, service: &str) -> Result<(), Error> {
         let protocol = match self.defaults(service) {
             Some(defaults) => text(defaults, "Protocol").to_lowercase(),
             None => {
@@ -269,16 +272,18 @@ impl Compiler<'_> {
         if self.protocol.is_empty() {
             protocol.clone_into(&mut self.protocol);
         } else if self.protocol != protocol {
-            return Err(format!(
-                "discovery chain {:?} uses inconsistent protocols; service {service:?} has {protocol:?} which is not {:?}",
-                self.request.service, self.protocol
-            ));
+            return Err(Error::InconsistentProtocols {
+                chain: self.request.service.clone(),
+                service: service.to_owned(),
+                protocol: protocol.to_owned(),
+                expected: self.protocol.clone(),
+            });
         }
         Ok(())
     }
 
     /// Creates all nodes and returns the key of the first.
-    fn assemble(&mut self) -> Result<String, String> {
+    fn assemble(&mut self) -> Result<String, Error> {
         let service = self.request.service.clone();
         let Some(router) = self.advanced_entry("service-router", &service) else {
             let target = self.target(&service, "");
@@ -379,7 +384,7 @@ impl Compiler<'_> {
         self.target_to(merged)
     }
 
-    fn splitter_or_resolver(&mut self, target: &str) -> Result<String, String> {
+    fn splitter_or_resolver(&mut self, target: &str) -> Result<String, Error> {
         let service = self.targets[target].to.service.clone();
         match self.splitter(&service, 0)? {
             Some(key) => Ok(key),
@@ -388,7 +393,7 @@ impl Compiler<'_> {
     }
 
     /// The key of a service's splitter, if it has one.
-    fn splitter(&mut self, service: &str, depth: usize) -> Result<Option<String>, String> {
+    fn splitter(&mut self, service: &str, depth: usize) -> Result<Option<String>, Error> {
         let key = splitter_key(service);
         if self.nodes.contains_key(&key) {
             return Ok(Some(key));
@@ -397,10 +402,9 @@ impl Compiler<'_> {
             return Ok(None);
         };
         if depth >= DEPTH_MAX {
-            return Err(format!(
-                "discovery chain {:?} has more than {DEPTH_MAX} nested splitters",
-                self.request.service
-            ));
+            return Err(Error::SplittersTooDeep {
+                chain: self.request.service.clone(),
+            });
         }
 
         let name = format!("{service}.default.default");
@@ -451,7 +455,7 @@ impl Compiler<'_> {
         Ok(Some(key))
     }
 
-    fn finish(mut self, start: String) -> Result<Chain, String> {
+    fn finish(mut self, start: String) -> Result<Chain, Error> {
         splits::check_circles(&start, &self.nodes)?;
         splits::flatten(&mut self.nodes, &self.request.service)?;
         splits::prune(&start, &mut self.nodes);
@@ -460,10 +464,10 @@ impl Compiler<'_> {
 
         let request = self.request;
         if self.advanced && !is_http(&self.protocol) {
-            return Err(format!(
-                "discovery chain {:?} uses a protocol {:?} that does not permit advanced routing or splitting behavior",
-                request.service, self.protocol
-            ));
+            return Err(Error::RoutingWithoutHttp {
+                chain: request.service.clone(),
+                protocol: self.protocol,
+            });
         }
         if !request.protocol.is_empty() && request.protocol != self.protocol {
             self.protocol.clone_from(&request.protocol);

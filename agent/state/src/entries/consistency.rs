@@ -10,11 +10,12 @@ use serde_json::Value;
 
 use super::chain::{ChainRequest, EntryLookup, compile, is_http};
 use super::intentions::ANY;
-use super::together;
 use super::validation::{list, text};
 use crate::name::is_same_name;
 
-type Checked = Result<(), String>;
+mod error;
+
+pub use error::{Error, UnknownProvider};
 
 /// Kinds of entries that form a discovery chain.
 pub(crate) const CHAIN: [&str; 3] = ["service-router", "service-splitter", "service-resolver"];
@@ -36,7 +37,7 @@ pub struct ProposedChange<'a> {
 ///
 /// # Errors
 /// The first inconsistency, with Consul's error message.
-pub fn check(change: ProposedChange<'_>, found: &dyn EntryLookup) -> Checked {
+pub fn check(change: ProposedChange<'_>, found: &dyn EntryLookup) -> Result<(), Error> {
     let ProposedChange {
         kind,
         name,
@@ -71,7 +72,7 @@ pub fn check_proposal(
     change: ProposedChange<'_>,
     before: &dyn EntryLookup,
     after: &dyn EntryLookup,
-) -> Checked {
+) -> Result<(), Error> {
     check(change, after)?;
     let is_intention = change.kind == "service-intentions";
     let entries = match (change.kind, change.new) {
@@ -186,7 +187,7 @@ fn affected(change: ProposedChange<'_>, found: &dyn EntryLookup) -> AffectedEntr
 }
 
 impl AffectedEntries {
-    fn check(&self, found: &dyn EntryLookup) -> Checked {
+    fn check(&self, found: &dyn EntryLookup) -> Result<(), Error> {
         let mut chains = BTreeMap::new();
         let exports = found.find("exported-services", "default");
         let exports = exports.map(|entry| exported(&entry, found));
@@ -217,10 +218,10 @@ impl AffectedEntries {
             if let Some(chain) = chains.get(name)
                 && !is_http(&chain.protocol)
             {
-                return Err(format!(
-                    "service {name:?} has protocol {:?}, which is incompatible with L7 intentions permissions",
-                    chain.protocol
-                ));
+                return Err(Error::PermissionsWithoutHttp {
+                    service: name.to_owned(),
+                    protocol: chain.protocol.clone(),
+                });
             }
         }
         Ok(())
@@ -231,7 +232,7 @@ impl AffectedEntries {
         &self,
         gateway: &Value,
         chain: impl Fn(&str) -> Option<(&'a str, bool)>,
-    ) -> Checked {
+    ) -> Result<(), Error> {
         for listener in list(gateway, "Listeners") {
             let wanted = text(listener, "Protocol");
             for service in list(listener, "Services") {
@@ -242,18 +243,24 @@ impl AffectedEntries {
                 // A TCP listener can carry any protocol, as long as the chain has no routing.
                 let passed_on = !self.strictly && wanted == "tcp" && starts_with_resolver;
                 if protocol != wanted && !passed_on {
-                    let remedy = if self.strictly {
-                        String::new()
+                    let service = name.to_owned();
+                    let protocol = protocol.to_owned();
+                    let wanted = wanted.to_owned();
+                    return Err(if self.strictly {
+                        Error::ListenerProtocol {
+                            service,
+                            protocol,
+                            wanted,
+                        }
                     } else {
-                        format!(
-                            ": remove it from port {} of the ingress-gateway {:?} first",
-                            listener["Port"],
-                            text(gateway, "Name")
-                        )
-                    };
-                    return Err(format!(
-                        "service {name:?} has protocol {protocol:?}, which does not match defined listener protocol {wanted:?}{remedy}"
-                    ));
+                        Error::ExistingListenerProtocol {
+                            service,
+                            protocol,
+                            wanted,
+                            port: listener["Port"].to_string(),
+                            gateway: text(gateway, "Name").to_owned(),
+                        }
+                    });
                 }
             }
         }
@@ -299,17 +306,24 @@ fn has_l7_permissions(entry: &Value) -> bool {
     text(entry, "Name") != ANY && list(entry, "Sources").iter().any(permits)
 }
 
-fn check_name_conflict(kind: &str, name: &str, other: &str, found: &dyn EntryLookup) -> Checked {
+fn check_name_conflict(
+    kind: &str,
+    name: &str,
+    other: &str,
+    found: &dyn EntryLookup,
+) -> Result<(), Error> {
     match found.find(other, name) {
         None => Ok(()),
-        Some(_) => Err(format!(
-            "cannot create a {kind:?} config entry with name {name:?}, a {other:?} config entry with that name already exists"
-        )),
+        Some(_) => Err(Error::NameConflict {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            other: other.to_owned(),
+        }),
     }
 }
 
 /// Enabling permissive mTLS requires `AllowEnablingPermissiveMutualTLS` in the `mesh` entry.
-fn permissive(old: Option<&Value>, new: &Value, found: &dyn EntryLookup) -> Checked {
+fn permissive(old: Option<&Value>, new: &Value, found: &dyn EntryLookup) -> Result<(), Error> {
     let is_permissive = |entry: &Value| text(entry, "MutualTLSMode") == "permissive";
     if !is_permissive(new) || old.is_some_and(is_permissive) {
         return Ok(());
@@ -317,15 +331,12 @@ fn permissive(old: Option<&Value>, new: &Value, found: &dyn EntryLookup) -> Chec
     let mesh = found.find("mesh", "mesh").unwrap_or_default();
     match mesh.get("AllowEnablingPermissiveMutualTLS") {
         Some(Value::Bool(true)) => Ok(()),
-        _ => Err(
-            "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry"
-                .to_owned(),
-        ),
+        _ => Err(Error::PermissiveNotAllowed),
     }
 }
 
 /// JWT providers of intentions must exist.
-fn providers(entry: &Value, found: &dyn EntryLookup) -> Checked {
+fn providers(entry: &Value, found: &dyn EntryLookup) -> Result<(), Error> {
     let mut named = BTreeSet::new();
     let mut name = |fields: &Value| {
         let providers = fields.pointer("/JWT/Providers").and_then(Value::as_array);
@@ -337,16 +348,15 @@ fn providers(entry: &Value, found: &dyn EntryLookup) -> Checked {
     for source in list(entry, "Sources") {
         list(source, "Permissions").iter().for_each(&mut name);
     }
-    let unknown = named
-        .iter()
-        .filter(|name| found.find("jwt-provider", name).is_none());
-    let wrong: Vec<String> = unknown
-        .map(|name| format!("Referenced JWT Provider does not exist. Provider Name: {name}"))
+    let unknown: Vec<_> = named
+        .into_iter()
+        .filter(|name| found.find("jwt-provider", name).is_none())
+        .map(UnknownProvider)
         .collect();
-    if wrong.is_empty() {
+    if unknown.is_empty() {
         Ok(())
     } else {
-        Err(together(&wrong))
+        Err(Error::UnknownProviders(unknown))
     }
 }
 
@@ -390,11 +400,16 @@ fn exports(entry: &Value, known: &[String]) -> BTreeMap<String, BTreeSet<String>
 }
 
 /// An exported service must not redirect or fail over to another datacenter or peer.
-fn may_be_exported(service: &str, found: &dyn EntryLookup) -> Checked {
+fn may_be_exported(service: &str, found: &dyn EntryLookup) -> Result<(), Error> {
     let Some(entry) = found.find("service-resolver", service) else {
         return Ok(());
     };
-    let wrong = |what: &str| Err(format!("peer exported service {service:?} contains {what}"));
+    let wrong = |setting: &'static str| {
+        Err(Error::NotExportable {
+            service: service.to_owned(),
+            setting,
+        })
+    };
     if let Some(redirect) = entry.get("Redirect") {
         if !text(redirect, "Datacenter").is_empty() {
             return wrong("cross-datacenter resolver redirect");

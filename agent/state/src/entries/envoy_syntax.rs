@@ -10,6 +10,20 @@ pub use re2::check_regex;
 /// Maximum length of the name and of the value of a modified header. Source: Envoy's `HeaderValue`.
 const HEADER_BYTES_MAX: usize = 16_384;
 
+/// Why Envoy would reject a change of a header.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum HeaderError {
+    #[error("the header {name} cannot be changed")]
+    Reserved { name: String },
+    #[error("{name:?} is not the name of a header")]
+    InvalidName { name: String },
+    #[error(
+        "the value of the header {name:?} must be one line of at most 16 KiB, with `%%` for `%`"
+    )]
+    InvalidValue { name: String },
+}
+
 /// Whether a text can be a part of a header, a path or a host name.
 pub fn is_one_line(text: &str) -> bool {
     !text.contains(['\0', '\r', '\n'])
@@ -19,20 +33,24 @@ pub fn is_one_line(text: &str) -> bool {
 ///
 /// # Errors
 /// If Envoy would reject the name or the value.
-pub fn check_header_change(name: &str, value: &str) -> Result<(), String> {
+pub fn check_header_change(name: &str, value: &str) -> Result<(), HeaderError> {
     if name.eq_ignore_ascii_case("host") || name.starts_with(':') {
-        return Err(format!("the header {name} cannot be changed"));
+        return Err(HeaderError::Reserved {
+            name: name.to_owned(),
+        });
     }
     let fits = |text: &str| is_one_line(text) && text.len() <= HEADER_BYTES_MAX;
     if name.is_empty() || !fits(name) {
-        return Err(format!("{name:?} is not the name of a header"));
+        return Err(HeaderError::InvalidName {
+            name: name.to_owned(),
+        });
     }
     if fits(value) && variables(value).is_some() {
         Ok(())
     } else {
-        Err(format!(
-            "the value of the header {name:?} must be one line of at most 16 KiB, with `%%` for `%`"
-        ))
+        Err(HeaderError::InvalidValue {
+            name: name.to_owned(),
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::ConfigEntry;
 use super::validation::{list, matches, text};
-use super::{Error, body, read};
+use super::{Error, ValidationError, body, read};
 use crate::name::is_same_name;
 
 /// Kind of the config entries.
@@ -406,11 +406,9 @@ fn check_request(wanted: &IntentionRequest) -> Result<(), Error> {
         ("DestinationName", &wanted.destination),
     ] {
         if name.is_empty() {
-            wrong.push(format!("{what} must be set"));
+            wrong.push(ValidationError::RequestWithoutName { field: what });
         } else if name.contains(ANY) && name != ANY {
-            wrong.push(format!(
-                "{what}: wildcard character '*' cannot be used with partial values"
-            ));
+            wrong.push(ValidationError::RequestWithPartialWildcard { field: what });
         }
     }
     let permits = wanted
@@ -419,63 +417,60 @@ fn check_request(wanted: &IntentionRequest) -> Result<(), Error> {
         .is_some_and(|all| !all.is_empty());
     match (wanted.action.as_str(), permits) {
         ("allow" | "deny", false) | ("", true) => {}
-        (_, true) => wrong.push("Action must be omitted if Permissions are specified".to_owned()),
-        (_, false) => wrong.push("Action must be set to 'allow' or 'deny'".to_owned()),
+        (_, true) => wrong.push(ValidationError::RequestWithActionAndPermissions),
+        (_, false) => wrong.push(ValidationError::RequestWithInvalidAction),
     }
     if wrong.is_empty() {
         Ok(())
     } else {
-        Err(Error::Invalid(super::together(&wrong)))
+        Err(ValidationError::Several(wrong).into())
     }
 }
 
 /// Validates the sources of an entry.
-pub(super) fn check_entry(name: &str, fields: &Value) -> Result<(), String> {
+pub(super) fn check_entry(name: &str, fields: &Value) -> Result<(), ValidationError> {
     let sources = list(fields, "Sources");
     let is_partial = |name: &str| name.contains(ANY) && name != ANY;
     if is_partial(name) {
-        return Err("Name: wildcard character '*' cannot be used with partial values".to_owned());
+        return Err(ValidationError::PartialWildcardDestination);
     }
     if sources.is_empty() && fields.get("JWT").is_none() {
-        return Err("At least one source is required.".to_owned());
+        return Err(ValidationError::NoSources);
     }
     let mut names = BTreeSet::new();
     for (at, source) in sources.iter().enumerate() {
         let what = format!("Sources[{at}]");
         let from = text(source, "Name");
         if from.is_empty() {
-            return Err(format!("{what}.Name is required"));
+            return Err(ValidationError::SourceWithoutName { path: what });
         }
         if is_partial(from) {
-            return Err(format!(
-                "{what}.Name: wildcard character '*' cannot be used with partial values"
-            ));
+            return Err(ValidationError::PartialWildcardSource { path: what });
         }
         if !names.insert((from, text(source, "Peer"))) {
-            return Err(format!("{what} defines {from:?} more than once"));
+            return Err(ValidationError::DuplicateSource {
+                path: what,
+                name: from.to_owned(),
+            });
         }
         if text(source, "Type") != TYPE {
-            return Err(format!("{what}.Type must be set to 'consul'"));
+            return Err(ValidationError::InvalidSourceType { path: what });
         }
         let permissions = list(source, "Permissions");
         match (text(source, "Action"), permissions.is_empty()) {
             ("allow" | "deny", true) | ("", false) => {}
             ("", true) => {
-                return Err(format!("{what}.Action must be set to 'allow' or 'deny'"));
+                return Err(ValidationError::InvalidAction { path: what });
             }
             (_, false) => {
-                return Err(format!(
-                    "{what}.Action must be omitted if Permissions are specified"
-                ));
+                return Err(ValidationError::ActionWithPermissions { path: what });
             }
             (_, true) => {
-                return Err(format!("{what}.Action must be set to 'allow' or 'deny'"));
+                return Err(ValidationError::InvalidAction { path: what });
             }
         }
         if name == ANY && !permissions.is_empty() {
-            return Err(format!(
-                "{what}.Permissions cannot be specified on intentions with wildcarded destinations"
-            ));
+            return Err(ValidationError::PermissionsForWildcard { path: what });
         }
         for (number, permission) in permissions.iter().enumerate() {
             check_permission(&format!("{what}.Permissions[{number}]"), permission)?;
@@ -484,9 +479,11 @@ pub(super) fn check_entry(name: &str, fields: &Value) -> Result<(), String> {
     Ok(())
 }
 
-fn check_permission(what: &str, permission: &Value) -> Result<(), String> {
+fn check_permission(what: &str, permission: &Value) -> Result<(), ValidationError> {
     if !matches!(text(permission, "Action"), "allow" | "deny") {
-        return Err(format!("{what}.Action must be set to 'allow' or 'deny'"));
+        return Err(ValidationError::InvalidAction {
+            path: what.to_owned(),
+        });
     }
     let http = permission.get("HTTP").unwrap_or(&Value::Null);
     let paths = ["PathExact", "PathPrefix", "PathRegex"];
@@ -496,16 +493,18 @@ fn check_permission(what: &str, permission: &Value) -> Result<(), String> {
         .count()
         > 1
     {
-        return Err(format!(
-            "{what}.HTTP should only contain at most one of PathExact, PathPrefix, or PathRegex"
-        ));
+        return Err(ValidationError::PermissionWithSeveralPaths {
+            path: what.to_owned(),
+        });
     }
     for name in &paths[..2] {
         let path = text(http, name);
         if !path.is_empty() && !path.starts_with('/') {
-            return Err(format!(
-                "{what}.HTTP.{name} doesn't start with '/': {path:?}"
-            ));
+            return Err(ValidationError::PermissionWithRelativePath {
+                given: path.to_owned(),
+                path: what.to_owned(),
+                field: name,
+            });
         }
     }
     let headers = list(http, "Header");
@@ -515,9 +514,10 @@ fn check_permission(what: &str, permission: &Value) -> Result<(), String> {
             .iter()
             .any(|way| header.get(*way).is_some());
         if header.get("IgnoreCase").is_some() && !has_text {
-            return Err(format!(
-                "{what}.HTTP.Header[{at}]: IgnoreCase needs one of Exact, Prefix, Suffix or Contains"
-            ));
+            return Err(ValidationError::IgnoreCaseWithoutText {
+                path: what.to_owned(),
+                index: at,
+            });
         }
     }
     Ok(())

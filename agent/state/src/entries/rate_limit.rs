@@ -7,7 +7,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::validation::{list, text};
-use super::{ConfigEntry, body};
+use super::{ConfigEntry, ValidationError, body};
 
 /// The config entry kind.
 pub const KIND: &str = "rate-limit";
@@ -85,19 +85,18 @@ fn client_rate(client: &Value) -> Result<(LimitedClient, f64), &'static str> {
 }
 
 /// Validates an entry.
-pub(super) fn check(fields: &Value) -> Result<(), String> {
+pub(super) fn check(fields: &Value) -> Result<(), ValidationError> {
     let Some(config) = fields.get("config") else {
-        return Err("Config is required".to_owned());
+        return Err(ValidationError::ConfigRequired);
     };
     for (at, client) in list(config, "Clients").iter().enumerate() {
-        client_rate(client).map_err(|why| format!("Config.Clients[{at}] {why}"))?;
+        client_rate(client)
+            .map_err(|reason| ValidationError::InvalidClientRate { index: at, reason })?;
     }
     for name in ["ReadRate", "WriteRate"] {
         let rate = config.get(name).and_then(Value::as_f64);
         if rate.is_some_and(|rate| rate < 0.0) {
-            return Err(format!(
-                "Config.{name} cannot be negative: omit it for no limit, or set 0 to refuse all"
-            ));
+            return Err(ValidationError::NegativeRate { field: name });
         }
     }
     Ok(())
@@ -105,13 +104,13 @@ pub(super) fn check(fields: &Value) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{read, show_whole};
+    use super::super::{Error, read, show_whole};
     use super::*;
     use serde_json::json;
 
-    fn entry(config: &Value) -> Result<ConfigEntry, String> {
+    fn entry(config: &Value) -> Result<ConfigEntry, Error> {
         let raw = json!({"Kind": KIND, "Name": NAME, "Config": config});
-        read(raw).map_err(|error| error.to_string())
+        read(raw)
     }
 
     #[test]
@@ -143,7 +142,7 @@ mod tests {
 
     #[test]
     fn invalid_entries_are_refused() {
-        let refused = entry(&json!({"WriteRate": -1})).unwrap_err();
+        let refused = entry(&json!({"WriteRate": -1})).unwrap_err().to_string();
         assert!(
             refused.starts_with("Config.WriteRate cannot be negative"),
             "{refused}"

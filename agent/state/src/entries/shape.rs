@@ -55,6 +55,14 @@ pub(super) struct Field {
     pub(super) shown: bool,
 }
 
+/// A value of another type than its field has.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("'{path}' expected {expected}")]
+pub struct TypeMismatch {
+    path: String,
+    expected: &'static str,
+}
+
 /// A field that is omitted if empty.
 pub(super) const fn given(name: &'static str, shape: Shape) -> Field {
     Field {
@@ -134,7 +142,7 @@ impl Shape {
         value: Value,
         path: &str,
         unknown: &mut Vec<String>,
-    ) -> Result<Value, String> {
+    ) -> Result<Value, TypeMismatch> {
         // An HCL block is parsed as a list with one element.
         let value = match (self, value) {
             (Shape::List(_) | Shape::Any, value) => value,
@@ -145,7 +153,12 @@ impl Shape {
         if value.is_null() {
             return Ok(self.empty());
         }
-        let wrong = |wanted: &str| Err(format!("'{path}' expected {wanted}"));
+        let wrong = |expected: &'static str| {
+            Err(TypeMismatch {
+                path: path.to_owned(),
+                expected,
+            })
+        };
         match (self, value) {
             (Shape::Any, value) => Ok(value),
             (Shape::Optional(of), value) => of.read(value, path, unknown),
@@ -202,7 +215,7 @@ impl Shape {
             (Shape::Map(of), Value::Object(fields)) => {
                 let fields = fields.into_iter().map(|(key, value)| {
                     let value = of.read(value, &join(path, &key), unknown)?;
-                    Ok::<_, String>((key, value))
+                    Ok::<_, TypeMismatch>((key, value))
                 });
                 fields.collect::<Result<Map<_, _>, _>>().map(Value::Object)
             }
@@ -262,7 +275,7 @@ fn object(
     mut fields: Map<String, Value>,
     path: &str,
     unknown: &mut Vec<String>,
-) -> Result<Map<String, Value>, String> {
+) -> Result<Map<String, Value>, TypeMismatch> {
     let mut read = Map::new();
     for field in known {
         let is_field = |key: &&String| {

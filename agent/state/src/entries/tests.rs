@@ -18,14 +18,14 @@ fn shown(raw: Value) -> Value {
 
 fn malformed(raw: Value) -> String {
     match read(raw) {
-        Err(Error::Malformed(text)) => text,
+        Err(Error::Malformed(error)) => error.to_string(),
         other => panic!("{other:?}"),
     }
 }
 
 fn invalid(raw: Value) -> String {
     match read(raw) {
-        Err(Error::Invalid(text)) => text,
+        Err(Error::Invalid(error)) => error.to_string(),
         other => panic!("{other:?}"),
     }
 }

@@ -1,5 +1,6 @@
 //! Defaults and validation of single config entries.
 
+pub(super) mod error;
 mod gateways;
 mod proxies;
 
@@ -11,9 +12,9 @@ use super::intentions::{self, precedence};
 use super::kinds::Kind;
 use super::rate_limit;
 use crate::filter::{Filter, schema};
+use error::ValidationError;
 
 type Fields = Map<String, Value>;
-type Checked = Result<(), String>;
 
 /// Limits for metadata. Source: Consul.
 const META_MAX: usize = 64;
@@ -21,6 +22,8 @@ const META_KEY_MAX: usize = 128;
 const META_VALUE_MAX: usize = 512;
 /// Default clock skew for JWT providers in seconds.
 const CLOCK_SKEW: i64 = 30;
+/// The ways to match a header or a query parameter.
+const MATCH_TYPES: [&str; 6] = ["Present", "Exact", "Prefix", "Suffix", "Contains", "Regex"];
 const METHODS: [&str; 9] = [
     "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE",
 ];
@@ -162,7 +165,7 @@ fn each(fields: &mut Fields, name: &str, mut change: impl FnMut(&mut Fields)) {
 }
 
 /// Validates an entry.
-pub(super) fn check(kind: &Kind, name: &str, fields: &Fields) -> Checked {
+pub(super) fn check(kind: &Kind, name: &str, fields: &Fields) -> Result<(), ValidationError> {
     check_name(kind, name)?;
     let fields = &Value::Object(fields.clone());
     check_meta(fields)?;
@@ -193,66 +196,74 @@ pub(super) fn check(kind: &Kind, name: &str, fields: &Fields) -> Checked {
     }
 }
 
-fn check_name(kind: &Kind, name: &str) -> Checked {
+fn check_name(kind: &Kind, name: &str) -> Result<(), ValidationError> {
     match (kind.name, kind.only) {
-        ("proxy-defaults", only) if name != only => Err(format!(
-            "invalid name ({name:?}), only {only:?} is supported"
-        )),
-        (_, only) if !only.is_empty() && name != only => {
-            Err(format!("{} Name must be {only:?}", kind.name))
-        }
-        (_, "") if name.is_empty() => Err("Name is required".to_owned()),
+        ("proxy-defaults", only) if name != only => Err(ValidationError::ProxyDefaultsName {
+            name: name.to_owned(),
+            only,
+        }),
+        (_, only) if !only.is_empty() && name != only => Err(ValidationError::FixedName {
+            kind: kind.name,
+            only,
+        }),
+        (_, "") if name.is_empty() => Err(ValidationError::NameRequired),
         ("service-defaults" | "service-router" | "service-splitter" | "service-resolver", _)
             if name == "*" =>
         {
-            let text = "Name must be the name of a service, and not a wildcard";
-            Err(text.to_owned())
+            Err(ValidationError::WildcardName)
         }
         _ => Ok(()),
     }
 }
 
-fn check_meta(fields: &Value) -> Checked {
+fn check_meta(fields: &Value) -> Result<(), ValidationError> {
     let Some(Value::Object(meta)) = fields.get("Meta") else {
         return Ok(());
     };
     if meta.len() > META_MAX {
-        return Err(format!("Meta exceeds maximum element count {META_MAX}"));
+        return Err(ValidationError::TooManyMetaKeys);
     }
     for (key, value) in meta {
         if key.len() > META_KEY_MAX {
-            return Err(format!(
-                "Meta key {key:?} exceeds maximum length {META_KEY_MAX}"
-            ));
+            return Err(ValidationError::MetaKeyTooLong { key: key.clone() });
         }
         if value
             .as_str()
             .is_some_and(|value| value.len() > META_VALUE_MAX)
         {
-            return Err(format!(
-                "Meta value for key {key:?} exceeds maximum length {META_VALUE_MAX}"
-            ));
+            return Err(ValidationError::MetaValueTooLong { key: key.clone() });
         }
     }
     Ok(())
 }
 
-fn one_of(what: &str, value: &str, allowed: &[&str]) -> Checked {
+fn one_of(what: &str, value: &str, allowed: &[&'static str]) -> Result<(), ValidationError> {
     if allowed.contains(&value) {
         return Ok(());
     }
-    let allowed: Vec<_> = allowed.iter().filter(|value| !value.is_empty()).collect();
-    Err(format!("{what} must be one of {allowed:?}, not {value:?}"))
+    let allowed = allowed
+        .iter()
+        .copied()
+        .filter(|value| !value.is_empty())
+        .collect();
+    Err(ValidationError::NotOneOf {
+        path: what.to_owned(),
+        allowed,
+        value: value.to_owned(),
+    })
 }
 
-fn port(what: &str, port: i64) -> Checked {
+fn port(what: &str, port: i64) -> Result<(), ValidationError> {
     match port {
         1..=65535 => Ok(()),
-        port => Err(format!("{what}: invalid port number {port}")),
+        port => Err(ValidationError::InvalidPort {
+            path: what.to_owned(),
+            port,
+        }),
     }
 }
 
-fn mesh_gateway(fields: &Value) -> Checked {
+fn mesh_gateway(fields: &Value) -> Result<(), ValidationError> {
     let mode = fields.pointer("/MeshGateway/Mode");
     let mode = mode.and_then(Value::as_str).unwrap_or_default();
     one_of("MeshGateway.Mode", mode, &["", "none", "local", "remote"])?;
@@ -261,17 +272,17 @@ fn mesh_gateway(fields: &Value) -> Checked {
     one_of("MutualTLSMode", tls, &["", "strict", "permissive"])
 }
 
-fn service_defaults(fields: &Value) -> Checked {
+fn service_defaults(fields: &Value) -> Result<(), ValidationError> {
     mesh_gateway(fields)?;
     let balance = text(fields, "BalanceInboundConnections");
     if !matches!(balance, "" | "exact_balance") {
-        return Err(format!(
-            "invalid value for balance_inbound_connections: {balance}"
-        ));
+        return Err(ValidationError::InvalidInboundBalance {
+            balance: balance.to_owned(),
+        });
     }
     if let Some(destination) = fields.get("Destination") {
         if list(destination, "Addresses").is_empty() {
-            return Err("Destination must have at least one address".to_owned());
+            return Err(ValidationError::DestinationWithoutAddress);
         }
         port("Destination", number(destination, "Port"))?;
     }
@@ -289,17 +300,17 @@ fn service_defaults(fields: &Value) -> Checked {
         .enumerate()
     {
         if text(upstream, "Name").is_empty() {
-            return Err(format!("UpstreamConfig.Overrides[{at}]: Name is required"));
+            return Err(ValidationError::OverrideWithoutName { index: at });
         }
         proxies::upstream(&format!("UpstreamConfig.Overrides[{at}]"), upstream)?;
     }
     match fields.pointer("/UpstreamConfig/Defaults/Name") {
-        Some(_) => Err("error in upstream defaults: Name must be empty".to_owned()),
+        Some(_) => Err(ValidationError::UpstreamDefaultsWithName),
         None => Ok(()),
     }
 }
 
-fn service_router(fields: &Value) -> Checked {
+fn service_router(fields: &Value) -> Result<(), ValidationError> {
     for (at, route) in list(fields, "Routes").iter().enumerate() {
         let http = route.pointer("/Match/HTTP").unwrap_or(&Value::Null);
         let paths = ["PathExact", "PathPrefix", "PathRegex"];
@@ -309,25 +320,23 @@ fn service_router(fields: &Value) -> Checked {
             .count()
             > 1
         {
-            return Err(format!(
-                "Route[{at}] should only contain at most one of PathExact, PathPrefix, or PathRegex"
-            ));
+            return Err(ValidationError::RouteWithSeveralPaths { index: at });
         }
         for name in &paths[..2] {
             let path = text(http, name);
             if !path.is_empty() && !path.starts_with('/') {
-                return Err(format!(
-                    "Route[{at}] {name} doesn't start with '/': {path:?}"
-                ));
+                return Err(ValidationError::RouteWithRelativePath {
+                    index: at,
+                    field: name,
+                    path: path.to_owned(),
+                });
             }
         }
 
         let rewrite = route.pointer("/Destination/PrefixRewrite");
         let has_path = paths[..2].iter().any(|name| !text(http, name).is_empty());
         if rewrite.is_some() && !has_path {
-            return Err(format!(
-                "Route[{at}] cannot make use of PrefixRewrite without configuring either PathExact or PathPrefix"
-            ));
+            return Err(ValidationError::RewriteWithoutPath { index: at });
         }
         matches(&format!("Route[{at}] Header"), list(http, "Header"))?;
         matches(&format!("Route[{at}] QueryParam"), list(http, "QueryParam"))?;
@@ -335,14 +344,16 @@ fn service_router(fields: &Value) -> Checked {
         let mut methods = BTreeSet::new();
         for method in list(http, "Methods").iter().filter_map(Value::as_str) {
             if !METHODS.contains(&method) {
-                return Err(format!(
-                    "Route[{at}] Methods contains an invalid method {method:?}"
-                ));
+                return Err(ValidationError::InvalidRouteMethod {
+                    index: at,
+                    method: method.to_owned(),
+                });
             }
             if !methods.insert(method) {
-                return Err(format!(
-                    "Route[{at}] Methods contains {method:?} more than once"
-                ));
+                return Err(ValidationError::DuplicateRouteMethod {
+                    index: at,
+                    method: method.to_owned(),
+                });
             }
         }
     }
@@ -350,31 +361,33 @@ fn service_router(fields: &Value) -> Checked {
 }
 
 /// Validates conditions on headers and query parameters: each needs a name and exactly one match type.
-pub(super) fn matches(what: &str, conditions: &[Value]) -> Checked {
-    const WAYS: [&str; 6] = ["Present", "Exact", "Prefix", "Suffix", "Contains", "Regex"];
+pub(super) fn matches(what: &str, conditions: &[Value]) -> Result<(), ValidationError> {
     for (at, condition) in conditions.iter().enumerate() {
         if text(condition, "Name").is_empty() {
-            return Err(format!("{what}[{at}] missing required Name field"));
+            return Err(ValidationError::ConditionWithoutName {
+                path: what.to_owned(),
+                index: at,
+            });
         }
-        if WAYS
+        if MATCH_TYPES
             .iter()
             .filter(|way| condition.get(**way).is_some())
             .count()
             != 1
         {
-            return Err(format!(
-                "{what}[{at}] should contain exactly one of {}",
-                WAYS.join(", ")
-            ));
+            return Err(ValidationError::NotOneMatchType {
+                path: what.to_owned(),
+                index: at,
+            });
         }
     }
     Ok(())
 }
 
-fn service_splitter(name: &str, fields: &Value) -> Checked {
+fn service_splitter(name: &str, fields: &Value) -> Result<(), ValidationError> {
     let splits = list(fields, "Splits");
     if splits.is_empty() {
-        return Err("no splits configured".to_owned());
+        return Err(ValidationError::NoSplits);
     }
     let mut found = BTreeSet::new();
     let mut sum = 0;
@@ -384,9 +397,7 @@ fn service_splitter(name: &str, fields: &Value) -> Checked {
             .and_then(Value::as_f64)
             .unwrap_or_default();
         if !(0.0..=100.0).contains(&weight) {
-            return Err(format!(
-                "split weight must be between 0 and 100, not {weight}"
-            ));
+            return Err(ValidationError::SplitWeightRange { weight });
         }
         // Sum in hundredths, so that weights such as 33.33 add up without floating-point error.
         sum += (weight * 100.0).round() as i64;
@@ -396,63 +407,68 @@ fn service_splitter(name: &str, fields: &Value) -> Checked {
         };
         let subset = text(split, "ServiceSubset");
         if !found.insert((service, subset)) {
-            return Err(format!(
-                "split destination occurs more than once: service={service:?}, subset={subset:?}"
-            ));
+            return Err(ValidationError::DuplicateSplit {
+                service: service.to_owned(),
+                subset: subset.to_owned(),
+            });
         }
     }
     if sum != 100 * 100 {
-        return Err(format!(
-            "the sum of all split weights must be 100, not {:.6}",
-            sum as f64 / 100.0
-        ));
+        return Err(ValidationError::SplitWeightSum {
+            sum: sum as f64 / 100.0,
+        });
     }
     Ok(())
 }
 
-fn service_resolver(fields: &Value) -> Checked {
+fn service_resolver(fields: &Value) -> Result<(), ValidationError> {
     let none = Map::new();
     let objects = |name| fields.get(name).and_then(Value::as_object).unwrap_or(&none);
     let subsets = objects("Subsets");
     for (name, subset) in subsets {
         if name.is_empty() {
-            return Err("Subset defined with empty name".to_owned());
+            return Err(ValidationError::SubsetWithoutName);
         }
         let filter = text(subset, "Filter");
         if !filter.is_empty() {
             Filter::new(filter, &schema::SERVICE_HEALTH).map_err(|error| {
-                format!("Filter for subset {name:?} is not a valid expression: {error}")
+                ValidationError::InvalidSubsetFilter {
+                    subset: name.clone(),
+                    error,
+                }
             })?;
         }
     }
 
     let default = text(fields, "DefaultSubset");
     if !default.is_empty() && !subsets.contains_key(default) {
-        return Err(format!(
-            "Bad DefaultSubset {default:?}: there is no such subset"
-        ));
+        return Err(ValidationError::UnknownDefaultSubset {
+            subset: default.to_owned(),
+        });
     }
 
     if let Some(redirect) = fields.get("Redirect") {
         if fields.get("Failover").is_some() {
-            return Err("Redirect and Failover cannot both be set".to_owned());
+            return Err(ValidationError::RedirectWithFailover);
         }
         if redirect.as_object().is_none_or(Map::is_empty) {
-            return Err("Redirect is empty".to_owned());
+            return Err(ValidationError::EmptyRedirect);
         }
         if text(redirect, "Service").is_empty() && !text(redirect, "ServiceSubset").is_empty() {
-            return Err("Redirect.ServiceSubset defined without Redirect.Service".to_owned());
+            return Err(ValidationError::RedirectSubsetWithoutService);
         }
     }
 
     for (subset, failover) in objects("Failover") {
         if subset != "*" && !subsets.contains_key(subset) {
-            return Err(format!("Bad Failover {subset:?}: there is no such subset"));
+            return Err(ValidationError::UnknownFailoverSubset {
+                subset: subset.clone(),
+            });
         }
         if failover.as_object().is_none_or(Map::is_empty) {
-            return Err(format!(
-                "Bad Failover {subset:?}: one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required"
-            ));
+            return Err(ValidationError::EmptyFailover {
+                subset: subset.clone(),
+            });
         }
     }
 
@@ -470,30 +486,26 @@ fn service_resolver(fields: &Value) -> Checked {
     one_of("LoadBalancer.Policy", policy.unwrap_or_default(), &policies)
 }
 
-fn exported_services(fields: &Value) -> Checked {
+fn exported_services(fields: &Value) -> Result<(), ValidationError> {
     for (at, service) in list(fields, "Services").iter().enumerate() {
         if text(service, "Name").is_empty() {
-            return Err(format!("Services[{at}]: service name cannot be empty"));
+            return Err(ValidationError::ExportWithoutName { index: at });
         }
         let consumers = list(service, "Consumers");
         if consumers.is_empty() {
-            return Err(format!("Services[{at}]: must have at least one consumer"));
+            return Err(ValidationError::ExportWithoutConsumers { index: at });
         }
         for (number, consumer) in consumers.iter().enumerate() {
             let what = format!("Services[{at}].Consumers[{number}]");
             if !matches!(text(consumer, "Partition"), "" | "default") {
-                return Err(format!("{what}: partitions are an enterprise-only feature"));
+                return Err(ValidationError::ConsumerPartition { path: what });
             }
             match text(consumer, "Peer") {
                 "" if text(consumer, "Partition").is_empty() => {
-                    return Err(format!(
-                        "{what}: must define at least one of Peer, Partition, or SamenessGroup"
-                    ));
+                    return Err(ValidationError::EmptyConsumer { path: what });
                 }
                 "*" => {
-                    return Err(format!(
-                        "{what}: exporting to all peers (wildcard) is not supported"
-                    ));
+                    return Err(ValidationError::WildcardPeer { path: what });
                 }
                 _ => {}
             }
@@ -502,32 +514,29 @@ fn exported_services(fields: &Value) -> Checked {
     Ok(())
 }
 
-fn jwt_provider(fields: &Value) -> Checked {
+fn jwt_provider(fields: &Value) -> Result<(), ValidationError> {
     let Some(keys) = fields.get("JSONWebKeySet") else {
-        return Err("JSONWebKeySet is required".to_owned());
+        return Err(ValidationError::KeySetRequired);
     };
     match (keys.get("Local"), keys.get("Remote")) {
         (Some(local), None) => {
             let keys = text(local, "JWKS");
             let file = text(local, "Filename");
             if keys.is_empty() == file.is_empty() {
-                let text = "must specify exactly one of String or filename for local keyset";
-                return Err(text.to_owned());
+                return Err(ValidationError::NotOneLocalKeySource);
             }
         }
         (None, Some(remote)) if text(remote, "URI").is_empty() => {
-            return Err("Remote JWKS URI is required".to_owned());
+            return Err(ValidationError::RemoteKeySetWithoutUri);
         }
         (None, Some(_)) => {}
         _ => {
-            let text = "must specify exactly one of Local or Remote JSON Web key set";
-            return Err(text.to_owned());
+            return Err(ValidationError::NotOneKeySet);
         }
     }
     for location in list(fields, "Locations") {
         if location.as_object().map_or(0, Map::len) != 1 {
-            let text = "must set exactly one of: JWT location header, query param or cookie";
-            return Err(text.to_owned());
+            return Err(ValidationError::NotOneJwtLocation);
         }
     }
     Ok(())

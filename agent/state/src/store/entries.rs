@@ -136,7 +136,7 @@ impl Entries {
     fn refusal(
         &self,
         step: &ConfigEntryCommand,
-        check: impl Fn(ProposedChange<'_>, &View<'_>, &View<'_>) -> Result<(), String>,
+        check: impl Fn(ProposedChange<'_>, &View<'_>, &View<'_>) -> Result<(), consistency::Error>,
     ) -> Option<Outcome> {
         let (key, cas, new) = match step {
             ConfigEntryCommand::Set { entry, cas } => {
@@ -171,7 +171,7 @@ impl Entries {
         };
 
         let why = check(proposed, &View::of(self), &after).err()?;
-        Some(Outcome::refuse(Refusal::InvalidEntry, why))
+        Some(Outcome::refuse(Refusal::InvalidEntry, why.to_string()))
     }
 
     pub(super) fn apply(&mut self, change: &mut Change<'_>, step: &ConfigEntryCommand) -> Outcome {

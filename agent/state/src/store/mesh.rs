@@ -17,7 +17,9 @@ const BEHIND_GATEWAY: &str = "consul-virtual:";
 impl Tables {
     pub(super) fn mesh_answer(&self, query: &Query) -> Answer {
         match query {
-            Query::Chain(request) => Answer::Chain(self.chain(request)),
+            Query::Chain(request) => {
+                Answer::Chain(self.chain(request).map_err(|error| error.to_string()))
+            }
             Query::GatewayServices { gateway } => {
                 let known = self.catalog.known();
                 let view = View::of(&self.entries);
@@ -114,7 +116,7 @@ impl Tables {
         names.into_values().collect()
     }
 
-    fn chain(&self, request: &chain::ChainRequest) -> Result<String, String> {
+    fn chain(&self, request: &chain::ChainRequest) -> Result<String, chain::Error> {
         let own = self.cluster_id.map(|(id, _)| id);
         let trust_domain = self.ca.cluster_id().or(own).unwrap_or_default();
         let trust_domain = format!("{trust_domain}.consul");

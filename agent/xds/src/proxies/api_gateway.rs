@@ -23,6 +23,7 @@ use crate::parts::listener::{self, Direction};
 use crate::parts::tls::OWN_CERTIFICATE;
 use crate::parts::{Protocol, route};
 use agent_state::entries::binding::{self, HTTP_ROUTE, References, TCP_ROUTE};
+use agent_state::entries::chain;
 use agent_state::entries::gateways::API;
 use certificates::ListenerTls;
 
@@ -108,7 +109,7 @@ impl References for Builder<'_> {
         self.view.stored(kind, name).is_object()
     }
 
-    fn protocol(&self, service: &str) -> Result<Option<String>, String> {
+    fn protocol(&self, service: &str) -> Result<Option<String>, chain::Error> {
         let chain = self.chain_of(&Upstream::to(service));
         Ok(chain.map(|chain| chain.protocol.clone()))
     }

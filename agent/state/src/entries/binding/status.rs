@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::super::chain::{ChainRequest, EntryLookup, compile};
+use super::super::chain::{self, ChainRequest, EntryLookup, compile};
 use super::super::gateways::API;
 use super::super::validation::{list, text};
 use super::super::{ConfigEntry, body};
@@ -56,7 +56,13 @@ pub(crate) fn add(entries: &mut [Arc<ConfigEntry>], found: &dyn EntryLookup) {
                 "successfully bound route",
                 attachment.parent,
             ),
-            Err(why) => condition(BOUND, false, "FailedToBind", why, attachment.parent),
+            Err(why) => condition(
+                BOUND,
+                false,
+                "FailedToBind",
+                &why.to_string(),
+                attachment.parent,
+            ),
         };
         let route = (
             text(attachment.route, "Kind"),
@@ -92,7 +98,7 @@ const BOUND: &str = "Bound";
 /// Resolves references from the stored config entries.
 struct Stored<'a> {
     found: &'a dyn EntryLookup,
-    protocols: RefCell<BTreeMap<String, Result<String, String>>>,
+    protocols: RefCell<BTreeMap<String, Result<String, chain::Error>>>,
 }
 
 impl References for Stored<'_> {
@@ -100,7 +106,7 @@ impl References for Stored<'_> {
         self.found.find(kind, name).is_some()
     }
 
-    fn protocol(&self, service: &str) -> Result<Option<String>, String> {
+    fn protocol(&self, service: &str) -> Result<Option<String>, chain::Error> {
         let mut protocols = self.protocols.borrow_mut();
         let protocol = protocols.entry(service.to_owned()).or_insert_with(|| {
             // The protocol depends on neither the datacenter nor the trust domain.
@@ -118,7 +124,13 @@ impl References for Stored<'_> {
 fn accepted(route: &Value, references: &dyn References) -> Value {
     match routes::accept(route, references) {
         Ok(()) => condition(ACCEPTED, true, ACCEPTED, "route is valid", &Value::Null),
-        Err(why) => condition(ACCEPTED, false, why.reason, &why.message, &Value::Null),
+        Err(why) => condition(
+            ACCEPTED,
+            false,
+            why.reason(),
+            &why.to_string(),
+            &Value::Null,
+        ),
     }
 }
 

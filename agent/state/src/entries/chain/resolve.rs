@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Compiler, Failover, Node, Resolver, TargetRef, resolver_key};
+use super::{Compiler, Error, Failover, Node, Resolver, TargetRef, resolver_key};
 use crate::entries::validation::{list, text};
 
 /// Default connect timeout. Source: Consul.
@@ -14,7 +14,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 impl Compiler<'_> {
     /// Follows redirects and default subsets, creates the resolver node of the final target, and returns the target's id.
     /// For failover, no node is created.
-    pub(super) fn resolve(&mut self, mut id: String, for_failover: bool) -> Result<String, String> {
+    pub(super) fn resolve(&mut self, mut id: String, for_failover: bool) -> Result<String, Error> {
         let mut passed = BTreeSet::new();
         let mut order = Vec::new();
         let (entry, to) = loop {
@@ -29,8 +29,7 @@ impl Compiler<'_> {
             let entry = entry.unwrap_or_default();
             order.push(id.clone());
             if !passed.insert(id.clone()) {
-                let order = order.join(" -> ");
-                return Err(format!("detected circular resolver redirect: [{order}]"));
+                return Err(Error::CircularRedirect { targets: order });
             }
             if let Some(redirect) = entry.get("Redirect") {
                 let next = self.rewrite(&to, TargetRef::of(redirect));
@@ -54,10 +53,10 @@ impl Compiler<'_> {
 
         let subset = entry.get("Subsets").and_then(|all| all.get(&to.subset));
         if !to.subset.is_empty() && subset.is_none() {
-            return Err(format!(
-                "service {:?} does not have a subset named {:?}",
-                to.service, to.subset
-            ));
+            return Err(Error::UnknownSubset {
+                service: to.service,
+                subset: to.subset,
+            });
         }
         let subset = subset.cloned();
         let node = self.resolver(&id, &to, &entry, subset)?;
@@ -83,7 +82,7 @@ impl Compiler<'_> {
         to: &TargetRef,
         entry: &Value,
         subset: Option<Value>,
-    ) -> Result<Box<Resolver>, String> {
+    ) -> Result<Box<Resolver>, Error> {
         let asked = self.request.connect_timeout;
         let mut connect_timeout = match time(entry, "ConnectTimeout") {
             Duration::ZERO => CONNECT_TIMEOUT,
@@ -121,7 +120,7 @@ impl Compiler<'_> {
         entry: &Value,
         subset: Option<Value>,
         connect_timeout: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let defaults = self.defaults(&to.service).cloned().unwrap_or_default();
         let sni = text(&defaults, "ExternalSNI").to_owned();
         if !sni.is_empty() {
@@ -131,10 +130,10 @@ impl Compiler<'_> {
                 ("Failover", "failover"),
             ];
             if let Some((_, what)) = forbidden.iter().find(|(name, _)| entry.get(name).is_some()) {
-                return Err(format!(
-                    "service {:?} has an external SNI set; cannot define {what} for external services",
-                    to.service
-                ));
+                return Err(Error::ExternalServiceSetting {
+                    service: to.service.clone(),
+                    setting: what,
+                });
             }
         }
 
@@ -179,7 +178,7 @@ impl Compiler<'_> {
         id: &str,
         to: &TargetRef,
         entry: &Value,
-    ) -> Result<Option<Failover>, String> {
+    ) -> Result<Option<Failover>, Error> {
         let all = entry.get("Failover").unwrap_or(&Value::Null);
         let Some(failover) = all.get(&to.subset).or_else(|| all.get("*")) else {
             return Ok(None);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use super::{Node, SPLITS_MAX, Split};
+use super::{Error, Node, SPLITS_MAX, Split};
 
 type Nodes = BTreeMap<String, Node>;
 
@@ -22,7 +22,7 @@ impl Node {
 }
 
 /// Refuses a graph with a cycle.
-pub(super) fn check_circles(start: &str, nodes: &Nodes) -> Result<(), String> {
+pub(super) fn check_circles(start: &str, nodes: &Nodes) -> Result<(), Error> {
     let mut done = BTreeSet::new();
     visit(start, nodes, &mut Vec::new(), &mut done)
 }
@@ -33,11 +33,11 @@ fn visit<'a>(
     nodes: &'a Nodes,
     way: &mut Vec<&'a str>,
     done: &mut BTreeSet<&'a str>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     if way.contains(&key) {
         way.push(key);
-        let way = way.join(" -> ");
-        return Err(format!("detected circular reference: [{way}]"));
+        let nodes = way.iter().map(|key| (*key).to_owned()).collect();
+        return Err(Error::CircularReference { nodes });
     }
     if done.contains(key) {
         return Ok(());
@@ -55,16 +55,16 @@ fn visit<'a>(
 ///
 /// # Errors
 /// When a splitter would get too many splits: shared nested splitters multiply.
-pub(super) fn flatten(nodes: &mut Nodes, chain: &str) -> Result<(), String> {
+pub(super) fn flatten(nodes: &mut Nodes, chain: &str) -> Result<(), Error> {
     let keys: Vec<String> = nodes.keys().cloned().collect();
     let mut counts = BTreeMap::new();
     if keys
         .iter()
         .any(|key| parts(key, nodes, &mut counts) > SPLITS_MAX)
     {
-        return Err(format!(
-            "discovery chain {chain:?} has a splitter with more than {SPLITS_MAX} splits, including nested ones"
-        ));
+        return Err(Error::TooManySplits {
+            chain: chain.to_owned(),
+        });
     }
     let mut done = BTreeSet::new();
     for key in keys {

@@ -49,7 +49,9 @@ fn compiled(service: &str, entries: &[Value]) -> Value {
 }
 
 fn refused(service: &str, entries: &[Value]) -> String {
-    compile(&request(service), "t.consul", &Written::new(entries)).unwrap_err()
+    compile(&request(service), "t.consul", &Written::new(entries))
+        .unwrap_err()
+        .to_string()
 }
 
 fn http(service: &str) -> Value {

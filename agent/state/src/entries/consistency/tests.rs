@@ -7,23 +7,23 @@ use crate::entries::chain::tests::Written;
 
 /// The error for writing `new` when `others` exist.
 fn refused(others: &[Value], new: Value) -> String {
-    written(others, new).unwrap_err()
+    written(others, new).unwrap_err().to_string()
 }
 
-fn written(others: &[Value], new: Value) -> Checked {
+fn written(others: &[Value], new: Value) -> Result<(), Error> {
     checked(others, new, |change, _, after| check(change, after))
 }
 
 /// The result of the leader's check before it proposes `new`, when `others` exist.
-fn proposed(others: &[Value], new: Value) -> Checked {
+fn proposed(others: &[Value], new: Value) -> Result<(), Error> {
     checked(others, new, check_proposal)
 }
 
 fn checked(
     others: &[Value],
     new: Value,
-    check: fn(ProposedChange<'_>, &dyn EntryLookup, &dyn EntryLookup) -> Checked,
-) -> Checked {
+    check: fn(ProposedChange<'_>, &dyn EntryLookup, &dyn EntryLookup) -> Result<(), Error>,
+) -> Result<(), Error> {
     let kind = text(&new, "Kind").to_owned();
     let name = text(&new, "Name").to_owned();
     let mut all: Vec<Value> = others
@@ -44,7 +44,7 @@ fn checked(
 }
 
 /// The result of the check for deleting one entry from `all`.
-fn kept(mut all: Vec<Value>, kind: &str, name: &str) -> Checked {
+fn kept(mut all: Vec<Value>, kind: &str, name: &str) -> Result<(), Error> {
     let of = |entry: &Value| (text(entry, "Kind"), text(entry, "Name")) == (kind, name);
     let old = all.iter().find(|entry| of(entry)).cloned();
     all.retain(|entry| !of(entry));
@@ -94,10 +94,20 @@ fn protocol_that_a_chain_needs_cannot_change() {
     let mesh = vec![defaults("web", "http"), splitter("web")];
     assert_eq!(refused(&mesh, defaults("web", "tcp")), TCP);
     written(&mesh, defaults("web", "grpc")).unwrap();
-    assert_eq!(kept(mesh, "service-defaults", "web").unwrap_err(), TCP);
+    assert_eq!(
+        kept(mesh, "service-defaults", "web")
+            .unwrap_err()
+            .to_string(),
+        TCP
+    );
     let mesh = vec![global("http"), splitter("web")];
     assert_eq!(refused(&mesh, global("tcp")), TCP);
-    assert_eq!(kept(mesh, "proxy-defaults", "global").unwrap_err(), TCP);
+    assert_eq!(
+        kept(mesh, "proxy-defaults", "global")
+            .unwrap_err()
+            .to_string(),
+        TCP
+    );
     kept(
         vec![global("http"), splitter("web")],
         "service-splitter",
@@ -133,11 +143,15 @@ fn leader_checks_chains_that_lead_to_a_service_through_others() {
     proposed(&mesh, intentions.clone()).unwrap();
     let mut broken = mesh.clone();
     broken[0] = defaults("db", "http");
-    let why = proposed(&broken, intentions.clone()).unwrap_err();
+    let why = proposed(&broken, intentions.clone())
+        .unwrap_err()
+        .to_string();
     assert!(why.contains(wrong), "{why}");
 
     mesh.push(intentions.clone());
-    let why = proposed(&mesh, defaults("db", "http")).unwrap_err();
+    let why = proposed(&mesh, defaults("db", "http"))
+        .unwrap_err()
+        .to_string();
     assert!(why.contains(wrong), "{why}");
     proposed(&mesh, defaults("other", "http")).unwrap();
     // The check at apply time still accepts the change, so old log entries keep their meaning.
@@ -160,7 +174,9 @@ fn referenced_subsets_cannot_be_removed() {
     ];
     let wrong = "service \"b\" does not have a subset named \"v1\"";
     assert_eq!(
-        kept(mesh.clone(), "service-resolver", "b").unwrap_err(),
+        kept(mesh.clone(), "service-resolver", "b")
+            .unwrap_err()
+            .to_string(),
         wrong
     );
     let other = json!({"Kind": "service-resolver", "Name": "b", "Subsets": {"v2": {}}});
@@ -195,7 +211,9 @@ fn listeners_must_match_the_protocol_of_their_services() {
     );
     let all = vec![ingress("http", "web"), global("http")];
     assert_eq!(
-        kept(all, "proxy-defaults", "global").unwrap_err(),
+        kept(all, "proxy-defaults", "global")
+            .unwrap_err()
+            .to_string(),
         with_remedy
     );
 }
@@ -208,7 +226,12 @@ fn l7_intentions_need_an_http_protocol() {
     assert_eq!(refused(&[], permits.clone()), wrong);
     let mesh = vec![defaults("web", "http"), permits];
     assert_eq!(refused(&mesh, defaults("web", "tcp")), wrong);
-    assert_eq!(kept(mesh, "service-defaults", "web").unwrap_err(), wrong);
+    assert_eq!(
+        kept(mesh, "service-defaults", "web")
+            .unwrap_err()
+            .to_string(),
+        wrong
+    );
 }
 
 #[test]

@@ -2,14 +2,14 @@
 
 use serde_json::Value;
 
-use super::{Checked, number, one_of, text};
+use super::{ValidationError, number, one_of, text};
 
-pub(super) fn upstream(what: &str, upstream: &Value) -> Checked {
+pub(super) fn upstream(what: &str, upstream: &Value) -> Result<(), ValidationError> {
     passive_health_check(upstream.get("PassiveHealthCheck"))?;
     upstream_limits(&format!("{what}.Limits"), upstream.get("Limits"))
 }
 
-pub(super) fn passive_health_check(check: Option<&Value>) -> Checked {
+pub(super) fn passive_health_check(check: Option<&Value>) -> Result<(), ValidationError> {
     const PERCENTAGES: [(&str, &str); 3] = [
         ("EnforcingConsecutive5xx", "enforcing_consecutive_5xx"),
         (
@@ -28,52 +28,51 @@ pub(super) fn passive_health_check(check: Option<&Value>) -> Checked {
     };
     for (name, key) in PERCENTAGES {
         if !(0..=100).contains(&number(check, name)) {
-            return Err(format!(
-                "passive health check {key} must be a percentage between 0 and 100"
-            ));
+            return Err(ValidationError::HealthCheckPercentage { key });
         }
     }
     for (name, key) in COUNTS {
         if u32::try_from(number(check, name)).is_err() {
-            return Err(format!(
-                "passive health check {key} must be between 0 and {}",
-                u32::MAX
-            ));
+            return Err(ValidationError::HealthCheckCount { key });
         }
     }
     Ok(())
 }
 
-pub(super) fn upstream_limits(what: &str, limits: Option<&Value>) -> Checked {
+pub(super) fn upstream_limits(what: &str, limits: Option<&Value>) -> Result<(), ValidationError> {
     for name in [
         "MaxConnections",
         "MaxPendingRequests",
         "MaxConcurrentRequests",
     ] {
         if limits.is_some_and(|limits| number(limits, name) < 0) {
-            return Err(format!("{what}.{name} cannot be negative"));
+            return Err(ValidationError::NegativeLimit {
+                path: what.to_owned(),
+                name,
+            });
         }
     }
     passive_health_check(limits.and_then(|limits| limits.get("PassiveHealthCheck")))
 }
 
 /// Checks the range of `MaxRequestHeadersKB`. Envoy rejects a listener with a value outside it.
-pub(super) fn max_request_headers(what: &str, fields: &Value) -> Checked {
+pub(super) fn max_request_headers(what: &str, fields: &Value) -> Result<(), ValidationError> {
     let size = fields.get("MaxRequestHeadersKB").and_then(Value::as_i64);
     match size {
         None | Some(1..=8192) => Ok(()),
-        Some(size) => Err(format!(
-            "{what}: MaxRequestHeadersKB must be between 1 and 8192, not {size}"
-        )),
+        Some(size) => Err(ValidationError::RequestHeadersSize {
+            path: what.to_owned(),
+            size,
+        }),
     }
 }
 
 /// Validates the request normalization options of the `mesh` entry against Envoy's values.
-pub(super) fn mesh(fields: &Value) -> Checked {
+pub(super) fn mesh(fields: &Value) -> Result<(), ValidationError> {
     let Some(options) = fields.pointer("/HTTP/Incoming/RequestNormalization") else {
         return Ok(());
     };
-    let check = |name: &str, allowed: &[&str]| {
+    let check = |name: &str, allowed: &[&'static str]| {
         let what = format!("HTTP.Incoming.RequestNormalization.{name}");
         one_of(&what, text(options, name), allowed)
     };

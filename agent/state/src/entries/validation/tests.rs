@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::entries::{self, Error};
+use crate::entries;
 
 fn stored(raw: Value) -> Value {
     entries::body(&entries::read(raw).unwrap())
@@ -12,7 +12,8 @@ fn stored(raw: Value) -> Value {
 fn assert_refused(cases: impl IntoIterator<Item = (Value, &'static str)>) {
     for (raw, wanted) in cases {
         match entries::read(raw.clone()) {
-            Err(Error::Malformed(text) | Error::Invalid(text)) => {
+            Err(error) => {
+                let text = error.to_string();
                 assert!(text.contains(wanted), "{raw}: {text}");
             }
             Ok(_) => panic!("accepted: {raw}"),
