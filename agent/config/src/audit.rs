@@ -32,6 +32,39 @@ pub struct AuditSink {
     pub rotation: LogRotation,
 }
 
+/// A sink block that cannot be parsed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{file}:{at}: {message}")]
+pub struct SinkParseError {
+    file: String,
+    at: Position,
+    /// The deserializer's message.
+    message: String,
+}
+
+/// Why a sink is ignored.
+#[derive(Debug, thiserror::Error)]
+enum SinkError {
+    #[error(transparent)]
+    Parse(SinkParseError),
+    #[error("{key} must be {only:?}, not {found:?}")]
+    UnsupportedValue {
+        key: &'static str,
+        only: &'static str,
+        found: String,
+    },
+    #[error("path must name a file, such as \"/var/log/consulcluster-agent/audit.json\"")]
+    NoFile,
+    #[error("mode must be octal permissions that let the owner write, such as \"0640\", not {0:?}")]
+    InvalidMode(String),
+    #[error(transparent)]
+    RotateBytes(super::Error),
+    #[error("the log or another sink has the same path: give it a file of its own")]
+    DuplicatePath,
+    #[error("at most {SINKS_MAX} sinks are allowed")]
+    TooMany,
+}
+
 /// Removes the `audit` blocks from a file's tree and parses them. Invalid keys are added to `found`.
 pub(super) fn extract(root: &mut Node, file: &str, found: &mut Vec<Finding>) -> AuditLayer {
     let mut layer = AuditLayer::default();
@@ -53,7 +86,11 @@ pub(super) fn extract(root: &mut Node, file: &str, found: &mut Vec<Finding>) -> 
                 ("audit.sink", _) => {
                     for sink in entries_of(entry.node, &name, found) {
                         let read = AuditSinkLayer::deserialize(&sink.node).map_err(|error| {
-                            format!("{file}:{}: {error}", error.at.unwrap_or(sink.at))
+                            SinkParseError {
+                                file: file.to_owned(),
+                                at: error.at.unwrap_or(sink.at),
+                                message: error.to_string(),
+                            }
                         });
                         layer.sink.push((sink.key, read));
                     }
@@ -96,7 +133,7 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink>
         return Vec::new();
     }
 
-    let mut merged = BTreeMap::<&str, Result<AuditSinkLayer, String>>::new();
+    let mut merged = BTreeMap::<&str, Result<AuditSinkLayer, SinkParseError>>::new();
     for (name, later) in &layer.audit.sink {
         let earlier = merged
             .entry(name)
@@ -111,12 +148,11 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink>
     let mut paths = Vec::from_iter(path(layer.log_file.as_deref()));
     let mut sinks = Vec::new();
     for (name, sink) in merged {
+        let sink = sink.map_err(SinkError::Parse);
         let why = match sink.and_then(|sink| check_sink(name, &sink)) {
             Err(why) => why,
-            Ok(sink) if paths.contains(&sink.path) => {
-                "the log or another sink has the same path: give it a file of its own".to_owned()
-            }
-            Ok(_) if sinks.len() == SINKS_MAX => format!("at most {SINKS_MAX} sinks are allowed"),
+            Ok(sink) if paths.contains(&sink.path) => SinkError::DuplicatePath,
+            Ok(_) if sinks.len() == SINKS_MAX => SinkError::TooMany,
             Ok(sink) => {
                 paths.push(sink.path.clone());
                 sinks.push(sink);
@@ -137,7 +173,7 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink>
     sinks
 }
 
-fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, String> {
+fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, SinkError> {
     for (key, value, only) in [
         ("type", &sink.kind, "file"),
         ("format", &sink.format, "json"),
@@ -148,26 +184,26 @@ fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, String> {
         ),
     ] {
         if let Some(other) = value.as_deref().filter(|value| *value != only) {
-            return Err(format!("{key} must be {only:?}, not {other:?}"));
+            return Err(SinkError::UnsupportedValue {
+                key,
+                only,
+                found: other.to_owned(),
+            });
         }
     }
     let Some(path) = path(sink.path.as_deref().filter(|text| !text.ends_with('/'))) else {
-        return Err(
-            "path must name a file, such as \"/var/log/consulcluster-agent/audit.json\"".to_owned(),
-        );
+        return Err(SinkError::NoFile);
     };
 
     let mode = sink.mode.as_deref().unwrap_or("0600");
     // The agent must be able to open the file again.
     let is_usable = |mode: &u32| *mode <= 0o777 && mode & 0o200 != 0;
     let Some(mode) = u32::from_str_radix(mode, 8).ok().filter(is_usable) else {
-        return Err(format!(
-            "mode must be octal permissions that let the owner write, such as \"0640\", not {mode:?}"
-        ));
+        return Err(SinkError::InvalidMode(mode.to_owned()));
     };
 
     let max_bytes = within("rotate_bytes", sink.rotate_bytes, 0, 0, i64::MAX)
-        .map_err(|error| error.to_string())?;
+        .map_err(SinkError::RotateBytes)?;
     let max_files = sink.rotate_max_files.map_or(0, |Number(files)| files);
     let interval = match sink.rotate_duration {
         Some(GoDuration(interval)) if !interval.is_zero() => Some(interval),

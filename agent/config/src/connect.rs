@@ -32,8 +32,9 @@ pub(super) fn check(
         ));
     }
     let error = |text: String| Error::Invalid(format!("connect.ca_config: {text}"));
-    let parsed = settings::read(&layer.ca_config.0, "").map_err(error)?;
-    settings::cluster_id(&parsed.shown).map_err(error)?;
+    let parsed =
+        settings::read(&layer.ca_config.0, "").map_err(|source| error(source.to_string()))?;
+    settings::cluster_id(&parsed.shown).map_err(|source| error(source.to_string()))?;
     ca::validate_user_provided(&parsed.settings).map_err(|source| error(source.to_string()))?;
     if is_secondary && !parsed.settings.private_key.is_empty() {
         return invalid(

@@ -1,9 +1,11 @@
 //! Cloud auto-join: `retry_join` entries whose addresses come from a provider, such as `provider=k8s
 //! label_selector="app=consul"`. The cloud providers are in `agent-cloud`.
 
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use agent_cloud::{Arguments, Search};
+use agent_cloud::{Arguments, ArgumentsError, Search};
 use agent_env::{Env, Random};
 use agent_types::go_bool;
 
@@ -33,6 +35,60 @@ const ALTERNATIVE: &str = "use addresses, a DNS name that resolves to the server
 
 /// Maximum number of discovered addresses to join. One successful join is enough, and each address costs a connection.
 const ADDRESSES_MAX: usize = 64;
+
+/// Why an entry is invalid. No message quotes a value that may be a secret.
+#[derive(Debug, thiserror::Error)]
+pub enum EntryError {
+    /// The entry is not a list of `key=value` pairs.
+    #[error(transparent)]
+    Syntax(#[from] ArgumentsError),
+    /// The entry has no `provider`.
+    #[error("no provider is set: {ALTERNATIVE}")]
+    NoProvider,
+    /// A provider that only Consul has.
+    #[error("provider={0} is not supported: {ALTERNATIVE}")]
+    UnsupportedProvider(String),
+    /// A provider that Consul does not have either.
+    #[error("unknown provider {0:?}: {ALTERNATIVE}")]
+    UnknownProvider(String),
+    /// The arguments of a cloud provider are invalid.
+    #[error(transparent)]
+    Cloud(Box<agent_cloud::Error>),
+    /// `host_network` of `provider=k8s` is not a boolean.
+    #[error("host_network must be true or false")]
+    HostNetwork,
+    /// `provider=k8s` has a `kubeconfig`.
+    #[error(
+        "provider=k8s does not support kubeconfig: the agent uses the service account of its pod. Outside of Kubernetes, use addresses or a DNS name"
+    )]
+    Kubeconfig,
+    /// `provider=k8s` has an unknown setting.
+    #[error(
+        "provider=k8s has no setting {0:?}: the settings are namespace, label_selector, field_selector and host_network"
+    )]
+    UnknownPodSetting(String),
+}
+
+/// Why a provider returned no addresses.
+#[derive(Debug, thiserror::Error)]
+enum QueryError {
+    #[error(transparent)]
+    Entry(#[from] EntryError),
+    #[error(transparent)]
+    Cloud(Box<agent_cloud::Error>),
+    #[error("this agent does not run in Kubernetes: the environment variable {0} is not set")]
+    NotInKubernetes(&'static str),
+    #[error("the service account of this pod cannot be used: {}: {error}", path.display())]
+    ServiceAccount { path: PathBuf, error: io::Error },
+    #[error(transparent)]
+    Request(#[from] agent_client::Error),
+    #[error(
+        "Kubernetes does not allow this agent to list pods: grant its service account the list permission on pods in the namespace {namespace}"
+    )]
+    Forbidden { namespace: String },
+    #[error("the list of pods cannot be read: {0}")]
+    DecodePods(serde_json::Error),
+}
 
 /// The provider and query of a parsed entry.
 enum Provider {
@@ -80,8 +136,8 @@ fn redact(entry: &str) -> String {
 /// Checks an entry that names a provider. Messages contain no values, which may be secrets.
 ///
 /// # Errors
-/// A message that says what is wrong with the entry, or what to use instead.
-pub fn check(entry: &str) -> Result<(), String> {
+/// See [`EntryError`].
+pub fn check(entry: &str) -> Result<(), EntryError> {
     parse(entry).map(drop)
 }
 
@@ -112,7 +168,7 @@ pub async fn addresses(env: &Env, entry: &str) -> Option<Vec<String>> {
             Some(found)
         }
         Err(error) => {
-            tracing::error!(target: "agent", error, "Cannot discover servers: provider={provider}");
+            tracing::error!(target: "agent", error = error.to_string(), "Cannot discover servers: provider={provider}");
             None
         }
     }
@@ -130,7 +186,7 @@ fn sample(mut addresses: Vec<String>, random: &dyn Random) -> Vec<String> {
     addresses
 }
 
-async fn ask_provider(env: &Env, entry: &str) -> Result<Vec<String>, String> {
+async fn ask_provider(env: &Env, entry: &str) -> Result<Vec<String>, QueryError> {
     let net = Arc::clone(&env.net);
     match parse(entry)? {
         Provider::Kubernetes(query) => ApiServer::of_this_pod()?.addresses(net, &query).await,
@@ -138,30 +194,29 @@ async fn ask_provider(env: &Env, entry: &str) -> Result<Vec<String>, String> {
             let found = search
                 .addresses(net, &*env.clock, &|name| std::env::var(name).ok())
                 .await
-                .map_err(|error| error.to_string())?;
+                .map_err(|error| QueryError::Cloud(Box::new(error)))?;
             Ok(found.iter().map(ToString::to_string).collect())
         }
     }
 }
 
-fn parse(entry: &str) -> Result<Provider, String> {
-    let mut settings = Arguments::parse(entry).map_err(|error| error.to_string())?;
+fn parse(entry: &str) -> Result<Provider, EntryError> {
+    let mut settings = Arguments::parse(entry)?;
     match settings.take("provider").as_deref() {
         Some("k8s") => pod_query(settings).map(Provider::Kubernetes),
         Some(other) if OTHERS.contains(&other) => {
-            Err(format!("provider={other} is not supported: {ALTERNATIVE}"))
+            Err(EntryError::UnsupportedProvider(other.to_owned()))
         }
         Some(other) => match Search::new(other, settings) {
-            Some(search) => Ok(Provider::Cloud(Box::new(
-                search.map_err(|error| error.to_string())?,
-            ))),
-            None => Err(format!("unknown provider {other:?}: {ALTERNATIVE}")),
+            Some(Ok(search)) => Ok(Provider::Cloud(Box::new(search))),
+            Some(Err(error)) => Err(EntryError::Cloud(Box::new(error))),
+            None => Err(EntryError::UnknownProvider(other.to_owned())),
         },
-        None => Err(format!("no provider is set: {ALTERNATIVE}")),
+        None => Err(EntryError::NoProvider),
     }
 }
 
-fn pod_query(mut settings: Arguments) -> Result<PodQuery, String> {
+fn pod_query(mut settings: Arguments) -> Result<PodQuery, EntryError> {
     let mut take = |name: &'static str| settings.take(name).unwrap_or_default();
     let query = PodQuery {
         namespace: match take("namespace") {
@@ -172,18 +227,13 @@ fn pod_query(mut settings: Arguments) -> Result<PodQuery, String> {
         field_selector: take("field_selector"),
         host_network: match take("host_network").as_str() {
             "" => false,
-            text => go_bool::parse(text).ok_or("host_network must be true or false")?,
+            text => go_bool::parse(text).ok_or(EntryError::HostNetwork)?,
         },
     };
     match settings.unknown() {
         None => Ok(query),
-        Some("kubeconfig") => Err(
-            "provider=k8s does not support kubeconfig: the agent uses the service account of its pod. Outside of Kubernetes, use addresses or a DNS name"
-                .to_owned(),
-        ),
-        Some(other) => Err(format!(
-            "provider=k8s has no setting {other:?}: the settings are namespace, label_selector, field_selector and host_network"
-        )),
+        Some("kubeconfig") => Err(EntryError::Kubeconfig),
+        Some(other) => Err(EntryError::UnknownPodSetting(other.to_owned())),
     }
 }
 
@@ -282,7 +332,7 @@ mod tests {
                 "provider=k8s has no setting \"label\": the settings are",
             ),
         ] {
-            let error = check(entry).unwrap_err();
+            let error = check(entry).unwrap_err().to_string();
             assert!(error.starts_with(wanted), "{entry}: {error}");
             assert!(!error.contains("hidden"), "{error}");
         }

@@ -2,10 +2,10 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use super::Cidr;
 use super::build::{invalid, parse_ip, within};
 use super::layer::{Layer, Number};
 use super::{Error, HttpAddress, HttpConfig, Tls};
+use agent_types::cidr::{self, IpNet};
 
 /// Go's server accepts this many bytes in addition to the configured limit.
 const GO_EXTRA_BYTES: usize = 4096;
@@ -17,10 +17,9 @@ const HEADER_BYTES_MAX: usize = 1 << 20;
 const HEADER_BYTES: usize = 64 << 10;
 
 /// Parses the value of a key that lists networks.
-pub(super) fn networks(key: &str, texts: &[String]) -> Result<Vec<Cidr>, Error> {
+pub(super) fn networks(key: &str, texts: &[String]) -> Result<Vec<IpNet>, Error> {
     let parse = |text: &String| {
-        text.parse()
-            .or_else(|()| invalid(format!("{key}: invalid cidr: {text}")))
+        cidr::parse(text).ok_or_else(|| Error::Invalid(format!("{key}: invalid cidr: {text}")))
     };
     texts.iter().map(parse).collect()
 }

@@ -10,6 +10,7 @@ use serde::de::{Deserializer, Error, Visitor};
 use serde_json::Value;
 
 use super::places::Place;
+use crate::audit::SinkParseError;
 use crate::service_definition::RawDefinition;
 use agent_ca::settings::name_of;
 use agent_state::ConfigEntry;
@@ -216,7 +217,7 @@ layers! {
         enabled: Option<bool>,
         // Each sink block with its label: the parsed settings, or the parse error. See `audit::extract`.
         #[serde(skip)]
-        sink: Vec<(String, Result<AuditSinkLayer, String>)>,
+        sink: Vec<(String, Result<AuditSinkLayer, SinkParseError>)>,
     }
     AuditSinkLayer {
         delivery_guarantee: Option<String>,

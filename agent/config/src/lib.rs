@@ -18,6 +18,7 @@ use crate::service_definition::RawDefinition;
 use agent_acl::DefaultPolicy;
 use agent_metrics as metrics;
 use agent_state::ConfigEntry;
+use agent_types::cidr::IpNet;
 
 mod acl;
 mod audit;
@@ -59,7 +60,6 @@ pub mod watch;
 mod watches;
 
 pub use acl::{Acl, AclReplication, DownPolicy, Tokens};
-pub use agent_types::cidr::Cidr;
 pub use audit::AuditSink;
 pub use auto_encrypt::AutoEncrypt;
 pub use build::{FlagSettings, Loaded, load};
@@ -205,7 +205,7 @@ pub struct Config {
     /// Timing of gossip. Block `gossip_lan`.
     pub gossip_lan: GossipTimes,
     /// Networks from which members of the LAN pool are accepted. Default: all.
-    pub serf_lan_allowed_cidrs: Vec<Cidr>,
+    pub serf_lan_allowed_cidrs: Vec<IpNet>,
     /// How long a failed member is kept before it is removed. At least 8h. Default 72h.
     pub reconnect_timeout: Duration,
     /// Duration of a blocking query without `wait`. At most `max_query_time`. Default 300s.
@@ -329,7 +329,7 @@ impl fmt::Display for HttpAddress {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpConfig {
     /// Networks that may send writes; empty for all. Flag `-allow-write-http-from`. Default all.
-    pub allow_write_http_from: Vec<Cidr>,
+    pub allow_write_http_from: Vec<IpNet>,
     /// Path prefixes that are answered with 403. Default none.
     pub block_endpoints: Vec<String>,
     /// Maximum size of a request's headers, in bytes. Key `max_header_bytes`, to which 4096 are added as in Go's

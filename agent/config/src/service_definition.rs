@@ -4,6 +4,7 @@
 //! a file. `shape.rs` normalizes both to the same form, which is also the persisted one.
 
 mod check;
+mod field_error;
 pub mod form;
 mod mesh;
 mod ports;
@@ -15,8 +16,9 @@ mod tests;
 pub mod unknown_fields;
 
 pub use check::{CheckDefinition, Http, Kind, Tls};
+pub use field_error::FieldError;
 pub use mesh::parse as parse_mesh;
-pub use ports::{PortFields, read as read_ports};
+pub use ports::{PortError, PortFields, read as read_ports};
 pub use service::ServiceDefinition;
 pub use sidecar::{Sidecar, choose_port, sidecar_id};
 
@@ -37,6 +39,12 @@ pub enum Error {
     /// The definition cannot be decoded.
     #[error("Request decode failed: {0}")]
     Decode(String),
+    /// A field has an invalid value.
+    #[error("Request decode failed: {0}")]
+    Field(FieldError),
+    /// The named ports are invalid.
+    #[error(transparent)]
+    Ports(#[from] PortError),
     /// A service without a name.
     #[error("Missing service name")]
     NoServiceName,
@@ -116,9 +124,9 @@ impl RawDefinition {
         }
         let mut names = Vec::new();
         let unknown = &mut UnknownKeys::Collect(&mut names);
-        let mut normalized = normalize(value, shape::SERVICE, unknown).map_err(Error::Decode)?;
-        sidecar::normalize_block(&mut normalized, unknown).map_err(Error::Decode)?;
-        check_service_names(&normalized).map_err(Error::Service)?;
+        let mut normalized = normalize(value, shape::SERVICE, unknown).map_err(Error::Field)?;
+        sidecar::normalize_block(&mut normalized, unknown).map_err(Error::Field)?;
+        check_service_names(&normalized).map_err(|error| Error::Service(error.to_string()))?;
         Ok((Self(normalized), names))
     }
 
@@ -129,8 +137,9 @@ impl RawDefinition {
     pub fn check(value: Value) -> Result<(Self, Vec<String>), Error> {
         let mut names = Vec::new();
         let unknown = &mut UnknownKeys::Collect(&mut names);
-        let normalized = normalize(value, shape::CHECK, unknown).map_err(Error::Decode)?;
-        check_names(&normalized, id_fields(&normalized)).map_err(Error::Check)?;
+        let normalized = normalize(value, shape::CHECK, unknown).map_err(Error::Field)?;
+        check_names(&normalized, id_fields(&normalized))
+            .map_err(|error| Error::Check(error.to_string()))?;
         Ok((Self(normalized), names))
     }
 
@@ -138,7 +147,7 @@ impl RawDefinition {
     ///
     /// # Errors
     /// The first invalid field.
-    pub fn service_in_file(value: Value) -> Result<Self, String> {
+    pub fn service_in_file(value: Value) -> Result<Self, FieldError> {
         let mut normalized = normalize(value, shape::SERVICE, &mut UnknownKeys::Reject)?;
         sidecar::normalize_block(&mut normalized, &mut UnknownKeys::Reject)?;
         check_service_names(&normalized)?;
@@ -149,7 +158,7 @@ impl RawDefinition {
     ///
     /// # Errors
     /// The first invalid field.
-    pub fn check_in_file(value: Value) -> Result<Self, String> {
+    pub fn check_in_file(value: Value) -> Result<Self, FieldError> {
         let normalized = normalize(value, shape::CHECK, &mut UnknownKeys::Reject)?;
         check_names(&normalized, id_fields(&normalized))?;
         Ok(Self(normalized))
@@ -243,7 +252,7 @@ fn id_fields(check: &Value) -> &'static [&'static str] {
 }
 
 /// Rejects a service whose IDs or name cannot appear in a request path, because it could not be looked up or deregistered.
-fn check_service_names(service: &Value) -> Result<(), String> {
+fn check_service_names(service: &Value) -> Result<(), FieldError> {
     check_names(service, &["id", "name"])?;
     let checks = service["checks"].as_array().into_iter().flatten();
     for check in checks.chain(service.get("check")) {
@@ -252,14 +261,15 @@ fn check_service_names(service: &Value) -> Result<(), String> {
     Ok(())
 }
 
-fn check_names(definition: &Value, keys: &[&str]) -> Result<(), String> {
-    for key in keys {
-        if let Some(text) = definition[*key].as_str()
+fn check_names(definition: &Value, keys: &[&'static str]) -> Result<(), FieldError> {
+    for &key in keys {
+        if let Some(text) = definition[key].as_str()
             && !name::is_printable(text)
         {
-            return Err(format!(
-                "{key} {text:?} contains a newline, a tab or another character that is not allowed in a request: remove it"
-            ));
+            return Err(FieldError::UnprintableName {
+                key,
+                text: text.to_owned(),
+            });
         }
     }
     Ok(())

@@ -8,6 +8,7 @@ use super::build::{HOUR, MILLISECOND, SECOND, at_least, check_join, invalid, par
 use super::gossip::GossipTimes;
 use super::layer::Layer;
 use super::{Config, Error, names};
+use agent_types::cidr::IpNet;
 
 /// Settings of the WAN pool, which connects the servers of all datacenters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub struct Wan {
     /// Timing of gossip. Block `gossip_wan`.
     pub gossip: GossipTimes,
     /// Networks from which members are accepted. Key `serf_wan_allowed_cidrs`. Default: all.
-    pub allowed_cidrs: Vec<super::Cidr>,
+    pub allowed_cidrs: Vec<IpNet>,
     /// How long a failed member is kept before it is removed. Key `reconnect_timeout_wan`. At least 8h. Default 72h.
     pub reconnect_timeout: Duration,
 }

@@ -41,6 +41,23 @@ pub struct Target<'a> {
     pub tags: &'a [String],
 }
 
+/// Why the parameters of a watch are invalid. The texts are Consul's.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TargetError {
+    /// The type is not set.
+    #[error("Watch type must be specified")]
+    NoType,
+    /// The type is unknown.
+    #[error("Unsupported watch type: {0}")]
+    UnknownType(String),
+    /// The type requires this parameter.
+    #[error("Must specify a single {0} to watch")]
+    MissingParameter(&'static str),
+    /// A watch of checks has both a service and a state.
+    #[error("Cannot specify service and state")]
+    ServiceAndState,
+}
+
 /// The query of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Watched {
@@ -76,10 +93,10 @@ impl Target<'_> {
     /// The query for this target.
     ///
     /// # Errors
-    /// A message about a missing or contradictory parameter.
-    pub fn query(&self) -> Result<Watched, String> {
-        let required = |value: &str, name: &str| match value {
-            "" => Err(format!("Must specify a single {name} to watch")),
+    /// A parameter is missing, or contradicts another.
+    pub fn query(&self) -> Result<Watched, TargetError> {
+        let required = |value: &str, name: &'static str| match value {
+            "" => Err(TargetError::MissingParameter(name)),
             value => Ok(escape_path(value)),
         };
         let mut watched = Watched {
@@ -109,7 +126,7 @@ impl Target<'_> {
                 ("", "") => "/v1/health/state/any".to_owned(),
                 ("", state) => format!("/v1/health/state/{}", escape_path(state)),
                 (service, "") => format!("/v1/health/checks/{}", escape_path(service)),
-                _ => return Err("Cannot specify service and state".to_owned()),
+                _ => return Err(TargetError::ServiceAndState),
             },
             "event" => {
                 let name = Some(self.name).filter(|name| !name.is_empty());
@@ -126,8 +143,8 @@ impl Target<'_> {
                 let id = required(self.service, "service ID")?;
                 format!("/v1/agent/service/{id}")
             }
-            "" => return Err("Watch type must be specified".to_owned()),
-            other => return Err(format!("Unsupported watch type: {other}")),
+            "" => return Err(TargetError::NoType),
+            other => return Err(TargetError::UnknownType(other.to_owned())),
         };
         Ok(watched)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Error;
 use super::build::invalid;
 use super::layer::{HttpHandlerLayer, Layer, WatchLayer};
-use crate::watch::{Target, Watched, state_warning};
+use crate::watch::{Target, TargetError, Watched, state_warning};
 use agent_types::Secret;
 use agent_types::duration::GoDuration;
 
@@ -52,6 +52,25 @@ pub struct HttpHandler {
     pub skip_verify: bool,
 }
 
+/// Why a watch is invalid.
+#[derive(Debug, thiserror::Error)]
+enum WatchError {
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error("{0} is not valid for this type")]
+    KeyNotAllowed(&'static str),
+    #[error("Handler type '{0}' not recognized")]
+    UnknownHandlerType(String),
+    #[error("http_handler_config needs handler_type = \"http\"")]
+    MissingHandlerType,
+    #[error("Must define a watch handler")]
+    NoHandler,
+    #[error("Only one watch handler allowed")]
+    SeveralHandlers,
+    #[error("http_handler_config.path must be a URL with http:// or https://")]
+    InvalidUrl,
+}
+
 pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Result<Vec<Watch>, Error> {
     let watches = layer.watches.iter().enumerate().map(|(i, watch)| {
         let place = format!("watches (number {}, type {:?})", i + 1, text(&watch.kind));
@@ -65,7 +84,7 @@ fn text(value: &Option<String>) -> &str {
     value.as_deref().unwrap_or("")
 }
 
-fn to_watch(layer: &WatchLayer) -> Result<Watch, String> {
+fn to_watch(layer: &WatchLayer) -> Result<Watch, WatchError> {
     let kind = text(&layer.kind);
     let target = Target {
         kind,
@@ -99,7 +118,7 @@ fn to_watch(layer: &WatchLayer) -> Result<Watch, String> {
 }
 
 /// Refuses keys that have no meaning for the type.
-fn check_keys(layer: &WatchLayer, kind: &str) -> Result<(), String> {
+fn check_keys(layer: &WatchLayer, kind: &str) -> Result<(), WatchError> {
     let allowed: &[&str] = match kind {
         "key" => &["key", "stale"],
         "keyprefix" => &["prefix", "stale"],
@@ -124,38 +143,34 @@ fn check_keys(layer: &WatchLayer, kind: &str) -> Result<(), String> {
         ("tag", !layer.tag.is_empty()),
     ] {
         if is_set && !allowed.contains(&key) {
-            return Err(format!("{key} is not valid for this type"));
+            return Err(WatchError::KeyNotAllowed(key));
         }
     }
     Ok(())
 }
 
-fn handler(layer: &WatchLayer) -> Result<WatchHandler, String> {
+fn handler(layer: &WatchLayer) -> Result<WatchHandler, WatchError> {
     let is_http = match layer.handler_type.as_deref() {
         None | Some("" | "script") => false,
         Some("http") => true,
-        Some(other) => return Err(format!("Handler type '{other}' not recognized")),
+        Some(other) => return Err(WatchError::UnknownHandlerType(other.to_owned())),
     };
     let has_request = layer.http_handler_config != HttpHandlerLayer::default();
     match (text(&layer.handler), &layer.args[..], is_http) {
-        ("", [], false) if has_request => {
-            Err("http_handler_config needs handler_type = \"http\"".to_owned())
-        }
-        ("", [], false) => Err("Must define a watch handler".to_owned()),
+        ("", [], false) if has_request => Err(WatchError::MissingHandlerType),
+        ("", [], false) => Err(WatchError::NoHandler),
         ("", [], true) => http_handler(&layer.http_handler_config).map(WatchHandler::Http),
         (script, [], false) => Ok(WatchHandler::Script(script.to_owned())),
         ("", args, false) => Ok(WatchHandler::Program(args.to_vec())),
-        _ => Err("Only one watch handler allowed".to_owned()),
+        _ => Err(WatchError::SeveralHandlers),
     }
 }
 
-fn http_handler(layer: &HttpHandlerLayer) -> Result<HttpHandler, String> {
+fn http_handler(layer: &HttpHandlerLayer) -> Result<HttpHandler, WatchError> {
     let url = text(&layer.path);
     match url::Url::parse(url) {
         Ok(parsed) if matches!(parsed.scheme(), "http" | "https") && parsed.has_host() => {}
-        _ => {
-            return Err("http_handler_config.path must be a URL with http:// or https://".into());
-        }
+        _ => return Err(WatchError::InvalidUrl),
     }
     let method = match text(&layer.method) {
         "" => "POST".to_owned(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use super::QueryError;
 use agent_client::{Client, escape_path, query};
 use agent_env::Net;
 
@@ -45,12 +46,10 @@ pub(super) struct ApiServer {
 
 impl ApiServer {
     /// The API server of the cluster in which this agent runs.
-    pub(super) fn of_this_pod() -> Result<Self, String> {
-        let variable = |name: &str| {
+    pub(super) fn of_this_pod() -> Result<Self, QueryError> {
+        let variable = |name: &'static str| {
             let value = std::env::var(name).ok().filter(|value| !value.is_empty());
-            value.ok_or_else(|| {
-                format!("this agent does not run in Kubernetes: the environment variable {name} is not set")
-            })
+            value.ok_or(QueryError::NotInKubernetes(name))
         };
         let host = variable("KUBERNETES_SERVICE_HOST")?;
         let port = variable("KUBERNETES_SERVICE_PORT")?;
@@ -72,7 +71,7 @@ impl ApiServer {
         &self,
         net: Arc<dyn Net>,
         pods: &PodQuery,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, QueryError> {
         let client = self.client(net)?;
         let selectors = [
             ("labelSelector", pods.label_selector.as_str()),
@@ -86,16 +85,16 @@ impl ApiServer {
             escape_path(namespace)
         );
 
-        let response = client.get(&path).await.map_err(|error| error.to_string())?;
+        let response = client.get(&path).await?;
         if response.status.as_u16() == 403 {
-            return Err(format!(
-                "Kubernetes does not allow this agent to list pods: grant its service account the list permission on pods in the namespace {namespace}"
-            ));
+            return Err(QueryError::Forbidden {
+                namespace: namespace.clone(),
+            });
         }
-        let response = response.success().map_err(|error| error.to_string())?;
+        let response = response.success()?;
 
-        let list: PodList = serde_json::from_slice(&response.body)
-            .map_err(|error| format!("the list of pods cannot be read: {error}"))?;
+        let list: PodList =
+            serde_json::from_slice(&response.body).map_err(QueryError::DecodePods)?;
         let addresses = list
             .items
             .iter()
@@ -103,32 +102,25 @@ impl ApiServer {
         Ok(addresses.collect())
     }
 
-    fn client(&self, net: Arc<dyn Net>) -> Result<Client, String> {
+    fn client(&self, net: Arc<dyn Net>) -> Result<Client, QueryError> {
         // Read the token each time, because Kubernetes rotates it.
         let token = read(&self.account.join("token"))?;
-        let client = Client::with_net(&self.url, net).and_then(|client| {
-            let client =
-                client.with_header("authorization", &format!("Bearer {}", token.trim()))?;
-            Ok(client
-                .with_timeout(TIME_MAX)
-                .with_answer_bytes_max(LIST_BYTES_MAX))
-        });
-        let client = client.map_err(|error| error.to_string())?;
+        let client = Client::with_net(&self.url, net)?
+            .with_header("authorization", &format!("Bearer {}", token.trim()))?
+            .with_timeout(TIME_MAX)
+            .with_answer_bytes_max(LIST_BYTES_MAX);
         if !self.url.starts_with("https://") {
             return Ok(client);
         }
         let authorities = read(&self.account.join("ca.crt"))?;
-        let client = client.with_authorities(&authorities, &self.host);
-        client.map_err(|error| error.to_string())
+        Ok(client.with_authorities(&authorities, &self.host)?)
     }
 }
 
-fn read(path: &Path) -> Result<String, String> {
-    agent_env::bounded_file::read_to_string(path).map_err(|error| {
-        format!(
-            "the service account of this pod cannot be used: {}: {error}",
-            path.display()
-        )
+fn read(path: &Path) -> Result<String, QueryError> {
+    agent_env::bounded_file::read_to_string(path).map_err(|error| QueryError::ServiceAccount {
+        path: path.to_owned(),
+        error,
     })
 }
 
@@ -254,7 +246,7 @@ mod tests {
     async fn ask(
         answers: &[ScriptedAnswer],
         pods: &PodQuery,
-    ) -> (Result<Vec<String>, String>, ScriptedServer) {
+    ) -> (Result<Vec<String>, QueryError>, ScriptedServer) {
         let mock = ScriptedServer::start(answers).await;
         let account = tempfile::tempdir().unwrap();
         fs::write(account.path().join("token"), "secret\n").unwrap();
@@ -289,13 +281,13 @@ mod tests {
     #[tokio::test]
     async fn errors_say_what_the_service_account_needs() {
         let (found, _) = ask(&[(403, "{}")], &pods(false)).await;
-        let error = found.unwrap_err();
+        let error = found.unwrap_err().to_string();
         assert!(
             error.ends_with("the list permission on pods in the namespace consul"),
             "{error}"
         );
         let (found, _) = ask(&[(500, "broken")], &pods(false)).await;
-        assert!(found.unwrap_err().contains("broken"));
+        assert!(found.unwrap_err().to_string().contains("broken"));
         let server = ApiServer {
             url: "https://127.0.0.1:1".into(),
             host: "127.0.0.1".into(),
@@ -304,7 +296,8 @@ mod tests {
         let error = server
             .addresses(Arc::new(RealNet), &pods(false))
             .await
-            .unwrap_err();
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("/no/such/folder/token: "), "{error}");
     }
 }

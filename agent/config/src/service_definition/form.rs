@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::FieldError;
 use super::shape::kind;
 use agent_types::duration;
 
@@ -36,8 +37,8 @@ impl Form {
     /// number. Null is kept, because it leaves a field unset.
     ///
     /// # Errors
-    /// A message with the expected and the actual type.
-    pub fn fit(self, value: Value) -> Result<Value, String> {
+    /// The value has another type, and cannot be converted.
+    pub fn fit(self, value: Value) -> Result<Value, FieldError> {
         let fits = match (self, &value) {
             (_, Value::Null)
             | (Self::Text, Value::String(_))
@@ -68,7 +69,7 @@ impl Form {
             (Self::Header, Value::Object(fields)) => {
                 let fields = fields.into_iter();
                 let fields = fields.map(|(name, value)| Ok((name, Self::Texts.fit(value)?)));
-                let fields = fields.collect::<Result<Map<_, _>, String>>()?;
+                let fields = fields.collect::<Result<Map<_, _>, FieldError>>()?;
                 Some(Value::Object(fields))
             }
             // Some languages encode an empty object as an empty list.
@@ -81,7 +82,10 @@ impl Form {
             }
             _ => None,
         };
-        fitted.ok_or_else(|| format!("expected {}, found {found}", self.name()))
+        fitted.ok_or(FieldError::WrongType {
+            expected: self.name(),
+            found,
+        })
     }
 
     fn name(self) -> &'static str {
@@ -98,20 +102,21 @@ impl Form {
     }
 }
 
-fn time(value: &Value) -> Result<Value, String> {
+fn time(value: &Value) -> Result<Value, FieldError> {
     let time = match value {
         // Some clients send every field, with an empty string for an unset duration.
         Value::String(text) if text.is_empty() => Duration::ZERO,
-        Value::String(text) => duration::parse(text).map_err(|error| error.to_string())?,
+        Value::String(text) => duration::parse(text)?,
         Value::Number(number) => {
             let whole = number.as_f64().filter(|n| (0.0..9.2e18).contains(n));
             let nanoseconds = number.as_u64().or(whole.map(|n| n as u64));
-            Duration::from_nanos(nanoseconds.ok_or("the duration is out of range")?)
+            Duration::from_nanos(nanoseconds.ok_or(FieldError::DurationOutOfRange)?)
         }
         other => {
-            let wanted = Form::Time.name();
-            let found = kind(other);
-            return Err(format!("expected {wanted}, found {found}"));
+            return Err(FieldError::WrongType {
+                expected: Form::Time.name(),
+                found: kind(other),
+            });
         }
     };
     Ok(Value::String(duration::print(time)))
@@ -174,7 +179,8 @@ mod tests {
                 "expected a list of strings, found a number",
             ),
         ] {
-            assert_eq!(form.fit(value.clone()), Err(expected.to_owned()), "{value}");
+            let error = form.fit(value.clone()).unwrap_err();
+            assert_eq!(error.to_string(), expected, "{value}");
         }
     }
 }

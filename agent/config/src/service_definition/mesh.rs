@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::FieldError;
 use super::form::Form;
 use agent_state::Mesh;
 use agent_types::document::normalize_key;
@@ -75,7 +76,7 @@ pub(super) fn is_known(name: &str) -> bool {
 ///
 /// # Errors
 /// The first value that has the wrong type.
-pub(super) fn with_api_names(value: Value) -> Result<Value, String> {
+pub(super) fn with_api_names(value: Value) -> Result<Value, FieldError> {
     match value {
         Value::Object(object) => {
             let fields = object.into_iter().map(|(key, value)| {
@@ -90,10 +91,10 @@ pub(super) fn with_api_names(value: Value) -> Result<Value, String> {
                     "SidecarService" => Ok(value),
                     _ => with_api_names(value),
                 });
-                let value = value.map_err(|reason| format!("{name}: {reason}"))?;
+                let value = value.map_err(|error| error.under(name))?;
                 Ok(((*name).to_owned(), value))
             });
-            let fields = fields.collect::<Result<Map<_, _>, String>>()?;
+            let fields = fields.collect::<Result<Map<_, _>, FieldError>>()?;
             Ok(Value::Object(fields))
         }
         Value::Array(list) => {
@@ -128,7 +129,10 @@ pub(crate) fn from_fields(proxy: Option<&Value>, connect: Option<&Value>) -> Opt
 ///
 /// # Errors
 /// The first value whose type differs from that in Consul's API.
-pub fn parse(proxy: Option<Value>, connect: Option<Value>) -> Result<Option<Box<Mesh>>, String> {
+pub fn parse(
+    proxy: Option<Value>,
+    connect: Option<Value>,
+) -> Result<Option<Box<Mesh>>, FieldError> {
     let proxy = proxy.map(with_api_names).transpose()?;
     let connect = connect.map(with_api_names).transpose()?;
     Ok(from_fields(proxy.as_ref(), connect.as_ref()))

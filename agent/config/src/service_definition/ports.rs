@@ -17,33 +17,63 @@ pub struct PortFields {
     default: bool,
 }
 
+/// Why the named ports of a service are invalid. The texts are those of Consul's client where it has the same validation.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PortError {
+    /// A port without a name.
+    #[error("Ports.Name cannot be empty")]
+    EmptyName,
+    /// Two ports with this name.
+    #[error("Ports.Name {0:?} has to be unique")]
+    DuplicateName(String),
+    /// A port number of zero or less.
+    #[error("Ports.Port must be non-zero")]
+    NotPositive,
+    /// A port number above 65535.
+    #[error("Ports.Port {0} is above the highest port, 65535")]
+    TooHigh(i64),
+    /// No port is the default.
+    #[error("one of the Ports must be marked as Default")]
+    NoDefault,
+    /// More than one port is the default.
+    #[error("only one port can be marked as default")]
+    SeveralDefaults,
+    /// The service's `Port` differs from the default port.
+    #[error(
+        "Port {single} and Ports are mutually exclusive: remove Port, or make it the default of Ports, {default}"
+    )]
+    Conflict {
+        /// The service's `Port` field.
+        single: u16,
+        /// The number of the default port.
+        default: u16,
+    },
+}
+
 /// Validates the named ports of a service. `single` is the service's `Port` field, or 0 if that is unset.
 ///
 /// # Errors
-/// The first invalid or contradictory setting, in the wording of Consul's client where it has the same validation.
-pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, String> {
+/// The first invalid or contradictory setting.
+pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, PortError> {
     let mut names = BTreeSet::new();
     let mut default = None;
     let mut valid = Vec::with_capacity(ports.len());
     for fields in ports {
         let name = fields.name.as_str();
         if name.trim().is_empty() {
-            return Err("Ports.Name cannot be empty".to_owned());
+            return Err(PortError::EmptyName);
         }
         if fields.port <= 0 {
-            return Err("Ports.Port must be non-zero".to_owned());
+            return Err(PortError::NotPositive);
         }
         let Ok(port) = u16::try_from(fields.port) else {
-            let port = fields.port;
-            return Err(format!(
-                "Ports.Port {port} is above the highest port, 65535"
-            ));
+            return Err(PortError::TooHigh(fields.port));
         };
         if !names.insert(name) {
-            return Err(format!("Ports.Name {name:?} has to be unique"));
+            return Err(PortError::DuplicateName(name.to_owned()));
         }
         if fields.default && default.replace(port).is_some() {
-            return Err("only one port can be marked as default".to_owned());
+            return Err(PortError::SeveralDefaults);
         }
         valid.push(ServicePort {
             name: name.to_owned(),
@@ -52,11 +82,12 @@ pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, Strin
         });
     }
     match default {
-        None if !valid.is_empty() => Err("one of the Ports must be marked as Default".to_owned()),
+        None if !valid.is_empty() => Err(PortError::NoDefault),
         // API responses contain both `Port` and `Ports`, and must be accepted as a registration again.
-        Some(port) if single != 0 && single != port => Err(format!(
-            "Port {single} and Ports are mutually exclusive: remove Port, or make it the default of Ports, {port}"
-        )),
+        Some(port) if single != 0 && single != port => Err(PortError::Conflict {
+            single,
+            default: port,
+        }),
         _ => Ok(valid),
     }
 }
@@ -91,7 +122,7 @@ mod tests {
 
     use super::*;
 
-    fn check(single: u16, ports: &[(&str, i64, bool)]) -> Result<Vec<ServicePort>, String> {
+    fn check(single: u16, ports: &[(&str, i64, bool)]) -> Result<Vec<ServicePort>, PortError> {
         let fields = ports.iter().map(|(name, port, default)| PortFields {
             name: (*name).to_owned(),
             port: *port,
@@ -125,7 +156,8 @@ mod tests {
                 "one of the Ports must be marked as Default",
             ),
         ] {
-            assert_eq!(check(0, ports), Err(refusal.to_owned()), "{ports:?}");
+            let error = check(0, ports).unwrap_err();
+            assert_eq!(error.to_string(), refusal, "{ports:?}");
         }
         // Several protocols may share a port.
         let found = check(0, &[http, ("metrics", 8080, false)]).expect("valid");
@@ -137,7 +169,9 @@ mod tests {
     fn port_field_must_equal_the_default_named_port() {
         let ports = [("http", 8080, true)];
         assert!(check(8080, &ports).is_ok());
-        let refusal = check(80, &ports).expect_err("they contradict each other");
+        let refusal = check(80, &ports)
+            .expect_err("they contradict each other")
+            .to_string();
         assert!(
             refusal.starts_with("Port 80 and Ports are mutually exclusive"),
             "{refusal}"

@@ -80,7 +80,7 @@ pub(super) fn read(value: &Value) -> Result<ServiceDefinition, Error> {
     if matches!(fields.address.as_str(), "0.0.0.0" | "::" | "[::]") {
         return refuse("Invalid service address");
     }
-    let ports = read_ports(fields.port, &fields.ports).map_err(Error::Service)?;
+    let ports = read_ports(fields.port, &fields.ports)?;
     let has_port = fields.port != 0 || !ports.is_empty();
     if !fields.socketpath.is_empty() && (!fields.address.is_empty() || has_port) {
         return refuse(

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::FieldError;
 use agent_state::entries::central_config::is_empty;
 use agent_types::document::{normalize_key, set_fields};
 use agent_types::duration;
@@ -118,14 +119,19 @@ pub(super) fn normalize(
     value: Value,
     fields: Fields,
     unknown: &mut UnknownKeys<'_>,
-) -> Result<Value, String> {
+) -> Result<Value, FieldError> {
     let object = match value {
         Value::Object(object) => object,
         // HCL blocks are lists.
         Value::Array(mut list) if list.len() == 1 => {
             return normalize(list.remove(0), fields, unknown);
         }
-        other => return Err(format!("expected an object, found {}", kind(&other))),
+        other => {
+            return Err(FieldError::WrongType {
+                expected: "an object",
+                found: kind(&other),
+            });
+        }
     };
     let mut result = Map::new();
     for (key, value) in set_fields(object) {
@@ -139,12 +145,8 @@ pub(super) fn normalize(
                 UnknownKeys::Ignore | UnknownKeys::Collect(_) => continue,
                 UnknownKeys::Reject => {
                     let names = fields.iter().map(|(field, _)| *field);
-                    let meant = agent_types::suggest::closest(&name, names);
-                    let meant = meant.map(|field| format!("; did you mean {field}?"));
-                    return Err(format!(
-                        "invalid config key {key}{}",
-                        meant.unwrap_or_default()
-                    ));
+                    let closest = agent_types::suggest::closest(&name, names);
+                    return Err(FieldError::UnknownKey { key, closest });
                 }
             }
         };
@@ -153,7 +155,7 @@ pub(super) fn normalize(
             continue;
         }
         let value =
-            normalize_value(value, fields[at].1, unknown).map_err(|e| format!("{key}: {e}"))?;
+            normalize_value(value, fields[at].1, unknown).map_err(|error| error.under(&key))?;
         result.insert(name, value);
     }
     Ok(Value::Object(result))
@@ -180,15 +182,15 @@ fn normalize_value(
     value: Value,
     shape: Shape,
     unknown: &mut UnknownKeys<'_>,
-) -> Result<Value, String> {
+) -> Result<Value, FieldError> {
     match shape {
         Plain => Ok(value),
-        Time => match value.as_f64() {
+        Time => match value {
             // Go clients send nanoseconds, but users may mean seconds. No real check uses less than a millisecond, so reject such
             // values.
-            Some(number) if number > 0.0 && number < 1e6 => Err(format!(
-                "{value} has no unit, and would be read as nanoseconds: write \"{value}s\" for seconds"
-            )),
+            Value::Number(number) if number.as_f64().is_some_and(|n| n > 0.0 && n < 1e6) => {
+                Err(FieldError::DurationWithoutUnit(number))
+            }
             _ => Ok(value),
         },
         Texts => {
@@ -208,14 +210,14 @@ fn normalize_value(
         Block(fields) => normalize(value, fields, unknown),
         DataOf(fields) => {
             let Value::Object(object) = block(value) else {
-                return Err("expected an object".to_owned());
+                return Err(FieldError::NotAnObject);
             };
             let entries = set_fields(object).map(|(key, value)| {
-                let value = normalize(value, fields, unknown).map_err(|e| format!("{key}: {e}"))?;
+                let value = normalize(value, fields, unknown).map_err(|error| error.under(&key))?;
                 Ok((key, value))
             });
             entries
-                .collect::<Result<Map<_, _>, String>>()
+                .collect::<Result<Map<_, _>, FieldError>>()
                 .map(Value::Object)
         }
         Blocks(fields) => {

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::shape::{self, UnknownKeys, normalize};
-use super::{Error, RawDefinition, service};
+use super::{Error, FieldError, RawDefinition, service};
 use agent_state::Service;
 use agent_state::entries::central_config::is_empty;
 
@@ -31,14 +31,14 @@ pub struct Sidecar {
 pub(super) fn normalize_block(
     service: &mut Value,
     unknown: &mut UnknownKeys<'_>,
-) -> Result<(), String> {
+) -> Result<(), FieldError> {
     let connect = service.get_mut("connect");
     let Some(block) = connect.and_then(|connect| connect.get_mut(BLOCK)) else {
         return Ok(());
     };
     if !block.is_null() {
         let normalized = normalize(block.take(), shape::SERVICE, unknown);
-        *block = normalized.map_err(|why| format!("connect: {BLOCK}: {why}"))?;
+        *block = normalized.map_err(|error| error.under(BLOCK).under("connect"))?;
     }
     Ok(())
 }
@@ -50,8 +50,7 @@ pub(super) fn split(definition: &Value) -> Result<(Value, Option<Sidecar>), Erro
         return Ok((value, None));
     };
     let parent = service::read(&value)?.service;
-    let block =
-        normalize(block, shape::SERVICE, &mut UnknownKeys::Ignore).map_err(Error::Decode)?;
+    let block = normalize(block, shape::SERVICE, &mut UnknownKeys::Ignore).map_err(Error::Field)?;
     let Value::Object(mut fields) = block else {
         return Err(Error::Decode(format!("{BLOCK}: expected an object")));
     };
@@ -421,7 +420,9 @@ mod tests {
             }
         }
         let in_file = json!({"name": "web", "connect": {"sidecar_service": {"prot": 1}}});
-        let why = RawDefinition::service_in_file(in_file).unwrap_err();
+        let why = RawDefinition::service_in_file(in_file)
+            .unwrap_err()
+            .to_string();
         assert!(why.contains("invalid config key prot"), "{why}");
         let nothing = json!({"Name": "web", "Connect": {"SidecarService": null, "Native": true}});
         let (parent, sidecar) = split(nothing).unwrap();

@@ -88,12 +88,12 @@ fn unknown_keys_in_files_are_errors() {
     let invalid =
         RawDefinition::service_in_file(json!({"name": "web", "check": {"intervall": "1s"}}));
     assert_eq!(
-        invalid.expect_err("unknown"),
+        invalid.expect_err("unknown").to_string(),
         "check: invalid config key intervall; did you mean interval?"
     );
     let invalid = RawDefinition::service_in_file(json!("web"));
     assert_eq!(
-        invalid.expect_err("no object"),
+        invalid.expect_err("no object").to_string(),
         "expected an object, found a string"
     );
 }
@@ -116,7 +116,7 @@ fn numbers_that_may_mean_seconds_are_refused() {
     let why = "10 has no unit, and would be read as nanoseconds: write \"10s\" for seconds";
     let web = json!({"name": "web", "check": {"http": "http://x/", "interval": 10}});
     let in_file = RawDefinition::service_in_file(web.clone()).expect_err("ambiguous");
-    assert_eq!(in_file, format!("check: interval: {why}"));
+    assert_eq!(in_file.to_string(), format!("check: interval: {why}"));
     assert_eq!(
         refusal(service(web)),
         format!("Request decode failed: check: interval: {why}")
@@ -369,8 +369,10 @@ fn single_block_in_a_mesh_list_field_becomes_a_list() {
     );
     let wrong = json!({"name": "web", "proxy": {"upstreams": [{"local_bind_port": "x"}]}});
     assert_eq!(
-        RawDefinition::service_in_file(wrong),
-        Err("proxy: Upstreams: LocalBindPort: expected a number, found a string".to_owned())
+        RawDefinition::service_in_file(wrong)
+            .unwrap_err()
+            .to_string(),
+        "proxy: Upstreams: LocalBindPort: expected a number, found a string"
     );
 }
 

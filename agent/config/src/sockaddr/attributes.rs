@@ -3,17 +3,23 @@
 use std::net::IpAddr;
 
 use super::InterfaceAddress;
+use super::error::ErrorKind;
 use super::filter::FLAG_NAMES;
 use super::prefix::Prefix;
 
 /// The result of `math` for one address.
-pub(super) fn calculate(address: Prefix, operation: &str, operand: &str) -> Result<Prefix, String> {
+pub(super) fn calculate(
+    address: Prefix,
+    operation: &str,
+    operand: &str,
+) -> Result<Prefix, ErrorKind> {
     let signed = || match operand.parse::<i64>() {
         // In two's complement, so that a negative number subtracts.
         Ok(number) if operand.starts_with(['+', '-']) => Ok(i128::from(number) as u128),
-        _ => Err(format!(
-            "math {operation:?} needs a number with its sign, such as \"+1\", not {operand:?}"
-        )),
+        _ => Err(ErrorKind::UnsignedOperand {
+            operation: operation.to_owned(),
+            operand: operand.to_owned(),
+        }),
     };
     let number = match operation.to_lowercase().as_str() {
         "address" => address.number().wrapping_add(signed()?),
@@ -25,17 +31,9 @@ pub(super) fn calculate(address: Prefix, operation: &str, operand: &str) -> Resu
                     length: length.min(address.length),
                 });
             }
-            _ => {
-                return Err(format!(
-                    "math \"mask\" needs a prefix length, not {operand:?}"
-                ));
-            }
+            _ => return Err(ErrorKind::InvalidMask(operand.to_owned())),
         },
-        _ => {
-            return Err(format!(
-                "math takes address, network or mask, not {operation:?}"
-            ));
-        }
+        _ => return Err(ErrorKind::UnknownOperation(operation.to_owned())),
     };
     Ok(Prefix {
         ip: address.address(number),
@@ -44,7 +42,7 @@ pub(super) fn calculate(address: Prefix, operation: &str, operand: &str) -> Resu
 }
 
 /// The value of an address attribute, for `attr` and `join`.
-pub(super) fn attribute(of: &InterfaceAddress, name: &str) -> Result<String, String> {
+pub(super) fn attribute(of: &InterfaceAddress, name: &str) -> Result<String, ErrorKind> {
     let address = &of.address;
     let number = address.number();
     let host_bits = address.width() - address.length;
@@ -85,6 +83,11 @@ pub(super) fn attribute(of: &InterfaceAddress, name: &str) -> Result<String, Str
         "type" => "IPv6".to_owned(),
         "uint32" if address.ip.is_ipv4() => number.to_string(),
         "uint128" if address.ip.is_ipv6() => number.to_string(),
-        _ => return Err(format!("{address} has no attribute {name:?}")),
+        _ => {
+            return Err(ErrorKind::UnknownAttribute {
+                address: *address,
+                name: name.to_owned(),
+            });
+        }
     })
 }

@@ -1,7 +1,8 @@
 //! Runs parsed templates.
 
+use super::error::{ErrorAtOffset, ErrorKind};
 use super::syntax::{BlockKind, Call, Node, Operand, Pipeline};
-use super::{InterfaceAddress, Mistake, Network, functions};
+use super::{InterfaceAddress, Network, functions};
 
 /// The result of a call.
 #[derive(Debug, Clone, PartialEq)]
@@ -25,21 +26,18 @@ impl Value {
         }
     }
 
-    fn print(&self) -> Result<String, String> {
+    fn print(&self) -> Result<String, ErrorKind> {
         match self {
             Value::Text(text) => Ok(text.clone()),
             Value::Number(number) => Ok(number.to_string()),
             Value::Bool(is) => Ok(is.to_string()),
-            Value::Address(_) | Value::Addresses(_) => Err(
-                "this is a list of interfaces, not an address: end it with | attr \"address\", or with | join \"address\" \" \""
-                    .to_owned(),
-            ),
+            Value::Address(_) | Value::Addresses(_) => Err(ErrorKind::UnprintableList),
         }
     }
 }
 
 /// Evaluates a parsed template and returns its output.
-pub(super) fn run(nodes: &[Node], network: &Network) -> Result<String, Mistake> {
+pub(super) fn run(nodes: &[Node], network: &Network) -> Result<String, ErrorAtOffset> {
     let all = Value::Addresses(network.addresses.clone());
     let mut scope = Scope {
         network,
@@ -58,7 +56,7 @@ struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    fn print(&mut self, nodes: &[Node], dot: &Value) -> Result<(), Mistake> {
+    fn print(&mut self, nodes: &[Node], dot: &Value) -> Result<(), ErrorAtOffset> {
         for node in nodes {
             match node {
                 Node::Text(text) => self.printed.push_str(text),
@@ -66,7 +64,7 @@ impl Scope<'_> {
                     let value = self.pipeline(pipeline, dot)?;
                     if pipeline.variable.is_none() {
                         let at = pipeline.calls.last().map_or(0, |call| call.at);
-                        let text = value.print().map_err(|message| Mistake::new(at, message))?;
+                        let text = value.print().map_err(|kind| kind.at(at))?;
                         self.printed.push_str(&text);
                     }
                 }
@@ -99,7 +97,7 @@ impl Scope<'_> {
         pipeline: &Pipeline,
         all: Vec<InterfaceAddress>,
         body: &[Node],
-    ) -> Result<(), Mistake> {
+    ) -> Result<(), ErrorAtOffset> {
         let outer = self.variables.len();
         for address in all {
             let value = Value::Address(address);
@@ -112,7 +110,7 @@ impl Scope<'_> {
         Ok(())
     }
 
-    fn pipeline(&mut self, pipeline: &Pipeline, dot: &Value) -> Result<Value, Mistake> {
+    fn pipeline(&mut self, pipeline: &Pipeline, dot: &Value) -> Result<Value, ErrorAtOffset> {
         let mut piped = None;
         for call in &pipeline.calls {
             piped = Some(self.call(call, dot, piped)?);
@@ -125,8 +123,13 @@ impl Scope<'_> {
         Ok(value)
     }
 
-    fn call(&mut self, call: &Call, dot: &Value, piped: Option<Value>) -> Result<Value, Mistake> {
-        let mistake = |message: String| Mistake::new(call.at, message);
+    fn call(
+        &mut self,
+        call: &Call,
+        dot: &Value,
+        piped: Option<Value>,
+    ) -> Result<Value, ErrorAtOffset> {
+        let at_call = |kind: ErrorKind| kind.at(call.at);
         let mut arguments = Vec::new();
         for argument in &call.arguments {
             arguments.push(self.call(argument, dot, None)?);
@@ -134,9 +137,9 @@ impl Scope<'_> {
         arguments.extend(piped);
         match &call.operand {
             Operand::Function(name) => {
-                functions::call(name, arguments, self.network).map_err(mistake)
+                functions::call(name, arguments, self.network).map_err(at_call)
             }
-            _ if !arguments.is_empty() => Err(mistake("this is not a function".to_owned())),
+            _ if !arguments.is_empty() => Err(at_call(ErrorKind::NotAFunction)),
             Operand::Text(text) => Ok(Value::Text(text.clone())),
             Operand::Number(number) => Ok(Value::Number(*number)),
             Operand::Bool(is) => Ok(Value::Bool(*is)),
@@ -150,23 +153,21 @@ impl Scope<'_> {
                         found.map(|(_, value)| value)
                     }
                 };
-                let value = value.ok_or_else(|| mistake("this variable is not set".to_owned()))?;
+                let value = value.ok_or_else(|| at_call(ErrorKind::UnsetVariable))?;
                 fields
                     .iter()
                     .try_fold(value.clone(), |value, name| field(&value, name))
-                    .map_err(mistake)
+                    .map_err(at_call)
             }
         }
     }
 }
 
 /// Reads a field of a `range` element by its Go name.
-fn field(value: &Value, name: &str) -> Result<Value, String> {
+fn field(value: &Value, name: &str) -> Result<Value, ErrorKind> {
     match (value, name) {
         (Value::Address(of), "Name") => Ok(Value::Text(of.interface.clone())),
         (Value::Address(of), "SockAddr") => Ok(Value::Text(of.address.to_string())),
-        _ => Err(format!(
-            "unknown field {name:?}: elements of range have Name and SockAddr"
-        )),
+        _ => Err(ErrorKind::UnknownField(name.to_owned())),
     }
 }

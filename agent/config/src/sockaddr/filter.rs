@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use regex_lite::Regex;
 
 use super::InterfaceAddress;
+use super::error::ErrorKind;
 use super::prefix::{NOT_FORWARDABLE, Prefix, blocks};
 
 /// `IFF_*` flags of Linux.
@@ -41,7 +42,7 @@ pub(super) enum Filter {
 }
 
 impl Filter {
-    pub(super) fn new(selector: &str, wanted: &str) -> Result<Self, String> {
+    pub(super) fn new(selector: &str, wanted: &str) -> Result<Self, ErrorKind> {
         let parts = wanted.split('|');
         Ok(match selector.to_lowercase().as_str() {
             "address" => Filter::Address(regex(wanted)?),
@@ -60,29 +61,22 @@ impl Filter {
             "network" => {
                 let networks = parts.map(|part| {
                     let network = part.parse::<Prefix>();
-                    network.map_err(|()| format!("{part:?} is not a network such as 10.0.0.0/8"))
+                    network.map_err(|()| ErrorKind::InvalidNetwork(part.to_owned()))
                 });
                 Filter::Networks(networks.collect::<Result<_, _>>()?)
             }
             "rfc" | "rfcs" => {
                 let known = parts.map(|rfc| {
-                    blocks(rfc)
-                        .ok_or_else(|| format!("RFC {rfc:?} is not supported: use a network"))
+                    blocks(rfc).ok_or_else(|| ErrorKind::UnsupportedRfc(rfc.to_owned()))
                 });
                 Filter::Blocks(known.collect::<Result<_, _>>()?)
             }
             "size" => match wanted.parse::<u8>() {
                 Ok(length @ 0..=128) => Filter::Size(length),
-                _ => {
-                    return Err(format!("{wanted:?} is not a prefix length, 0 to 128"));
-                }
+                _ => return Err(ErrorKind::InvalidPrefixLength(wanted.to_owned())),
             },
             "type" => Filter::Kinds(parts.map(kind).collect::<Result<_, _>>()?),
-            _ => {
-                return Err(format!(
-                    "addresses cannot be selected by {selector:?}: use address, flags, name, network, port, rfc, size or type"
-                ));
-            }
+            _ => return Err(ErrorKind::UnknownSelector(selector.to_owned())),
         })
     }
 
@@ -104,7 +98,7 @@ impl Filter {
 }
 
 /// Resolves a flag name to its interface flag (0 if it has none), and to an alternative condition on the address.
-fn flag(name: &str) -> Result<(u32, Condition), String> {
+fn flag(name: &str) -> Result<(u32, Condition), ErrorKind> {
     let flag = match name {
         "up" => UP,
         "broadcast" => BROADCAST,
@@ -128,7 +122,7 @@ fn flag(name: &str) -> Result<(u32, Condition), String> {
         },
         // An interface's own addresses are never of these kinds.
         "interface-local multicast" | "link-local multicast" => |_| false,
-        _ => return Err(format!("unknown flag {name:?}")),
+        _ => return Err(ErrorKind::UnknownFlag(name.to_owned())),
     };
     Ok((flag, condition))
 }
@@ -137,17 +131,20 @@ fn is_link_local(of: &InterfaceAddress) -> bool {
     of.address.is_in(&["169.254.0.0/16", "fe80::/10"])
 }
 
-fn kind(name: &str) -> Result<fn(&IpAddr) -> bool, String> {
+fn kind(name: &str) -> Result<fn(&IpAddr) -> bool, ErrorKind> {
     let is_kind: fn(&IpAddr) -> bool = match name.to_lowercase().as_str() {
         "ip" => |_| true,
         "ipv4" => |ip| ip.is_ipv4(),
         "ipv6" => |ip| ip.is_ipv6(),
         "unix" => |_| false,
-        _ => return Err(format!("unknown type {name:?}: use ip, ipv4 or ipv6")),
+        _ => return Err(ErrorKind::UnknownType(name.to_owned())),
     };
     Ok(is_kind)
 }
 
-pub(super) fn regex(pattern: &str) -> Result<Regex, String> {
-    Regex::new(pattern).map_err(|error| format!("{pattern:?} is not a regular expression: {error}"))
+pub(super) fn regex(pattern: &str) -> Result<Regex, ErrorKind> {
+    Regex::new(pattern).map_err(|error| ErrorKind::InvalidRegex {
+        pattern: pattern.to_owned(),
+        error,
+    })
 }

@@ -3,18 +3,20 @@
 use std::cmp::Ordering;
 
 use super::attributes::{attribute, calculate};
+use super::error::ErrorKind;
 use super::evaluate::Value;
 use super::filter::{Filter, UP, regex};
 use super::prefix::{NOT_FORWARDABLE, PRIVATE};
 use super::{InterfaceAddress, Network};
 
-/// The function names that the error about an unknown function lists.
-const NAMES: &str = "GetAllInterfaces, GetDefaultInterfaces, GetPrivateInterfaces, GetPublicInterfaces, GetPrivateIP, GetPrivateIPs, GetPublicIP, GetPublicIPs, GetInterfaceIP, GetInterfaceIPs, include, exclude, sort, unique, limit, offset, math, attr, join, len, eq, ne, not, and, or";
-
 type Addresses = Vec<InterfaceAddress>;
 
 /// Calls a function. The last argument is the one that was piped into it.
-pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Result<Value, String> {
+pub(super) fn call(
+    name: &str,
+    arguments: Vec<Value>,
+    network: &Network,
+) -> Result<Value, ErrorKind> {
     let mut arguments = Arguments::new(name, arguments);
     let result = match name {
         "GetAllInterfaces" => Value::Addresses(all(network)?),
@@ -58,7 +60,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
             let key: fn(&InterfaceAddress) -> String = match arguments.text()?.as_str() {
                 "address" => |of| of.address.to_string(),
                 "name" => |of| of.interface.clone(),
-                other => return Err(format!("unique takes address or name, not {other:?}")),
+                other => return Err(ErrorKind::UnknownUniqueKey(other.to_owned())),
             };
             let mut found = arguments.addresses()?;
             found.dedup_by_key(|of| key(of));
@@ -66,7 +68,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
         }
         "limit" => {
             let limit = usize::try_from(arguments.number()?);
-            let limit = limit.map_err(|_| "limit must not be negative".to_owned())?;
+            let limit = limit.map_err(|_| ErrorKind::NegativeLimit)?;
             let mut found = arguments.addresses()?;
             found.truncate(limit);
             Value::Addresses(found)
@@ -79,9 +81,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
                 Ok(count) if count <= found.len() => count,
                 _ => {
                     let count = found.len();
-                    return Err(format!(
-                        "offset {offset} is more than the {count} addresses"
-                    ));
+                    return Err(ErrorKind::OffsetOutOfRange { offset, count });
                 }
             };
             Value::Addresses(found.split_off(skipped))
@@ -116,7 +116,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
         "len" => match arguments.next()? {
             Value::Addresses(found) => Value::Number(found.len() as i64),
             Value::Text(text) => Value::Number(text.len() as i64),
-            _ => return Err("len takes a list or a string".to_owned()),
+            _ => return Err(ErrorKind::NoLength),
         },
         "eq" | "ne" => {
             let first = arguments.next()?;
@@ -133,7 +133,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
                 second
             }
         }
-        _ => return Err(format!("there is no function {name}: use one of {NAMES}")),
+        _ => return Err(ErrorKind::UnknownFunction(name.to_owned())),
     };
     arguments.finish()?;
     Ok(result)
@@ -155,69 +155,71 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    fn next(&mut self) -> Result<Value, String> {
-        let Some(value) = self.rest.next() else {
-            let Self {
-                function, given, ..
-            } = self;
-            return Err(format!("{function} needs more than {given} arguments"));
-        };
-        Ok(value)
+    fn next(&mut self) -> Result<Value, ErrorKind> {
+        self.rest.next().ok_or_else(|| ErrorKind::TooFewArguments {
+            function: self.function.to_owned(),
+            given: self.given,
+        })
     }
 
-    fn text(&mut self) -> Result<String, String> {
+    fn text(&mut self) -> Result<String, ErrorKind> {
         match self.next()? {
             Value::Text(text) => Ok(text),
-            _ => Err(format!("{} takes a quoted string here", self.function)),
+            _ => Err(ErrorKind::ExpectedString {
+                function: self.function.to_owned(),
+            }),
         }
     }
 
-    fn number(&mut self) -> Result<i64, String> {
+    fn number(&mut self) -> Result<i64, ErrorKind> {
         let number = match self.next()? {
             Value::Number(number) => Some(number),
             // go-sockaddr's documentation has `offset "-2"`.
             Value::Text(text) => text.parse().ok(),
             _ => None,
         };
-        number.ok_or_else(|| format!("{} takes an integer here", self.function))
+        number.ok_or_else(|| ErrorKind::ExpectedInteger {
+            function: self.function.to_owned(),
+        })
     }
 
-    fn addresses(&mut self) -> Result<Addresses, String> {
+    fn addresses(&mut self) -> Result<Addresses, ErrorKind> {
         match self.next()? {
             Value::Addresses(addresses) => Ok(addresses),
             Value::Address(address) => Ok(vec![address]),
-            _ => Err(format!(
-                "{} takes a list of interfaces here, such as that of GetPrivateInterfaces",
-                self.function
-            )),
+            _ => Err(ErrorKind::ExpectedInterfaces {
+                function: self.function.to_owned(),
+            }),
         }
     }
 
-    fn finish(mut self) -> Result<(), String> {
+    fn finish(mut self) -> Result<(), ErrorKind> {
         match self.rest.next() {
             None => Ok(()),
-            Some(_) => Err(format!("too many arguments for {}", self.function)),
+            Some(_) => Err(ErrorKind::TooManyArguments {
+                function: self.function.to_owned(),
+            }),
         }
     }
 }
 
-fn all(network: &Network) -> Result<Addresses, String> {
+fn all(network: &Network) -> Result<Addresses, ErrorKind> {
     match &network.problem {
         None => Ok(network.addresses.clone()),
-        Some(problem) => Err(format!("the network interfaces are unknown: {problem}")),
+        Some(problem) => Err(ErrorKind::UnknownInterfaces(problem.clone())),
     }
 }
 
-fn on_default_interface(network: &Network) -> Result<Addresses, String> {
+fn on_default_interface(network: &Network) -> Result<Addresses, ErrorKind> {
     let default = network.default_interface.as_ref();
-    let default = default.ok_or("this machine has no default route")?;
+    let default = default.ok_or(ErrorKind::NoDefaultRoute)?;
     let mut found = all(network)?;
     found.retain(|of| of.interface == *default);
     Ok(found)
 }
 
 /// The private or public addresses that are forwardable and on an interface that is up, best candidate first.
-fn usable(network: &Network, private: bool) -> Result<Addresses, String> {
+fn usable(network: &Network, private: bool) -> Result<Addresses, ErrorKind> {
     let mut found = all(network)?;
     found.retain(|of| {
         of.flags & UP != 0
@@ -228,7 +230,7 @@ fn usable(network: &Network, private: bool) -> Result<Addresses, String> {
 }
 
 /// The addresses of the interface `name`. If no interface has exactly this name, `name` is treated as a regular expression.
-fn on_interface(network: &Network, name: &str) -> Result<Addresses, String> {
+fn on_interface(network: &Network, name: &str) -> Result<Addresses, ErrorKind> {
     let mut found = all(network)?;
     if found.iter().any(|of| of.interface == name) {
         found.retain(|of| of.interface == name)
@@ -256,7 +258,7 @@ fn joined(found: &[InterfaceAddress]) -> String {
 }
 
 /// Sorts by comma-separated criteria, in order of priority. A `-` before a criterion reverses its order.
-fn sorted(mut found: Addresses, criteria: &str, network: &Network) -> Result<Addresses, String> {
+fn sorted(mut found: Addresses, criteria: &str, network: &Network) -> Result<Addresses, ErrorKind> {
     // The first element of a key separates groups that are not comparable, such as IPv4 and IPv6.
     type Key = fn(&InterfaceAddress, &Network) -> (bool, u128, String);
     let mut keys: Vec<(Key, bool)> = Vec::new();
@@ -277,11 +279,7 @@ fn sorted(mut found: Addresses, criteria: &str, network: &Network) -> Result<Add
                 (of.address.ip.is_ipv6(), length, String::new())
             },
             "type" => |of, _| (of.address.ip.is_ipv6(), 0, String::new()),
-            _ => {
-                return Err(format!(
-                    "addresses cannot be sorted by {name:?}: use address, default, name, port, private, size or type"
-                ));
-            }
+            _ => return Err(ErrorKind::UnknownSortKey(name.to_owned())),
         };
         keys.push((key, criterion.starts_with('-')));
     }

@@ -1,6 +1,6 @@
 //! Parses the subset of Go's `text/template` that address templates need.
 
-use super::Mistake;
+use super::error::{ErrorAtOffset, ErrorKind};
 
 /// Maximum nesting depth of parentheses and blocks. Real templates have two or three levels.
 const DEPTH_MAX: usize = 50;
@@ -89,18 +89,18 @@ enum Item {
     Action(Action),
 }
 
-pub(super) fn parse(template: &str) -> Result<Vec<Node>, Mistake> {
+pub(super) fn parse(template: &str) -> Result<Vec<Node>, ErrorAtOffset> {
     let mut parser = Parser {
         items: split(template)?.into_iter(),
     };
     match parser.nodes(0)? {
         (nodes, None) => Ok(nodes),
-        (_, Some((at, _))) => Err(Mistake::new(at, "there is no if, with or range to end")),
+        (_, Some((at, _))) => Err(ErrorKind::UnexpectedEnd.at(at)),
     }
 }
 
 /// Splits a template into text and actions.
-fn split(template: &str) -> Result<Vec<Item>, Mistake> {
+fn split(template: &str) -> Result<Vec<Item>, ErrorAtOffset> {
     let mut items = Vec::new();
     let mut rest = 0;
     let mut trims = false;
@@ -120,7 +120,8 @@ fn split(template: &str) -> Result<Vec<Item>, Mistake> {
         if let Some(tokens) = tokens {
             items.push(Item::Action((start, tokens)));
         }
-        (rest, trims) = (lexer.at, trims_after);
+        rest = lexer.at;
+        trims = trims_after;
     }
     items.push(Item::Text(
         trimmed(&template[rest..], trims, false).to_owned(),
@@ -144,8 +145,8 @@ impl<'a> Lexer<'a> {
     }
 
     /// Reads an action up to its `}}`. Returns its tokens (`None` for a comment), and whether to trim the whitespace after it.
-    fn action(&mut self, start: usize) -> Result<(Option<Vec<Placed>>, bool), Mistake> {
-        let unclosed = || Mistake::new(start, "this {{ has no }}");
+    fn action(&mut self, start: usize) -> Result<(Option<Vec<Placed>>, bool), ErrorAtOffset> {
+        let unclosed = || ErrorKind::UnclosedAction.at(start);
         let mut tokens = Vec::new();
         let mut is_comment = false;
         loop {
@@ -155,7 +156,7 @@ impl<'a> Lexer<'a> {
             if trims || self.rest().starts_with("}}") {
                 self.at += if trims { 3 } else { 2 };
                 if tokens.is_empty() && !is_comment {
-                    return Err(Mistake::new(start, "there is nothing between {{ and }}"));
+                    return Err(ErrorKind::EmptyAction.at(start));
                 }
                 return Ok(((!is_comment).then_some(tokens), trims));
             }
@@ -177,7 +178,7 @@ impl<'a> Lexer<'a> {
         self.at = self.text.len() - self.rest().trim_start().len();
     }
 
-    fn token(&mut self) -> Result<Token, Mistake> {
+    fn token(&mut self) -> Result<Token, ErrorAtOffset> {
         let first = self.rest().chars().next().unwrap_or_default();
         for (symbol, token) in [
             ("|", Token::Pipe),
@@ -214,7 +215,7 @@ impl<'a> Lexer<'a> {
                 "false" => Operand::Bool(false),
                 name => Operand::Function(name.to_owned()),
             },
-            c => return Err(Mistake::new(self.at, format!("unexpected character {c:?}"))),
+            c => return Err(ErrorKind::UnexpectedCharacter(c).at(self.at)),
         };
         Ok(Token::Value(value))
     }
@@ -229,38 +230,38 @@ impl<'a> Lexer<'a> {
     }
 
     /// Reads `.`, `.Name` or `.Name.Other`.
-    fn fields(&mut self) -> Result<Vec<String>, Mistake> {
+    fn fields(&mut self) -> Result<Vec<String>, ErrorAtOffset> {
         let mut fields = Vec::new();
         while self.rest().starts_with('.') {
             let at = self.at;
             self.at += 1;
             match self.word() {
                 "" if fields.is_empty() && !self.rest().starts_with('.') => return Ok(fields),
-                "" => return Err(Mistake::new(at, "a name is missing after this dot")),
+                "" => return Err(ErrorKind::MissingFieldName.at(at)),
                 name => fields.push(name.to_owned()),
             }
         }
         Ok(fields)
     }
 
-    fn number(&mut self) -> Result<Operand, Mistake> {
+    fn number(&mut self) -> Result<Operand, ErrorAtOffset> {
         let at = self.at;
         self.at += 1;
         self.word();
         let text = &self.text[at..self.at];
         let number = text.parse().map(Operand::Number);
-        number.map_err(|_| Mistake::new(at, format!("{text:?} is not an integer")))
+        number.map_err(|_| ErrorKind::InvalidInteger(text.to_owned()).at(at))
     }
 
-    fn raw(&mut self) -> Result<String, Mistake> {
+    fn raw(&mut self) -> Result<String, ErrorAtOffset> {
         let text = &self.rest()[1..];
         let end = text.find('`');
-        let end = end.ok_or_else(|| Mistake::new(self.at, "this string has no closing `"))?;
+        let end = end.ok_or_else(|| ErrorKind::UnclosedRawString.at(self.at))?;
         self.at += end + 2;
         Ok(text[..end].to_owned())
     }
 
-    fn quoted(&mut self) -> Result<String, Mistake> {
+    fn quoted(&mut self) -> Result<String, ErrorAtOffset> {
         let start = self.at;
         let mut text = String::new();
         let mut chars = self.rest().char_indices().skip(1);
@@ -274,15 +275,12 @@ impl<'a> Lexer<'a> {
                     Some((_, 'n')) => text.push('\n'),
                     Some((_, 't')) => text.push('\t'),
                     Some((_, c @ ('"' | '\\'))) => text.push(c),
-                    _ => {
-                        let message = "unknown escape: in a regular expression, write \\\\";
-                        return Err(Mistake::new(start + at, message));
-                    }
+                    _ => return Err(ErrorKind::UnknownEscape.at(start + at)),
                 },
                 c => text.push(c),
             }
         }
-        Err(Mistake::new(start, "this string has no closing quote"))
+        Err(ErrorKind::UnclosedString.at(start))
     }
 }
 
@@ -292,7 +290,7 @@ struct Parser {
 
 impl Parser {
     /// Parses up to the next `end` or `else` of an outer block, which is returned, or to the end of the template.
-    fn nodes(&mut self, depth: usize) -> Result<(Vec<Node>, Option<Action>), Mistake> {
+    fn nodes(&mut self, depth: usize) -> Result<(Vec<Node>, Option<Action>), ErrorAtOffset> {
         let mut nodes = Vec::new();
         while let Some(item) = self.items.next() {
             let (at, tokens) = match item {
@@ -323,11 +321,11 @@ impl Parser {
         at: usize,
         tokens: &[Placed],
         depth: usize,
-    ) -> Result<Node, Mistake> {
+    ) -> Result<Node, ErrorAtOffset> {
         if depth > DEPTH_MAX {
-            return Err(Mistake::new(at, "blocks are nested too deeply"));
+            return Err(ErrorKind::BlocksTooDeep.at(at));
         }
-        let unclosed = || Mistake::new(at, "this block has no {{ end }}");
+        let unclosed = || ErrorKind::UnclosedBlock.at(at);
         let pipeline = pipeline(at, tokens)?;
         let (body, stop) = self.nodes(depth)?;
         let (stop_at, stop) = stop.ok_or_else(unclosed)?;
@@ -340,7 +338,7 @@ impl Parser {
             ("else", _) if keyword(&stop[1..]) == "if" => {
                 vec![self.block(BlockKind::If, stop_at, &stop[2..], depth + 1)?]
             }
-            _ => return Err(Mistake::new(stop_at, "end and else take no arguments")),
+            _ => return Err(ErrorKind::ArgumentsAfterEnd.at(stop_at)),
         };
         Ok(Node::Block {
             kind,
@@ -360,12 +358,12 @@ fn keyword(tokens: &[Placed]) -> &str {
 }
 
 /// Parses all tokens of an action that starts at `at`.
-fn pipeline(at: usize, tokens: &[Placed]) -> Result<Pipeline, Mistake> {
+fn pipeline(at: usize, tokens: &[Placed]) -> Result<Pipeline, ErrorAtOffset> {
     let mut cursor = Cursor { at, tokens };
     let pipeline = cursor.pipeline(0)?;
     match cursor.tokens.first() {
         None => Ok(pipeline),
-        Some((at, _)) => Err(Mistake::new(*at, "unexpected token")),
+        Some((at, _)) => Err(ErrorKind::UnexpectedToken.at(*at)),
     }
 }
 
@@ -379,11 +377,12 @@ struct Cursor<'a> {
 impl<'a> Cursor<'a> {
     fn advance(&mut self) -> Option<&'a Placed> {
         let (first, rest) = self.tokens.split_first()?;
-        (self.at, self.tokens) = (first.0, rest);
+        self.at = first.0;
+        self.tokens = rest;
         Some(first)
     }
 
-    fn pipeline(&mut self, depth: usize) -> Result<Pipeline, Mistake> {
+    fn pipeline(&mut self, depth: usize) -> Result<Pipeline, ErrorAtOffset> {
         let tokens = self.tokens;
         let variable = match tokens {
             [(_, Token::Value(value)), (_, Token::Assign), rest @ ..] => {
@@ -401,35 +400,34 @@ impl<'a> Cursor<'a> {
     }
 
     /// Parses a value or a function, and all following values as its arguments.
-    fn call(&mut self, depth: usize) -> Result<Call, Mistake> {
+    fn call(&mut self, depth: usize) -> Result<Call, ErrorAtOffset> {
         let mut values = Vec::new();
         while let Some((_, Token::Value(_) | Token::Open)) = self.tokens.first() {
             values.push(self.value(depth)?);
         }
         let mut values = values.into_iter();
-        let message = "a function or a value is missing here";
         let first = values
             .next()
-            .ok_or_else(|| Mistake::new(self.at, message))?;
+            .ok_or_else(|| ErrorKind::MissingValue.at(self.at))?;
         Ok(Call {
             arguments: values.collect(),
             ..first
         })
     }
 
-    fn value(&mut self, depth: usize) -> Result<Call, Mistake> {
+    fn value(&mut self, depth: usize) -> Result<Call, ErrorAtOffset> {
         let next = self.advance();
         let at = self.at;
         let operand = match next {
             Some((_, Token::Value(operand))) => operand.clone(),
             _ if depth >= DEPTH_MAX => {
-                return Err(Mistake::new(at, "parentheses are nested too deeply"));
+                return Err(ErrorKind::ParenthesesTooDeep.at(at));
             }
             _ => {
                 let pipeline = self.pipeline(depth + 1)?;
                 match self.advance() {
                     Some((_, Token::Close)) => Operand::Pipeline(pipeline),
-                    _ => return Err(Mistake::new(at, "this parenthesis is not closed")),
+                    _ => return Err(ErrorKind::UnclosedParenthesis.at(at)),
                 }
             }
         };
