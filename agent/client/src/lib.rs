@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::{Method, Request, StatusCode};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::rustls::ClientConfig;
 
@@ -22,7 +23,7 @@ use agent_io::{BoxStream, Net, OutgoingNet};
 use agent_types::percent;
 
 mod address;
-mod api;
+pub mod api;
 mod call;
 pub mod fetch;
 mod kv_pages;
@@ -37,10 +38,10 @@ pub mod tls;
 use address::Endpoint;
 pub use address::{Address, AddressError};
 pub use agent_types::archive;
-pub use api::{
-    AgentMember, AgentSelf, KvPair, KvPut, MemberStatus, RaftConfiguration, RaftPeer, SelfConfig,
-    escape_path, query,
-};
+pub use api::agent::{AgentMember, AgentSelf, MemberStatus, SelfConfig};
+pub use api::kv::{KvPair, KvPut};
+pub use api::raft::{RaftConfiguration, RaftPeer};
+pub use api::{escape_path, query};
 pub use call::with_causes;
 use call::{Call, reason};
 pub use kv_pages::{KvChanges, KvPage, KvPosition};
@@ -550,20 +551,11 @@ impl Client {
     }
 
     fn take_idle(&self) -> Option<SendRequest<Full<Bytes>>> {
-        let mut idle = self
-            .inner
-            .idle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        idle.pop()
+        self.inner.idle.lock().pop()
     }
 
     fn put_back(&self, sender: SendRequest<Full<Bytes>>) {
-        let mut idle = self
-            .inner
-            .idle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.inner.idle.lock();
         if !sender.is_closed() && idle.len() < IDLE_CONNECTIONS_MAX {
             idle.push(sender);
         }

@@ -1,0 +1,23 @@
+//! The CA and the proxies of the service mesh.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::Request;
+
+const CA_CONFIGURATION_PATH: &str = "/v1/connect/ca/configuration";
+
+/// Reads the CA configuration.
+pub fn ca_configuration() -> Request<Value> {
+    Request::get(CA_CONFIGURATION_PATH)
+}
+
+/// Replaces the CA configuration. The response is `false` if a check-and-set failed.
+pub fn set_ca_configuration(configuration: &impl Serialize) -> Request {
+    Request::put(CA_CONFIGURATION_PATH).with_json(configuration)
+}
+
+/// Lists the status of all proxies. The type of the response belongs to `agent-rpc`, which depends on this crate.
+pub fn proxy_status<T>() -> Request<T> {
+    Request::get("/v1/connect/proxy-status")
+}

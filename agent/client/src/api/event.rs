@@ -1,0 +1,10 @@
+//! User events.
+
+use bytes::Bytes;
+
+use super::{Created, Request, escape_path};
+
+/// Fires an event. The parameters `node`, `service` and `tag` select the receivers.
+pub fn fire(name: &str, payload: impl Into<Bytes>) -> Request<Created> {
+    Request::put(format!("/v1/event/fire/{}", escape_path(name))).with_body(payload)
+}
