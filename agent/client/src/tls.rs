@@ -87,7 +87,7 @@ impl ClientTls {
     /// When the text has no CA certificate.
     pub fn trusting(pem: &str) -> Result<Arc<ClientConfig>, Error> {
         let refused = |why: &str| Error::Setup(format!("invalid CA certificates: {why}"));
-        let roots = trust::parse(pem).map_err(|why| refused(&why))?;
+        let roots = trust::parse(pem).map_err(|error| refused(&error.to_string()))?;
         if roots.is_empty() {
             return Err(refused("there is none"));
         }

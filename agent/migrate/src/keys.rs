@@ -491,10 +491,9 @@ impl Keys<'_> {
 
     /// Writes one entry. Falls back to a transaction if the key is rejected in a URL.
     async fn send_alone(&self, pair: &Pair) -> Result<(), Refusal> {
-        let put = pair.put().map_err(|reason| Refusal {
-            reason,
-            is_outage: false,
-        })?;
+        let put = pair
+            .put()
+            .map_err(|error| Refusal::lasting(format!("its value is not valid base64: {error}")))?;
         match self.new.send(&put).await {
             Err(refusal) if !refusal.is_outage && addressable_part(&pair.key) != pair.key => {
                 self.new.send(&pair.transaction()).await.map(drop)
@@ -511,9 +510,9 @@ impl Keys<'_> {
         let mut deleted = deleted.buffer_unordered(SMALL_REQUESTS_AT_ONCE);
         while let Some((key, result)) = deleted.next().await {
             match result? {
-                Ok(true) => tally.deleted.push(key),
-                Ok(false) => tally.only_new.push(key),
-                Err(reason) => tally.failed.push(Omission {
+                Deletion::Gone => tally.deleted.push(key),
+                Deletion::Changed => tally.only_new.push(key),
+                Deletion::Rejected { reason } => tally.failed.push(Omission {
                     name: key.clone(),
                     reason,
                 }),
@@ -522,38 +521,46 @@ impl Keys<'_> {
         Ok(tally)
     }
 
-    /// Deletes a key if it is an unchanged copy. Returns whether the key is gone, or the reason why the deletion was rejected.
-    async fn delete_one(
-        &self,
-        key: &str,
-        mark: Option<&u64>,
-    ) -> Result<Result<bool, String>, Error> {
+    /// Deletes a key if it is an unchanged copy.
+    async fn delete_one(&self, key: &str, mark: Option<&u64>) -> Result<Deletion, Error> {
         let path = path(key);
         let response = self.new.reader().get(&path).await?;
         if response.status == StatusCode::NOT_FOUND {
-            return Ok(Ok(true));
+            return Ok(Deletion::Gone);
         }
         if response.status == StatusCode::BAD_REQUEST {
-            return Ok(Err(format!(
+            let reason = format!(
                 "{} rejects its name in a URL: delete it there with a transaction",
                 Side::New
-            )));
+            );
+            return Ok(Deletion::Rejected { reason });
         }
         let (pairs, _): (Vec<Pair>, u64) = self.new.reader().decode(&path, response)?;
         let copy = pairs
             .first()
             .filter(|pair| Some(&pair.mark()) == mark && pair.session.is_none());
         let Some(copy) = copy else {
-            return Ok(Ok(false));
+            return Ok(Deletion::Changed);
         };
         let path = format!("{path}?cas={}", copy.modify_index);
         let sent = self.new.send(&Request::new(Method::DELETE, path, "")).await;
         match sent {
-            Ok(response) => Ok(Ok(response.body.trim_ascii() == b"true")),
+            Ok(response) if response.body.trim_ascii() == b"true" => Ok(Deletion::Gone),
+            Ok(_) => Ok(Deletion::Changed),
             Err(refusal) if refusal.is_outage => Err(refusal.into()),
-            Err(refusal) => Ok(Err(refusal.reason)),
+            Err(Refusal { reason, .. }) => Ok(Deletion::Rejected { reason }),
         }
     }
+}
+
+/// The outcome of deleting the copy of a key.
+enum Deletion {
+    /// The key does not exist any more.
+    Gone,
+    /// The key stays, because the new side has changed or locked it.
+    Changed,
+    /// The new side rejected the request.
+    Rejected { reason: String },
 }
 
 fn marks_of(pairs: &[Pair]) -> Vec<(String, u64)> {

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
 use tokio_rustls::rustls::sign::CertifiedKey;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use tokio_rustls::rustls::{self, RootCertStore};
+use x509_parser::prelude::{FromDer as _, X509Certificate, X509Error};
 
 use super::issue::Pair;
 use super::trust;
+use agent_types::pem;
+pub use agent_types::pem::normalize;
 pub(super) use agent_types::pem::reason;
-use agent_types::pem::{NONE, all};
-pub use agent_types::pem::{certificates, check_authorities, normalize};
 
 /// Validity period of a certificate, in seconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +35,58 @@ impl Validity {
     }
 }
 
+/// Why a certificate and its key cannot be used. The public functions return the text, because their signatures are released.
+#[derive(Debug, thiserror::Error)]
+enum PairError {
+    #[error("ca.crt: {0}")]
+    ParseCa(trust::ParseError),
+    #[error("ca.crt: it has expired, or lacks CA:TRUE")]
+    NoValidCa,
+    #[error("ca.crt: {0}")]
+    BuildVerifier(VerifierBuilderError),
+    #[error("tls.crt: {0}")]
+    ParseChain(pem::Error),
+    #[error("tls.crt: {0}")]
+    ReadValidity(Unreadable),
+    #[error("tls.crt: {0}")]
+    ParseCertificate(rustls::Error),
+    #[error("tls.crt: it expired {seconds} s ago")]
+    Expired { seconds: i64 },
+    #[error("tls.crt: it is not valid until {seconds} s from now")]
+    NotYetValid { seconds: i64 },
+    #[error("tls.crt: it cannot be verified with ca.crt: {0}")]
+    Verify(rustls::Error),
+    #[error("\"{name}\" is not a valid name for a certificate")]
+    InvalidName { name: String },
+    #[error("tls.crt: it is not valid for {name}")]
+    MissingName { name: String },
+    #[error("tls.key: there is no private key in PEM format")]
+    NoKey,
+    #[error("tls.crt and tls.key do not match: {0}")]
+    KeyMismatch(rustls::Error),
+}
+
+/// A certificate is not valid X.509.
+#[derive(Debug, thiserror::Error)]
+#[error("it cannot be read: {0}")]
+struct Unreadable(x509_parser::nom::Err<X509Error>);
+
+/// Parses the certificates in a PEM text, at least one.
+///
+/// # Errors
+/// When the text is damaged or has no certificate.
+pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    pem::certificates(pem).map_err(|error| error.to_string())
+}
+
+/// Checks that a PEM text has CA certificates.
+///
+/// # Errors
+/// When the text has no certificate, or an invalid one.
+pub fn check_authorities(pem: &str) -> Result<(), String> {
+    pem::check_authorities(pem).map_err(|error| error.to_string())
+}
+
 /// Validity period of the first certificate in a PEM text.
 ///
 /// # Errors
@@ -48,9 +100,7 @@ pub fn validity(pem: &str) -> Result<Validity, String> {
 /// # Errors
 /// When it cannot be parsed.
 pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, String> {
-    let parsed = X509Certificate::from_der(certificate);
-    let (_, cert) = parsed.map_err(|error| format!("it cannot be read: {error}"))?;
-    Ok(Validity::of(&cert))
+    read_validity(certificate).map_err(|error| error.to_string())
 }
 
 /// The last second in which the first certificate of `chain` and its CA in `authorities` are both valid.
@@ -58,7 +108,7 @@ pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, String>
 /// # Errors
 /// When a certificate cannot be parsed.
 pub fn trusted_until(authorities: &str, chain: &str) -> Result<i64, String> {
-    let trusted = trust::parse(authorities)?;
+    let trusted = trust::parse(authorities).map_err(|error| error.to_string())?;
     let chain = certificates(chain)?;
     let own = validity_of(&chain[0])?.ends;
     if trusted.iter().all(|ca| ca.validity.ends >= own) {
@@ -79,31 +129,7 @@ pub fn trusted_until(authorities: &str, chain: &str) -> Result<i64, String> {
 /// # Errors
 /// The first problem. The message never contains the key.
 pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Result<(), String> {
-    let trusted = trust::parse(authorities).map_err(|why| format!("ca.crt: {why}"))?;
-    if trusted.is_empty() {
-        return Err(format!("ca.crt: {NONE}"));
-    }
-    let chain = chain_with_key(pair)?;
-    let good = validity(&pair.cert).map_err(|why| format!("tls.crt: {why}"))?;
-    if now > good.ends {
-        return Err(format!("tls.crt: it expired {} s ago", now - good.ends));
-    }
-    if now < good.begins {
-        return Err(format!(
-            "tls.crt: it is not valid until {} s from now",
-            good.begins - now
-        ));
-    }
-    verify(&trusted, &chain, now)?;
-    let parsed =
-        ParsedCertificate::try_from(&chain[0]).map_err(|error| format!("tls.crt: {error}"))?;
-    for name in names {
-        let wanted = ServerName::try_from(name.clone())
-            .map_err(|_| format!("\"{name}\" is not a valid name for a certificate"))?;
-        verify_server_name(&parsed, &wanted)
-            .map_err(|_| format!("tls.crt: it is not valid for {name}"))?;
-    }
-    Ok(())
+    check_issued(authorities, pair, names, now).map_err(|error| error.to_string())
 }
 
 /// Whether the first certificate in a PEM text is valid for this DNS name.
@@ -121,38 +147,78 @@ pub fn has_dns_name(pem: &str, name: &str) -> bool {
 /// # Errors
 /// The first problem. The message never contains the key.
 pub fn check_pair(pair: &Pair) -> Result<(), String> {
-    chain_with_key(pair).map(drop)
+    chain_with_key(pair)
+        .map(drop)
+        .map_err(|error| error.to_string())
+}
+
+fn read_validity(certificate: &CertificateDer<'_>) -> Result<Validity, Unreadable> {
+    let (_, parsed) = X509Certificate::from_der(certificate).map_err(Unreadable)?;
+    Ok(Validity::of(&parsed))
+}
+
+fn check_issued(
+    authorities: &str,
+    pair: &Pair,
+    names: &[String],
+    now: i64,
+) -> Result<(), PairError> {
+    let trusted = trust::parse(authorities).map_err(PairError::ParseCa)?;
+    if trusted.is_empty() {
+        return Err(PairError::ParseCa(pem::Error::NoCertificate.into()));
+    }
+
+    let chain = chain_with_key(pair)?;
+    let validity = read_validity(&chain[0]).map_err(PairError::ReadValidity)?;
+    if now > validity.ends {
+        let seconds = now - validity.ends;
+        return Err(PairError::Expired { seconds });
+    }
+    if now < validity.begins {
+        let seconds = validity.begins - now;
+        return Err(PairError::NotYetValid { seconds });
+    }
+    verify(&trusted, &chain, now)?;
+
+    let parsed = ParsedCertificate::try_from(&chain[0]).map_err(PairError::ParseCertificate)?;
+    for name in names {
+        let wanted = ServerName::try_from(name.clone())
+            .map_err(|_| PairError::InvalidName { name: name.clone() })?;
+        verify_server_name(&parsed, &wanted)
+            .map_err(|_| PairError::MissingName { name: name.clone() })?;
+    }
+    Ok(())
 }
 
 fn verify(
     trusted: &[trust::Trusted],
     chain: &[CertificateDer<'static>],
     now: i64,
-) -> Result<(), String> {
+) -> Result<(), PairError> {
     let own = &chain[0];
     let between = &chain[1..];
     let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now).unwrap_or(0)));
     let roots = trust::roots_for(trusted, own, at);
     if roots.is_empty() {
-        return Err("ca.crt: it has expired, or lacks CA:TRUE".to_owned());
+        return Err(PairError::NoValidCa);
     }
     let provider = Arc::new(super::crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
-        .map_err(|error| format!("ca.crt: {error}"))?;
+        .map_err(PairError::BuildVerifier)?;
     verifier
         .verify_client_cert(own, between, at)
-        .map_err(|error| format!("tls.crt: it cannot be verified with ca.crt: {error}"))?;
+        .map_err(PairError::Verify)?;
     Ok(())
 }
 
-fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, String> {
-    let chain = certificates(&pair.cert).map_err(|why| format!("tls.crt: {why}"))?;
+fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, PairError> {
+    let chain = pem::certificates(&pair.cert).map_err(PairError::ParseChain)?;
     // The library's error may quote the key.
     let key = PrivateKeyDer::from_pem_slice(normalize(&pair.key).as_bytes())
-        .map_err(|_| "tls.key: there is no private key in PEM format".to_owned())?;
+        .map_err(|_| PairError::NoKey)?;
     CertifiedKey::from_der(chain.clone(), key, &super::crypto_provider())
-        .map_err(|error| format!("tls.crt and tls.key do not match: {error}"))?;
+        .map_err(PairError::KeyMismatch)?;
     Ok(chain)
 }
 
@@ -162,7 +228,7 @@ fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, String> {
 /// A message about the first invalid certificate.
 pub fn roots(pem: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    for root in all(pem)? {
+    for root in pem::all(pem).map_err(|error| error.to_string())? {
         roots.add(root).map_err(|error| error.to_string())?;
     }
     Ok(roots)

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+use x509_parser::error::X509Error;
 use x509_parser::parse_x509_certificate;
 use x509_parser::x509::X509Version;
 
@@ -24,13 +25,21 @@ pub struct Trusted {
     pub is_ca: bool,
 }
 
+/// Why a certificate cannot be trusted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ParseError {
+    #[error(transparent)]
+    Pem(#[from] agent_types::pem::Error),
+    #[error(transparent)]
+    TrustAnchor(#[from] tokio_rustls::rustls::Error),
+    #[error(transparent)]
+    X509(#[from] x509_parser::nom::Err<X509Error>),
+}
+
 impl Trusted {
-    pub(super) fn parse(certificate: CertificateDer<'static>) -> Result<Self, String> {
-        RootCertStore::empty()
-            .add(certificate.clone())
-            .map_err(|error| error.to_string())?;
-        let (_, parsed) =
-            parse_x509_certificate(&certificate).map_err(|error| error.to_string())?;
+    pub(super) fn parse(certificate: CertificateDer<'static>) -> Result<Self, ParseError> {
+        RootCertStore::empty().add(certificate.clone())?;
+        let (_, parsed) = parse_x509_certificate(&certificate)?;
         Ok(Self {
             path: PathBuf::new(),
             certificate: certificate.clone(),
@@ -42,7 +51,7 @@ impl Trusted {
 }
 
 /// The certificates in a PEM text; there may be none.
-pub(super) fn parse(pem: &str) -> Result<Vec<Trusted>, String> {
+pub(super) fn parse(pem: &str) -> Result<Vec<Trusted>, ParseError> {
     agent_types::pem::all(pem)?
         .into_iter()
         .map(Trusted::parse)
@@ -65,8 +74,9 @@ pub fn load(file: Option<&Path>, directory: Option<&Path>) -> Result<Vec<Trusted
             let path = path.clone();
             match Trusted::parse(certificate) {
                 Ok(trusted) => all.push(Trusted { path, ..trusted }),
-                Err(why) => {
+                Err(error) => {
                     let what = "CA certificates";
+                    let why = error.to_string();
                     return Err(Error::Content { what, path, why });
                 }
             }

@@ -51,9 +51,8 @@ impl Pair {
     }
 
     /// The request that writes this entry alone, of any size.
-    pub(crate) fn put(&self) -> Result<Request, String> {
-        let value = STANDARD.decode(self.text());
-        let value = value.map_err(|error| format!("its value is not valid base64: {error}"))?;
+    pub(crate) fn put(&self) -> Result<Request, base64::DecodeError> {
+        let value = STANDARD.decode(self.text())?;
         let flags = query([("flags", Some(self.flags.to_string().as_str()))]);
         let path = format!("{}{flags}", path(&self.key));
         Ok(Request::new(Method::PUT, path, value))
