@@ -3,9 +3,10 @@
 //! `BENCH_WATCHERS` (default 10,000) is their number.
 
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tests::Agent;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -111,7 +112,7 @@ fn for_a_key(server: &Agent, count: usize) -> Waited {
 async fn answered(stream: TcpStream, buffer: Arc<Mutex<Vec<u8>>>) -> (Instant, TcpStream) {
     loop {
         stream.readable().await.expect("a server");
-        let mut answer = buffer.lock().expect("nobody panics with it");
+        let mut answer = buffer.lock();
         match stream.try_read(&mut answer) {
             Ok(read) => {
                 let text = String::from_utf8_lossy(&answer[..read.min(100)]);

@@ -1,9 +1,9 @@
 //! Clients that read, write, compare and delete a few keys through all servers, and record the results.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tests::{Http, Op, PendingOp, Random, Registers, Reply};
 
 /// Time limit for a request. After it the outcome is unknown.
@@ -44,7 +44,7 @@ impl Clients {
     }
 
     pub(crate) fn registers(&self) -> MutexGuard<'_, Registers> {
-        self.registers.lock().expect("no client panics")
+        self.registers.lock()
     }
 
     /// Number of answered operations.

@@ -1,9 +1,9 @@
 //! Probes one server as a kubelet and a load balancer would, during and after the faults.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tests::Http;
 
 /// Timeout of the operator's liveness probe, and of the other requests here.
@@ -80,7 +80,7 @@ impl Probes {
 
     /// The violations that the checks have found.
     pub(crate) fn violations(&self) -> MutexGuard<'_, Vec<String>> {
-        self.violations.lock().expect("no probe panics")
+        self.violations.lock()
     }
 
     fn request(&self, method: &str, path: &str) -> Result<(), String> {

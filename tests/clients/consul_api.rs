@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::requests::Recorder;
 use crate::{addresses, assert_ok, cluster, compatibility, run, source};
@@ -15,7 +16,7 @@ const MODULE: &str = "github.com/hashicorp/consul/api";
 pub(crate) fn program(folder: &Path) -> PathBuf {
     // Serialize the builds, because two concurrent builds would both compile everything.
     static BUILDING: Mutex<()> = Mutex::new(());
-    let _turn = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = BUILDING.lock();
     let program = folder.join("go-client");
     let mut build = Command::new("go");
     build.args(["build", "-mod=readonly", "-cover"]);

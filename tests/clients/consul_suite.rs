@@ -7,9 +7,9 @@ use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tests::{binary, report_second_run};
 
@@ -116,16 +116,13 @@ impl Suite {
                 scope.spawn(|| {
                     while let Some(test) = tests.get(next.fetch_add(1, Ordering::Relaxed)) {
                         if let Some(output) = self.run(test) {
-                            failures
-                                .lock()
-                                .expect("no panic")
-                                .insert(test.clone(), output);
+                            failures.lock().insert(test.clone(), output);
                         }
                     }
                 });
             }
         });
-        failures.into_inner().expect("no panic")
+        failures.into_inner()
     }
 }
 

@@ -1,7 +1,9 @@
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::http::{Connection, Http};
 use crate::wait::{DEADLINE, eventually};
@@ -83,13 +85,7 @@ impl Load {
     #[track_caller]
     pub fn check(&self, agent: Http, prefix: &str, mode: &str) {
         let so_far = WriteResults {
-            acknowledged: self
-                .shared
-                .written
-                .lock()
-                .expect("writers do not panic")
-                .acknowledged
-                .clone(),
+            acknowledged: self.shared.written.lock().acknowledged.clone(),
             ..WriteResults::default()
         };
         so_far.check(agent, prefix, mode);
@@ -104,7 +100,7 @@ impl Load {
         for writer in self.writers {
             writer.join().expect("writers do not panic");
         }
-        std::mem::take(&mut self.shared.written.lock().expect("writers do not panic"))
+        std::mem::take(&mut self.shared.written.lock())
     }
 }
 
@@ -137,7 +133,7 @@ fn write(shared: &Shared, agents: &[Http], number: usize, prefix: &str) {
                 written.longest_gap = written.longest_gap.max(last.elapsed());
                 written.latencies.push(begun.elapsed());
                 last = Instant::now();
-                let mut all = shared.written.lock().expect("writers do not panic");
+                let mut all = shared.written.lock();
                 all.acknowledged.push((key, value));
                 shared.acknowledged.fetch_add(1, Ordering::Relaxed);
             }
@@ -150,7 +146,7 @@ fn write(shared: &Shared, agents: &[Http], number: usize, prefix: &str) {
         }
     }
 
-    let mut all = shared.written.lock().expect("writers do not panic");
+    let mut all = shared.written.lock();
     all.unknown.append(&mut written.unknown);
     all.latencies.append(&mut written.latencies);
     all.longest_gap = all.longest_gap.max(written.longest_gap);

@@ -1,8 +1,9 @@
 use std::io::{BufRead as _, BufReader, Read};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex};
 use rustix::process::{Pid, kill_process};
 
 use crate::wait::{DEADLINE, eventually};
@@ -34,7 +35,13 @@ struct Log {
 pub struct Process {
     name: String,
     child: Mutex<Child>,
-    log: Arc<(Mutex<Log>, Condvar)>,
+    log: Arc<SharedLog>,
+}
+
+/// The log that the reader threads share with the test.
+struct SharedLog {
+    state: Mutex<Log>,
+    changed: Condvar,
 }
 
 impl Process {
@@ -49,13 +56,13 @@ impl Process {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap_or_else(|e| panic!("cannot start {command:?}: {e}"));
-        let log = Arc::new((
-            Mutex::new(Log {
+        let log = Arc::new(SharedLog {
+            state: Mutex::new(Log {
                 lines: Vec::new(),
                 open_streams: 2,
             }),
-            Condvar::new(),
-        ));
+            changed: Condvar::new(),
+        });
         let stdout = child.stdout.take().expect("stdout is piped");
         let stderr = child.stderr.take().expect("stderr is piped");
         collect(stdout, false, &log);
@@ -69,12 +76,12 @@ impl Process {
 
     /// The process ID.
     pub fn pid(&self) -> u32 {
-        self.child().id()
+        self.child.lock().id()
     }
 
     /// Sends a signal, if the process is still running.
     pub fn signal(&self, signal: Signal) {
-        let mut child = self.child();
+        let mut child = self.child.lock();
         // The process id may be reused as soon as the process has been waited for.
         if matches!(child.try_wait(), Ok(None)) {
             let _ = kill_process(Pid::from_child(&child), signal);
@@ -91,21 +98,18 @@ impl Process {
         if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
             self.signal(Signal::TERM);
         } else {
-            let _ = self.child().kill();
+            let _ = self.child.lock().kill();
         }
-        let _ = self.child().wait();
+        let _ = self.child.lock().wait();
     }
 
     /// Waits until all output of an exiting process is read. The wait is bounded, because a child process may have
     /// inherited the streams and still run.
     pub fn drain(&self) {
-        let log = self.lock_log();
-        drop(
-            self.log
-                .1
-                .wait_timeout_while(log, DRAIN_TIMEOUT, |log| log.open_streams > 0)
-                .expect("no reader panics"),
-        );
+        let mut log = self.log.state.lock();
+        self.log
+            .changed
+            .wait_while_for(&mut log, |log| log.open_streams > 0, DRAIN_TIMEOUT);
     }
 
     /// Waits until the process exits by itself.
@@ -115,10 +119,12 @@ impl Process {
     #[track_caller]
     pub fn wait(&mut self) -> ExitStatus {
         let name = self.name.clone();
-        let status = eventually(&format!("{name} exits"), || match self.child().try_wait() {
-            Ok(Some(status)) => Ok(status),
-            Ok(None) => Err("still running".to_owned()),
-            Err(e) => Err(e.to_string()),
+        let status = eventually(&format!("{name} exits"), || {
+            match self.child.lock().try_wait() {
+                Ok(Some(status)) => Ok(status),
+                Ok(None) => Err("still running".to_owned()),
+                Err(e) => Err(e.to_string()),
+            }
         });
         self.drain();
         status
@@ -126,30 +132,24 @@ impl Process {
 
     /// Whether the process is still running.
     pub fn is_running(&self) -> bool {
-        matches!(self.child().try_wait(), Ok(None))
-    }
-
-    fn child(&self) -> MutexGuard<'_, Child> {
-        self.child.lock().expect("no user panics")
-    }
-
-    fn lock_log(&self) -> MutexGuard<'_, Log> {
-        self.log.0.lock().expect("no reader panics")
+        matches!(self.child.lock().try_wait(), Ok(None))
     }
 
     /// All lines printed so far.
     pub fn lines(&self) -> Vec<Line> {
-        self.lock_log().lines.clone()
+        self.log.state.lock().lines.clone()
     }
 
     /// Number of lines so far: a position for [`Process::wait_for_line_after`].
     pub fn mark(&self) -> usize {
-        self.lock_log().lines.len()
+        self.log.state.lock().lines.len()
     }
 
     /// Number of lines so far that contain `part`.
     pub fn count(&self, part: &str) -> usize {
-        self.lock_log()
+        self.log
+            .state
+            .lock()
             .lines
             .iter()
             .filter(|line| line.text.contains(part))
@@ -167,7 +167,9 @@ impl Process {
     }
 
     fn text(&self, stderr: bool) -> String {
-        self.lock_log()
+        self.log
+            .state
+            .lock()
             .lines
             .iter()
             .filter(|line| line.stderr == stderr)
@@ -192,7 +194,7 @@ impl Process {
     pub fn wait_for_line_after(&self, mark: usize, part: &str) -> Line {
         let start = Instant::now();
         let mut seen = mark;
-        let mut log = self.lock_log();
+        let mut log = self.log.state.lock();
         loop {
             if let Some(line) = log
                 .lines
@@ -216,12 +218,7 @@ impl Process {
                     self.name
                 );
             }
-            log = self
-                .log
-                .1
-                .wait_timeout(log, left)
-                .expect("no reader panics")
-                .0;
+            self.log.changed.wait_for(&mut log, left);
         }
     }
 }
@@ -231,7 +228,7 @@ impl Drop for Process {
         self.kill_and_wait();
         if std::thread::panicking() {
             // The test has already printed its failure. Add the end of the log as context.
-            eprintln!("--- {}\n{}", self.name, tail(&self.lock_log().lines));
+            eprintln!("--- {}\n{}", self.name, tail(&self.log.state.lock().lines));
         }
     }
 }
@@ -244,7 +241,7 @@ fn tail(lines: &[Line]) -> String {
         .collect()
 }
 
-fn collect(stream: impl Read + Send + 'static, stderr: bool, log: &Arc<(Mutex<Log>, Condvar)>) {
+fn collect(stream: impl Read + Send + 'static, stderr: bool, log: &Arc<SharedLog>) {
     let log = Arc::clone(log);
     std::thread::spawn(move || {
         let mut stream = BufReader::new(stream);
@@ -256,11 +253,11 @@ fn collect(stream: impl Read + Send + 'static, stderr: bool, log: &Arc<(Mutex<Lo
                 stderr,
             };
             bytes.clear();
-            log.0.lock().expect("no reader panics").lines.push(line);
-            log.1.notify_all();
+            log.state.lock().lines.push(line);
+            log.changed.notify_all();
         }
-        log.0.lock().expect("no reader panics").open_streams -= 1;
-        log.1.notify_all();
+        log.state.lock().open_streams -= 1;
+        log.changed.notify_all();
     });
 }
 
@@ -299,7 +296,7 @@ mod tests {
     #[test]
     fn a_killed_process_is_gone() {
         let process = shell("exec sleep 1000");
-        let pid = Pid::from_child(&process.child());
+        let pid = Pid::from_child(&process.child.lock());
         process.kill();
         assert!(rustix::process::test_kill_process(pid).is_err());
     }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::sync::{Arc, Mutex, Once};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::{Connection, TestEnv, binary, run_command, source_path, wait_for};
@@ -209,10 +210,7 @@ impl Writer {
                         .and_then(|mut connection| connection.request("PUT", &path, b"value"));
                     if reply.is_ok_and(|reply| reply.status == 200 && reply.text().trim() == "true")
                     {
-                        acknowledged
-                            .lock()
-                            .expect("no panic")
-                            .push((key, Instant::now()));
+                        acknowledged.lock().push((key, Instant::now()));
                     }
                     drop(acknowledged);
                     std::thread::sleep(Duration::from_millis(100));
@@ -225,7 +223,7 @@ impl Writer {
     /// Waits for more writes, and checks that the cluster behind the Services has every write since the start.
     fn assert_nothing_lost(&self, release: &Release, cluster: &str) {
         release.wait_services_lead_to(cluster);
-        let acknowledged = || self.acknowledged.lock().expect("no panic").clone();
+        let acknowledged = || self.acknowledged.lock().clone();
         let before = acknowledged().len();
         let writes = wait_for("writes are accepted", || {
             let writes = acknowledged();

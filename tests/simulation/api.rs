@@ -1,7 +1,7 @@
 //! The HTTP API of a simulated host, and a client that classifies its responses.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent::config::Config;
@@ -13,6 +13,7 @@ use agent_client::{KvPair, KvPut};
 use agent_env::{Env, Net};
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -41,7 +42,7 @@ impl Process for SimProcess {
     }
 
     fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
-        if let Some(config) = &*self.edited.lock().expect("the lock is not poisoned") {
+        if let Some(config) = &*self.edited.lock() {
             self.node.reload(config)?;
         }
         Ok(())

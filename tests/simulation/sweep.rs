@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 use std::process::{Command, ExitCode, Output};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use parking_lot::Mutex;
 use rand::SeedableRng as _;
 
 use crate::{Scenario, services, swarm};
@@ -170,7 +170,7 @@ fn run_jobs(jobs: impl Iterator<Item = Job> + Send) -> ExitCode {
         for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
                 loop {
-                    let job = queue.lock().expect("the lock is not poisoned").next();
+                    let job = queue.lock().next();
                     let passed = match job {
                         None => break,
                         Some(Job::Seed {

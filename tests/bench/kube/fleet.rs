@@ -4,10 +4,11 @@
 mod agents;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tests::{Kube, Options, Process, Resource, TestEnv, find_condition, wait_for};
 
@@ -129,7 +130,7 @@ fn start_pods(kube: &Kube, namespace: &str, fleet: &Mutex<Fleet>) {
         }
     }
 
-    let new = agents::locked(fleet).follow(running);
+    let new = fleet.lock().follow(running);
     for (name, address) in new {
         let state = json!({"running": {"startedAt": "2026-01-01T00:00:00Z"}});
         let container = json!({

@@ -1,13 +1,14 @@
 //! Runs the simulated proxies on one thread, each with its own HTTP/2 connection, and records when they receive each update.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_xds::Kind;
 use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, METHOD, Node};
 use anyhow::{Context as _, bail};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
@@ -121,7 +122,7 @@ impl Proxies {
     pub(super) fn failures(&self) -> usize {
         self.statuses
             .iter()
-            .map(|status| lock(status).failures)
+            .map(|status| status.lock().failures)
             .sum()
     }
 }
@@ -135,13 +136,13 @@ fn last(
     let begun = Instant::now();
     let times = statuses.iter().enumerate().map(|(number, status)| {
         loop {
-            if let Some(time) = time(&lock(status)) {
+            if let Some(time) = time(&status.lock()) {
                 return time;
             }
             assert!(
                 begun.elapsed() < WAIT_MAX,
                 "proxy {number} {what}: not within {WAIT_MAX:?}: {:?}",
-                lock(status)
+                status.lock()
             );
             std::thread::sleep(POLL);
         }
@@ -149,23 +150,19 @@ fn last(
     times.max().expect("there are proxies")
 }
 
-fn lock(status: &Mutex<Status>) -> MutexGuard<'_, Status> {
-    status.lock().expect("no proxy panics")
-}
-
 impl Client {
     /// Keeps the proxy connected while it is online. After a failure it tries the next server, as consul-dataplane does.
     async fn run(mut self, mut servers: Vec<SocketAddr>, mut online: watch::Receiver<bool>) {
         while online.wait_for(|is_online| *is_online).await.is_ok() {
-            lock(&self.status).is_connected = true;
+            self.status.lock().is_connected = true;
             let failure = tokio::select! {
                 result = self.connect(servers[0]) => result.err(),
                 _ = online.wait_for(|is_online| !is_online) => None,
             };
-            lock(&self.status).is_connected = false;
+            self.status.lock().is_connected = false;
             if let Some(failure) = failure {
-                lock(&self.status).failures += 1;
-                lock(&self.status).last_failure = format!("{failure:#}");
+                self.status.lock().failures += 1;
+                self.status.lock().last_failure = format!("{failure:#}");
                 servers.rotate_left(1);
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
@@ -220,7 +217,7 @@ impl Client {
     ) -> anyhow::Result<Vec<DeltaDiscoveryRequest>> {
         let kind = Kind::of(&response.type_url).context("an unknown type")?;
         let replies = self.proxy.receive(kind, response);
-        let mut status = lock(&self.status);
+        let mut status = self.status.lock();
         let now = Instant::now();
         if status.configured_at.is_none() && self.proxy.is_configured() {
             status.configured_at = Some(now);

@@ -1,8 +1,9 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::watch::Event;
@@ -39,7 +40,7 @@ impl Invariants {
         let prefix = format!("{cluster}-server-");
         let watch = Watch::start(kube.address(), Resource::PODS.list(namespace), {
             let observed = Arc::clone(&observed);
-            move |event| lock(&observed).pod(&prefix, event)
+            move |event| observed.lock().pod(&prefix, event)
         });
         let poller = std::thread::spawn({
             let observed = Arc::clone(&observed);
@@ -63,17 +64,17 @@ impl Invariants {
 
     /// Number of pods that ever had `-bootstrap`.
     pub fn flagged_pod_count(&self) -> usize {
-        lock(&self.observed).flagged_uids.len()
+        self.observed.lock().flagged_uids.len()
     }
 
     /// Names of the pods that currently have `-bootstrap`.
     pub fn flagged_now(&self) -> Vec<String> {
-        lock(&self.observed).flagged_now()
+        self.observed.lock().flagged_now()
     }
 
     /// The cluster id that the servers report.
     pub fn cluster(&self) -> Option<String> {
-        lock(&self.observed).clusters.first().cloned()
+        self.observed.lock().clusters.first().cloned()
     }
 
     /// Stops the checks.
@@ -83,7 +84,7 @@ impl Invariants {
     #[track_caller]
     pub fn finish(mut self) {
         self.end();
-        let observed = lock(&self.observed);
+        let observed = self.observed.lock();
         assert!(
             observed.broken.is_empty(),
             "rules were broken: {:#?}",
@@ -110,7 +111,7 @@ impl Drop for Invariants {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if std::thread::panicking() {
-            eprintln!("--- invariants: {:#?}", lock(&self.observed));
+            eprintln!("--- invariants: {:#?}", self.observed.lock());
         }
     }
 }
@@ -174,7 +175,7 @@ fn has_bootstrap_flag(pod: &Value) -> bool {
 
 fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
     let names: Vec<String> = {
-        let observed = lock(observed);
+        let observed = observed.lock();
         observed
             .pods
             .values()
@@ -194,7 +195,7 @@ fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
             voters.count()
         });
 
-        let mut observed = lock(observed);
+        let mut observed = observed.lock();
         observed.second_voter |= voters >= 2;
         let cluster = own["Stats"]["consul"]["cluster_id"]
             .as_str()
@@ -209,10 +210,6 @@ fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
             ));
         }
     }
-}
-
-fn lock(observed: &Mutex<Observed>) -> MutexGuard<'_, Observed> {
-    observed.lock().expect("no panic while it is locked")
 }
 
 #[cfg(test)]

@@ -1,9 +1,11 @@
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::{Kube, wait_for};
 use crate::http::{Connection, Reply};
@@ -100,7 +102,7 @@ impl KubeLoad {
                         WRITE_TIMEOUT,
                     ) {
                         Ok(()) => {
-                            let mut all = shared.acknowledged.lock().expect("no panic");
+                            let mut all = shared.acknowledged.lock();
                             all.push(number);
                         }
                         Err(_) => pod += 1,
@@ -118,7 +120,7 @@ impl KubeLoad {
 
     /// Number of writes acknowledged so far.
     pub fn acknowledged(&self) -> usize {
-        self.shared.acknowledged.lock().expect("no panic").len()
+        self.shared.acknowledged.lock().len()
     }
 
     /// Waits until `more` additional writes are acknowledged.
@@ -141,7 +143,7 @@ impl KubeLoad {
     #[track_caller]
     pub fn check(mut self, kube: &Kube, pod: &str) {
         self.end();
-        let acknowledged = self.shared.acknowledged.lock().expect("no panic").clone();
+        let acknowledged = self.shared.acknowledged.lock().clone();
         let path = Kube::agent_path(&self.namespace, pod, "/v1/kv/load/?recurse");
         let list = wait_for("the writes are read back", || kube.get(&path));
         let found: std::collections::BTreeMap<&str, &str> = list

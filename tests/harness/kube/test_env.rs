@@ -1,7 +1,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::sync::{Arc, LazyLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, LazyLock};
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use serde_json::{Value, json};
 
 use super::commands::{image, kubectl, run_checked, source_path};
@@ -87,9 +88,9 @@ impl TestEnv {
     /// If it cannot be created.
     pub fn with(name: &str, options: &Options) -> Self {
         let guard = if options.exclusive {
-            Guard::Exclusive(EXCLUSIVE_USE.write().unwrap_or_else(|e| e.into_inner()))
+            Guard::Exclusive(EXCLUSIVE_USE.write())
         } else {
-            Guard::Shared(EXCLUSIVE_USE.read().unwrap_or_else(|e| e.into_inner()))
+            Guard::Shared(EXCLUSIVE_USE.read())
         };
         Self::create(name, options, Some(guard))
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 
 use super::Resource;
 use crate::http::Http;
@@ -20,23 +20,22 @@ struct Namespace {
     tokens: BTreeMap<String, (Instant, String)>,
 }
 
-fn secured() -> MutexGuard<'static, BTreeMap<String, Namespace>> {
-    static SECURED: Mutex<BTreeMap<String, Namespace>> = Mutex::new(BTreeMap::new());
-    SECURED.lock().unwrap_or_else(PoisonError::into_inner)
-}
+static SECURED: Mutex<BTreeMap<String, Namespace>> = Mutex::new(BTreeMap::new());
 
 /// Records that the clusters of a namespace have TLS and ACLs. `proxy` is the address of `kubectl proxy`.
 pub(super) fn add(namespace: &str, proxy: SocketAddr) {
     let tokens = BTreeMap::new();
-    secured().insert(namespace.to_owned(), Namespace { proxy, tokens });
+    SECURED
+        .lock()
+        .insert(namespace.to_owned(), Namespace { proxy, tokens });
 }
 
 pub(super) fn remove(namespace: &str) {
-    secured().remove(namespace);
+    SECURED.lock().remove(namespace);
 }
 
 pub(super) fn is_secured(namespace: &str) -> bool {
-    secured().contains_key(namespace)
+    SECURED.lock().contains_key(namespace)
 }
 
 /// The token for the agent in a pod; empty while its cluster has none. None if the namespace is not secured.
@@ -44,7 +43,7 @@ pub(super) fn of_pod(namespace: &str, pod: &str) -> Option<String> {
     let role = pod.rfind("-server-").or_else(|| pod.rfind("-client-"));
     let cluster = &pod[..role.unwrap_or(pod.len())];
     let address = {
-        let all = secured();
+        let all = SECURED.lock();
         let known = all.get(namespace)?;
         match known.tokens.get(cluster) {
             Some((at, token)) if at.elapsed() < AGE_MAX => return Some(token.clone()),
@@ -52,7 +51,7 @@ pub(super) fn of_pod(namespace: &str, pod: &str) -> Option<String> {
         }
     };
     let read = read(Http { address }, namespace, cluster);
-    let mut all = secured();
+    let mut all = SECURED.lock();
     let tokens = &mut all.get_mut(namespace)?.tokens;
     if let Some(token) = read {
         tokens.insert(cluster.to_owned(), (Instant::now(), token));

@@ -1,10 +1,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::http::Connection;
@@ -51,7 +52,7 @@ impl Watch {
                 while !stop.load(Ordering::Relaxed) {
                     watcher.run_once(&stop, &mut |event| {
                         on_event(&event);
-                        events.lock().expect("no panic").push(event);
+                        events.lock().push(event);
                     });
                 }
             }
@@ -65,7 +66,7 @@ impl Watch {
 
     /// All events so far.
     pub fn events(&self) -> Vec<Event> {
-        self.events.lock().expect("no panic").clone()
+        self.events.lock().clone()
     }
 
     /// Stops the watch and returns all events.

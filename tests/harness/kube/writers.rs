@@ -1,8 +1,10 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::load::{acknowledgement, write};
 use super::test_env::is_ready;
@@ -48,7 +50,7 @@ fn await_late_failure(mut connection: Connection) -> JoinHandle<Option<String>> 
 impl Attempt {
     /// The reason why the write failed. If it timed out, waits for a late response first, because the write may only be slow.
     fn final_failure(&self) -> Option<String> {
-        match self.waiting.lock().expect("no panic").take() {
+        match self.waiting.lock().take() {
             Some(wait) => wait.join().expect("no panic"),
             None => self.failure.clone(),
         }
@@ -117,7 +119,7 @@ impl Writers {
                     }
                     let (failure, waiting) =
                         failure.map(|failed| (failed.why, failed.waiting)).unzip();
-                    attempts.lock().expect("no panic").push(Attempt {
+                    attempts.lock().push(Attempt {
                         server,
                         key,
                         begun,
@@ -172,7 +174,7 @@ impl Writers {
         for thread in self.threads.drain(..) {
             thread.join().expect("a writer does not panic");
         }
-        let attempts = std::mem::take(&mut *self.attempts.lock().expect("no panic"));
+        let attempts = std::mem::take(&mut *self.attempts.lock());
 
         let path = api_path("/v1/kv/writers/?keys");
         let keys = wait_for("the writes are read back", || kube.get(&path));

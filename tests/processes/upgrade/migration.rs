@@ -5,9 +5,10 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tests::{Agent, Cluster, Http, Output, Process, Signal, binary, eventually, run};
 
@@ -468,7 +469,7 @@ fn recorder(cluster: &Cluster, agent: SocketAddr) -> (SocketAddr, Arc<Mutex<Vec<
             let record = Arc::clone(&record);
             thread::spawn(move || {
                 pass(client, server, |bytes| {
-                    record.lock().expect("no panic").extend_from_slice(bytes);
+                    record.lock().extend_from_slice(bytes);
                 })
             });
             if let (Ok(server), Ok(client)) = back {
@@ -506,7 +507,7 @@ fn old_cluster_receives_only_get_requests() {
     process.signal(Signal::TERM);
     assert_eq!(process.wait().code(), Some(0), "{}", process.stderr());
 
-    let sent = String::from_utf8_lossy(&sent.lock().expect("no panic")).into_owned();
+    let sent = String::from_utf8_lossy(&sent.lock()).into_owned();
     let requests: Vec<_> = sent
         .lines()
         .filter(|line| line.ends_with(" HTTP/1.1"))

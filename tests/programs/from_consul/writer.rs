@@ -1,10 +1,11 @@
 //! Writes new keys continuously, and records which writes were acknowledged.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tests::{Http, eventually};
 
 use super::hosts::Hosts;
@@ -53,7 +54,7 @@ impl Writer {
                     match list.upgrade() {
                         None => return,
                         Some(list) if reply.is_ok_and(|reply| reply.status == 200) => {
-                            list.lock().expect("no panic").push((key, Instant::now()))
+                            list.lock().push((key, Instant::now()))
                         }
                         Some(_) => {}
                     }
@@ -70,7 +71,7 @@ impl Writer {
     }
 
     fn wait_for_writes(&self) {
-        let count = || self.acknowledged.lock().expect("no panic").len();
+        let count = || self.acknowledged.lock().len();
         let before = count();
         eventually("writes succeed", || equal(count() > before + 10, true));
     }
@@ -78,7 +79,7 @@ impl Writer {
     /// Waits for some more writes to succeed, then stops the writer.
     pub(super) fn stop(self) -> Written {
         self.wait_for_writes();
-        let written = Written(self.acknowledged.lock().expect("no panic").clone());
+        let written = Written(self.acknowledged.lock().clone());
         drop(self.acknowledged);
         for thread in self.threads {
             thread.join().expect("no panic");

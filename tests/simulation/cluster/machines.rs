@@ -102,7 +102,7 @@ impl Cluster {
     pub(crate) fn edit_settings(&self, number: u8, settings: &str) {
         let host = &self.hosts[&number];
         host.settings.replace(settings.to_owned());
-        *host.edited.lock().expect("the lock is not poisoned") = Some(host.config());
+        *host.edited.lock() = Some(host.config());
     }
 
     /// Runs a task in the process of a host.

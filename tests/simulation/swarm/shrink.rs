@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::sync::Mutex;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::plan::Plan;
 use super::topology::{Disks, Formation};
@@ -34,11 +35,7 @@ pub(crate) fn shrink(seed: u64) {
     };
 
     let kind = failure.kind.clone();
-    if !SHRUNK
-        .lock()
-        .expect("the lock is not poisoned")
-        .insert(kind.clone())
-    {
+    if !SHRUNK.lock().insert(kind.clone()) {
         return println!("swarm: seed {seed}: add --shrink to minimize its plan");
     }
 

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -142,10 +143,6 @@ fn number(name: &str) -> u128 {
         .fold(0, |sum, byte| (sum << 8) | u128::from(byte))
 }
 
-pub(super) fn locked(fleet: &Mutex<Fleet>) -> MutexGuard<'_, Fleet> {
-    fleet.lock().expect("no panic while it is held")
-}
-
 /// Listens only on the loopback interface, because with kind the benchmark runs in the host's network namespace.
 fn listen() -> io::Result<TcpListener> {
     let socket = TcpSocket::new_v4()?;
@@ -190,7 +187,7 @@ async fn converse(stream: TcpStream, fleet: &Mutex<Fleet>) -> io::Result<()> {
         }
         let path = first.split(' ').nth(1).unwrap_or_default();
         // The pod is gone, so close the connection.
-        let Some(answer) = locked(fleet).answer(address, path) else {
+        let Some(answer) = fleet.lock().answer(address, path) else {
             return Ok(());
         };
         let status = if answer.is_null() {

@@ -2,10 +2,11 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_client::tls::issue::{Authority, Names, Pair, authority, certificate};
+use parking_lot::{Mutex, MutexGuard};
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -95,12 +96,12 @@ impl HttpsServer {
 
     /// Replaces the handler.
     pub(crate) fn set(&self, handler: impl Fn(&Request) -> (u16, String) + Send + 'static) {
-        *self.shared.handler.lock().expect("no panic") = Box::new(handler);
+        *self.shared.handler.lock() = Box::new(handler);
     }
 
     /// All requests so far.
     pub(crate) fn requests(&self) -> MutexGuard<'_, Vec<Request>> {
-        self.shared.requests.lock().expect("no panic")
+        self.shared.requests.lock()
     }
 
     pub(crate) fn url(&self, path: &str) -> String {
@@ -141,8 +142,8 @@ fn serve(stream: TcpStream, config: Arc<ServerConfig>, shared: &Shared) -> std::
             authorization: header("authorization"),
             body: String::from_utf8_lossy(&body).into_owned(),
         };
-        let (status, text) = (shared.handler.lock().expect("no panic"))(&request);
-        shared.requests.lock().expect("no panic").push(request);
+        let (status, text) = (shared.handler.lock())(&request);
+        shared.requests.lock().push(request);
         let answer = format!(
             "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{text}",
             text.len()

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use parking_lot::Mutex;
 use ring::digest;
 use tests::Process;
 use url::{Url, form_urlencoded};
@@ -91,7 +92,7 @@ impl Provider {
             ("me", "code")
         );
         let mut back = Url::parse(&asked["redirect_uri"]).expect("a URL");
-        let mut logins = self.logins.lock().expect("no panic");
+        let mut logins = self.logins.lock();
         let code = format!("code {}", logins.len());
         back.query_pairs_mut()
             .append_pair("code", &code)
@@ -112,7 +113,7 @@ fn token(
     if request.authorization != format!("Basic {}", STANDARD.encode("me:s%3A1")) {
         return Err("invalid_client");
     }
-    let found = logins.lock().expect("no panic").remove(&form["code"]);
+    let found = logins.lock().remove(&form["code"]);
     let (asked, more) = found.ok_or("invalid_grant")?;
     let challenge = digest::digest(&digest::SHA256, form["code_verifier"].as_bytes());
     if form["grant_type"] != "authorization_code"
