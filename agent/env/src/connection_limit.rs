@@ -7,9 +7,10 @@ mod server_port;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{Descriptors, Shortage};
@@ -52,7 +53,7 @@ impl ConnectionLimit {
     /// Permits a connection, or returns `None` when the client has `max_per_client` already (0: no limit per client) or the
     /// total limit is reached.
     pub fn take(&self, client: IpAddr, max_per_client: u32) -> Option<ConnectionPermit> {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let of_client = open.by_client.get(&client).copied().unwrap_or(0);
         if (max_per_client != 0 && of_client >= max_per_client) || open.total >= self.max {
             return None;
@@ -67,7 +68,7 @@ impl ConnectionLimit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.total -= 1;
         if let Some(count) = open.by_client.get_mut(&self.client) {
             *count -= 1;
@@ -90,7 +91,7 @@ impl LimitWarning {
 
     /// Whether to warn now. The next warning is then due in a minute.
     pub fn is_due(&self) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         let is_due = last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
         if is_due {
             *last = Some(Instant::now());
@@ -106,11 +107,6 @@ impl LimitWarning {
             tracing::warn!(target: "agent", "{effect}: the rest of the limit of {limit} open files is reserved; close idle connections, or {remedy}");
         }
     }
-}
-
-fn lock(open: &Mutex<Open>) -> MutexGuard<'_, Open> {
-    // The counts are consistent even after a panic: nothing between their changes can panic.
-    open.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Component, Path};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use self::content::Content;
 use super::{Disk, File, Random};
@@ -114,7 +116,7 @@ impl Inner {
     fn walk(&self, parts: &[&OsStr]) -> io::Result<Arc<Mutex<Folder>>> {
         let mut folder = self.root.clone();
         for part in parts {
-            let next = match lock(&folder).live.get(*part) {
+            let next = match folder.lock().live.get(*part) {
                 Some(Node::Folder(next)) => next.clone(),
                 Some(Node::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
                 None => return Err(io::ErrorKind::NotFound.into()),
@@ -126,7 +128,7 @@ impl Inner {
 
     fn node(&self, path: &Path) -> io::Result<Node> {
         let (folder, name) = self.parent(path)?;
-        let node = lock(&folder).live.get(name).cloned();
+        let node = folder.lock().live.get(name).cloned();
         node.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
@@ -142,7 +144,7 @@ impl Inner {
     /// Fails if the files cannot grow by `bytes`.
     fn check_space(&self, bytes: u64) -> io::Result<()> {
         match self.capacity {
-            Some(capacity) if bytes > 0 && lock(&self.root).bytes() + bytes > capacity => {
+            Some(capacity) if bytes > 0 && self.root.lock().bytes() + bytes > capacity => {
                 Err(io::ErrorKind::StorageFull.into())
             }
             _ => Ok(()),
@@ -160,8 +162,8 @@ impl Folder {
         self.live
             .values()
             .map(|node| match node {
-                Node::File(content) => lock(content).len(),
-                Node::Folder(folder) => lock(folder).bytes(),
+                Node::File(content) => content.lock().len(),
+                Node::Folder(folder) => folder.lock().bytes(),
             })
             .sum()
     }
@@ -169,8 +171,8 @@ impl Folder {
     /// Returns a durable copy of the visible state, including unsynced changes.
     fn copy(&self) -> Self {
         let copy = |node: &Node| match node {
-            Node::File(content) => Node::File(Arc::new(Mutex::new(lock(content).copy()))),
-            Node::Folder(folder) => Node::Folder(Arc::new(Mutex::new(lock(folder).copy()))),
+            Node::File(content) => Node::File(Arc::new(Mutex::new(content.lock().copy()))),
+            Node::Folder(folder) => Node::Folder(Arc::new(Mutex::new(folder.lock().copy()))),
         };
         let names = self.live.iter();
         let live: BTreeMap<_, _> = names
@@ -202,8 +204,8 @@ impl Folder {
         self.live = self.durable.clone();
         for node in self.live.values() {
             match node {
-                Node::File(content) => lock(content).crash(keep),
-                Node::Folder(folder) => lock(folder).crash(keep),
+                Node::File(content) => content.lock().crash(keep),
+                Node::Folder(folder) => folder.lock().crash(keep),
             }
         }
     }
@@ -237,17 +239,17 @@ impl MemoryDisk {
     /// Files that were opened before the crash return errors from now on, so a writer that is still running cannot change
     /// anything.
     pub fn crash(&self, keep: Keep<'_>) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.generation += 1;
         inner.power_fails_after = None;
         let root = inner.root.clone();
-        lock(&root).crash(keep);
+        root.lock().crash(keep);
     }
 
     /// Returns a new disk with the currently visible content of this disk, like a volume snapshot. The whole copy is durable, and
     /// injected faults are not copied.
     pub fn copy(&self) -> Self {
-        let root = lock(&self.lock().root).copy();
+        let root = self.inner.lock().root.lock().copy();
         let inner = Inner {
             root: Arc::new(Mutex::new(root)),
             ..Inner::default()
@@ -259,18 +261,18 @@ impl MemoryDisk {
 
     /// While set, every operation that needs a new file descriptor fails with `EMFILE`. Open files keep working.
     pub fn set_out_of_descriptors(&self, exhausted: bool) {
-        self.lock().out_of_descriptors = exhausted;
+        self.inner.lock().out_of_descriptors = exhausted;
     }
 
     /// Number of mutating operations (writes, syncs, directory changes) so far.
     pub fn operations(&self) -> u64 {
-        self.lock().operations
+        self.inner.lock().operations
     }
 
     /// Lets `operations` more operations succeed. The next one is interrupted half-way, all later ones fail, until
     /// [`MemoryDisk::crash`].
     pub fn cut_power_after(&self, operations: u64) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.power_fails_after = Some(inner.operations + operations);
     }
 
@@ -283,27 +285,27 @@ impl MemoryDisk {
 
     /// As [`MemoryDisk::fail_next_sync`], with another kind of error.
     pub fn fail_next_sync_with(&self, kind: io::ErrorKind) {
-        self.lock().fail_next_sync = Some(kind);
+        self.inner.lock().fail_next_sync = Some(kind);
     }
 
     /// Limits the sum of all file lengths; `None` for no limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
-        self.lock().capacity = bytes;
+        self.inner.lock().capacity = bytes;
     }
 
     /// Sum of all file lengths.
     pub fn bytes(&self) -> u64 {
-        lock(&self.lock().root).bytes()
+        self.inner.lock().root.lock().bytes()
     }
 
     /// Sets the simulated duration of a sync, see [`Disk::sync_latency`].
     pub fn set_sync_latency(&self, latency: Duration) {
-        self.lock().sync_latency = latency;
+        self.inner.lock().sync_latency = latency;
     }
 
     /// Stalls the disk, or ends the stall, see [`Disk::is_sync_suspended`].
     pub fn set_sync_suspended(&self, suspended: bool) {
-        self.lock().sync_suspended = suspended;
+        self.inner.lock().sync_suspended = suspended;
     }
 
     /// Flips all bits of one byte, on the medium and in memory.
@@ -311,8 +313,8 @@ impl MemoryDisk {
     /// # Errors
     /// The file does not exist or is shorter than `offset`.
     pub fn corrupt(&self, path: &Path, offset: u64) -> io::Result<()> {
-        match self.lock().node(path)? {
-            Node::File(content) => lock(&content).corrupt(offset),
+        match self.inner.lock().node(path)? {
+            Node::File(content) => content.lock().corrupt(offset),
             Node::Folder(_) => Err(io::ErrorKind::IsADirectory.into()),
         }
     }
@@ -322,15 +324,11 @@ impl MemoryDisk {
     /// # Errors
     /// The file does not exist.
     pub fn make_unreadable(&self, path: &Path, offset: u64) -> io::Result<()> {
-        let Node::File(content) = self.lock().node(path)? else {
+        let Node::File(content) = self.inner.lock().node(path)? else {
             return Err(io::ErrorKind::IsADirectory.into());
         };
-        lock(&content).unreadable = Some(offset);
+        content.lock().unreadable = Some(offset);
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        lock(&self.inner)
     }
 
     fn file(&self, content: Arc<Mutex<Content>>, generation: u64) -> Arc<dyn File> {
@@ -344,18 +342,18 @@ impl MemoryDisk {
 
 impl Disk for MemoryDisk {
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let power = inner.begin()?;
         let mut folder = inner.root.clone();
         for name in names(path)? {
-            let existing = lock(&folder).live.get(name).cloned();
+            let existing = folder.lock().live.get(name).cloned();
             let next = match existing {
                 Some(Node::Folder(next)) => next,
                 Some(Node::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
                 None => {
                     let next = Arc::<Mutex<Folder>>::default();
                     let node = Node::Folder(next.clone());
-                    lock(&folder).change(Change::Set(name.to_owned(), node));
+                    folder.lock().change(Change::Set(name.to_owned(), node));
                     next
                 }
             };
@@ -365,20 +363,20 @@ impl Disk for MemoryDisk {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<OsString>> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner.check_descriptors()?;
         let folder = inner.folder(path)?;
-        let names = lock(&folder).live.keys().cloned().collect();
+        let names = folder.lock().live.keys().cloned().collect();
         Ok(names)
     }
 
     fn exists(&self, path: &Path) -> bool {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner.folder(path).is_ok() || inner.node(path).is_ok()
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         inner.check_descriptors()?;
         match inner.node(path)? {
             Node::File(content) => Ok(self.file(content, inner.generation)),
@@ -387,21 +385,21 @@ impl Disk for MemoryDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.check_descriptors()?;
         let power = inner.begin()?;
         let (folder, name) = inner.parent(path)?;
-        let existing = lock(&folder).live.get(name).cloned();
+        let existing = folder.lock().live.get(name).cloned();
         let content = match existing {
             Some(Node::File(content)) => {
-                lock(&content).set_len(0);
+                content.lock().set_len(0);
                 content
             }
             Some(Node::Folder(_)) => return Err(io::ErrorKind::IsADirectory.into()),
             None => {
                 let content = Arc::<Mutex<Content>>::default();
                 let node = Node::File(content.clone());
-                lock(&folder).change(Change::Set(name.to_owned(), node));
+                folder.lock().change(Change::Set(name.to_owned(), node));
                 content
             }
         };
@@ -410,28 +408,28 @@ impl Disk for MemoryDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let power = inner.begin()?;
         let node = inner.node(from)?;
         let (old, old_name) = inner.parent(from)?;
         let (new, new_name) = inner.parent(to)?;
         if Arc::ptr_eq(&old, &new) {
             let change = Change::Rename(old_name.to_owned(), new_name.to_owned(), node);
-            lock(&old).change(change);
+            old.lock().change(change);
         } else {
-            lock(&new).change(Change::Set(new_name.to_owned(), node));
-            lock(&old).change(Change::Remove(old_name.to_owned()));
+            new.lock().change(Change::Set(new_name.to_owned(), node));
+            old.lock().change(Change::Remove(old_name.to_owned()));
         }
         power.outcome()
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let power = inner.begin()?;
         match inner.node(path)? {
             Node::File(_) => {
                 let (folder, name) = inner.parent(path)?;
-                lock(&folder).change(Change::Remove(name.to_owned()));
+                folder.lock().change(Change::Remove(name.to_owned()));
                 power.outcome()
             }
             Node::Folder(_) => Err(io::ErrorKind::IsADirectory.into()),
@@ -439,12 +437,12 @@ impl Disk for MemoryDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.check_descriptors()?;
         let power = inner.begin()?;
         let folder = inner.folder(path)?;
         if power == Power::On {
-            lock(&folder).sync();
+            folder.lock().sync();
         }
         power.outcome()
     }
@@ -454,11 +452,11 @@ impl Disk for MemoryDisk {
     }
 
     fn sync_latency(&self) -> Duration {
-        self.lock().sync_latency
+        self.inner.lock().sync_latency
     }
 
     fn is_sync_suspended(&self) -> bool {
-        self.lock().sync_suspended
+        self.inner.lock().sync_suspended
     }
 }
 
@@ -470,26 +468,26 @@ struct MemoryFile {
 
 impl MemoryFile {
     fn content(&self) -> io::Result<MutexGuard<'_, Content>> {
-        if self.disk.lock().generation == self.generation {
-            Ok(lock(&self.content))
+        if self.disk.inner.lock().generation == self.generation {
+            Ok(self.content.lock())
         } else {
             Err(no_power())
         }
     }
 
     fn begin(&self) -> io::Result<(MutexGuard<'_, Inner>, MutexGuard<'_, Content>, Power)> {
-        let mut inner = self.disk.lock();
+        let mut inner = self.disk.inner.lock();
         if inner.generation != self.generation {
             return Err(no_power());
         }
         let power = inner.begin()?;
-        Ok((inner, lock(&self.content), power))
+        Ok((inner, self.content.lock(), power))
     }
 
     /// Fails if the disk has no space for a length of `len`.
     fn check_space(&self, len: u64) -> io::Result<()> {
         let grown = len.saturating_sub(self.content()?.len());
-        self.disk.lock().check_space(grown)
+        self.disk.inner.lock().check_space(grown)
     }
 }
 
@@ -552,11 +550,6 @@ const EMFILE: i32 = 24;
 
 fn no_power() -> io::Error {
     io::Error::other("simulated power loss")
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code here panics in the middle of a change.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn names(path: &Path) -> io::Result<Vec<&OsStr>> {

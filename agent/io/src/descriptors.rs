@@ -3,8 +3,9 @@
 //! A reserve is never handed out. It is kept for the log, snapshots, Raft and gossip, which take no permits. Of the rest, each
 //! [`DescriptorUse`] has a small guaranteed share, and the remainder is allocated first come, first served.
 
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Smallest reserve: listeners and runtimes take 25 descriptors, gossip 32, the log about 24 and Raft 6 for each server.
@@ -96,7 +97,7 @@ impl Descriptors {
     /// Takes a permit for `count` descriptors, either all of them or none.
     pub fn take_several(&self, purpose: DescriptorUse, count: u32) -> Option<DescriptorPermit> {
         let limit = self.limit();
-        let mut taken = self.0.taken();
+        let mut taken = self.0.taken.lock();
         if !fits(limit, *taken, purpose, count) {
             return None;
         }
@@ -109,16 +110,9 @@ impl Descriptors {
     }
 }
 
-impl Budget {
-    fn taken(&self) -> MutexGuard<'_, [u64; USES]> {
-        // The counts are consistent even after a panic.
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Drop for DescriptorPermit {
     fn drop(&mut self) {
-        self.budget.taken()[self.purpose as usize] -= u64::from(self.count);
+        self.budget.taken.lock()[self.purpose as usize] -= u64::from(self.count);
     }
 }
 

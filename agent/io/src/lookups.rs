@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 type Addresses = io::Result<Vec<SocketAddr>>;
@@ -39,7 +39,7 @@ fn join_or_start(
     host: &str,
     look_up: impl FnOnce(&str) -> Addresses + Send + 'static,
 ) -> watch::Receiver<Option<Addresses>> {
-    let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut running = RUNNING.lock();
     running.retain(|_, lookup| lookup.has_changed().is_ok());
     let lookup = running.entry(host.to_owned()).or_insert_with(|| {
         let (sender, receiver) = watch::channel(None);

@@ -1,8 +1,9 @@
 //! Network coordinates that agents have sent to the leader, collected so that one command writes many.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use agent_state::NodeCoordinate;
 use agent_types::coordinate::Coordinate;
@@ -22,7 +23,7 @@ pub struct PendingCoordinates(Mutex<BTreeMap<String, Coordinate>>);
 impl PendingCoordinates {
     /// Adds or replaces a node's coordinate; false if the limit is reached.
     pub fn update(&self, node: &str, coordinate: Coordinate) -> bool {
-        let mut pending = self.lock();
+        let mut pending = self.0.lock();
         if pending.len() >= PENDING_MAX && !pending.contains_key(node) {
             return false;
         }
@@ -32,12 +33,12 @@ impl PendingCoordinates {
 
     /// Removes all pending coordinates. Called when a leadership starts.
     pub(super) fn clear(&self) {
-        self.lock().clear();
+        self.0.lock().clear();
     }
 
     /// Removes and returns the coordinates for the next command.
     pub(super) fn take(&self) -> Vec<NodeCoordinate> {
-        let mut pending = self.lock();
+        let mut pending = self.0.lock();
         let mut taken = Vec::new();
         while taken.len() < BATCH_MAX
             && let Some((node, place)) = pending.pop_first()
@@ -45,11 +46,6 @@ impl PendingCoordinates {
             taken.push(NodeCoordinate { node, place });
         }
         taken
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Coordinate>> {
-        // A panic cannot leave the map half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,10 +4,11 @@
 //! others.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::sync::broadcast::{self, error::TryRecvError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -258,10 +259,7 @@ impl Duties {
             if self.consensus.leads() {
                 tracing::info!(target: "consul", "cluster leadership acquired");
                 tracing::info!(target: "consul", "New leader elected: payload={}", self.name);
-                *self
-                    .stability
-                    .lock()
-                    .expect("no code panics while it holds this lock") = Stability::default();
+                *self.stability.lock() = Stability::default();
                 self.lead().await;
                 tracing::info!(target: "consul", "cluster leadership lost");
             }
@@ -366,7 +364,6 @@ impl Duties {
         // Updated at least every second, to have the times of health changes.
         self.stability
             .lock()
-            .expect("no code panics while it holds this lock")
             .update(status, &members, autopilot, self.env.clock.unix_ms());
         self.features.follow(&members, status);
 

@@ -4,8 +4,9 @@
 //! its [`RowUses`]: exclusively where it changes the owner of a row, and shared where it only relies on that owner.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
 use agent_acl::{RowKey, RowUse, RowUses};
@@ -77,7 +78,7 @@ impl RowLocks {
     }
 
     fn locks_of(&self, uses: &RowUses) -> Vec<(Arc<RwLock<()>>, RowUse)> {
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.lock();
         if table.locks.len() >= SWEEP_ENTRIES_MIN.max(2 * table.swept_entries) {
             table.locks.retain(|_, lock| lock.strong_count() > 0);
             table.swept_entries = table.locks.len();
@@ -139,7 +140,7 @@ mod tests {
 
         let held = try_lock(service(0));
         assert!((1..1000).all(|id| try_lock(service(id)).is_some()));
-        assert!(locks.0.lock().unwrap().locks.len() <= SWEEP_ENTRIES_MIN);
+        assert!(locks.0.lock().locks.len() <= SWEEP_ENTRIES_MIN);
         assert!(try_lock(service(0)).is_none() && try_lock(node()).is_none());
 
         drop(held);

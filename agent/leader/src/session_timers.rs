@@ -3,9 +3,9 @@
 //! A new leader restarts all TTLs: a session may live longer than its TTL, but never shorter.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -36,12 +36,12 @@ struct Timers {
 impl SessionTimers {
     /// Starts the timers of a new leadership.
     pub fn start(&self) {
-        *self.lock() = Some(Timers::default());
+        *self.0.lock() = Some(Timers::default());
     }
 
     /// Restarts all TTLs after a loss of quorum, during which clients could not renew their sessions.
     pub fn restart(&self) {
-        if let Some(timers) = &mut *self.lock() {
+        if let Some(timers) = &mut *self.0.lock() {
             // Expired sessions stay expired, because their deletion may already be in progress.
             let expired = std::mem::take(&mut timers.expired);
             *timers = Timers {
@@ -53,17 +53,17 @@ impl SessionTimers {
 
     /// Stops the timers when the leadership ends.
     pub fn stop(&self) {
-        *self.lock() = None;
+        *self.0.lock() = None;
     }
 
     /// Whether the timers run. A new leader starts them a moment after its election.
     pub fn are_running(&self) -> bool {
-        self.lock().is_some()
+        self.0.lock().is_some()
     }
 
     /// Renews a session; false if it is unknown or expired, or this server does not lead.
     pub fn renew(&self, session: &Session, now: Instant) -> bool {
-        let mut timers = self.lock();
+        let mut timers = self.0.lock();
         let Some(timers) = &mut *timers else {
             return false;
         };
@@ -78,7 +78,7 @@ impl SessionTimers {
 
     /// Returns an expired session, and the same one again until it is deleted from the state.
     pub fn expired(&self, store: &Store, now: Instant) -> Option<Uuid> {
-        let mut timers = self.lock();
+        let mut timers = self.0.lock();
         let timers = timers.as_mut()?;
         timers.sync_sessions(store, now);
         if let Some(id) = timers.expired.first() {
@@ -95,17 +95,12 @@ impl SessionTimers {
 
     /// Time at which the next session expires.
     pub fn next(&self) -> Option<Instant> {
-        let timers = self.lock();
+        let timers = self.0.lock();
         timers
             .as_ref()?
             .queue
             .first()
             .map(|(deadline, _)| *deadline)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Timers>> {
-        // A panic cannot leave the timers inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
@@ -190,14 +191,14 @@ impl Log {
             return Ok(());
         };
         queue.flush(FLUSH_TIME_MAX);
-        lock(file).reopen(now_ms())
+        file.lock().reopen(now_ms())
     }
 
     /// Subscribes to future log lines, with a level that is independent of the other outputs.
     pub fn monitor(&self, level: Level, json: bool) -> Monitor {
         let (sender, lines) = mpsc::channel(MONITOR_QUEUE_LINES);
         let dropped = Arc::new(AtomicU64::new(0));
-        lock(&self.inner.monitors).push(Sink {
+        self.inner.monitors.lock().push(Sink {
             level,
             json,
             lines: sender,
@@ -238,7 +239,10 @@ impl Monitor {
 impl Drop for Monitor {
     fn drop(&mut self) {
         self.lines.close();
-        lock(&self.log.monitors).retain(|sink| !sink.lines.is_closed());
+        self.log
+            .monitors
+            .lock()
+            .retain(|sink| !sink.lines.is_closed());
         self.log.refresh();
     }
 }
@@ -248,8 +252,10 @@ impl Inner {
     fn refresh(&self) {
         // Serialize refreshes. Otherwise the call that started first could finish last and store a stale level.
         static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-        let _turn = lock(&ONE_AT_A_TIME);
-        let monitors = lock(&self.monitors)
+        let _turn = ONE_AT_A_TIME.lock();
+        let monitors = self
+            .monitors
+            .lock()
             .iter()
             .map(|sink| rank(sink.level))
             .max();
@@ -282,7 +288,7 @@ impl Inner {
             }
             (self.console)(printed);
         }
-        for sink in lock(&self.monitors).iter() {
+        for sink in self.monitors.lock().iter() {
             if line.level <= sink.level && sink.lines.try_send(render(sink.json)).is_err() {
                 sink.dropped.fetch_add(1, Ordering::Relaxed);
             }
@@ -339,7 +345,7 @@ fn start_file(
     let file = Arc::new(Mutex::new(file));
     let written = Arc::clone(&file);
     let write = move |line: &str| {
-        if let Err(error) = lock(&written).write(line, now_ms()) {
+        if let Err(error) = written.lock().write(line, now_ms()) {
             let message = "Cannot rotate the log file, still writing to the old one";
             console(warning(message, "error", error.to_string().into(), json).into());
         }
@@ -392,8 +398,4 @@ fn rank(level: Level) -> u8 {
 
 fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -96,7 +96,7 @@ fn captured(level: Level) -> (Log, Arc<Mutex<String>>) {
         rotation: LogRotation::default(),
         syslog: None,
     };
-    let print = Arc::new(move |line: Arc<str>| lock(&console).push_str(&line));
+    let print = Arc::new(move |line: Arc<str>| console.lock().push_str(&line));
     (
         Log::new(&settings, print, None).expect("no file to open"),
         text,
@@ -105,7 +105,7 @@ fn captured(level: Level) -> (Log, Arc<Mutex<String>>) {
 
 /// The printed lines without their timestamps.
 fn printed(text: &Mutex<String>) -> Vec<String> {
-    let text = lock(text);
+    let text = text.lock();
     text.lines().map(|line| line[25..].to_owned()).collect()
 }
 

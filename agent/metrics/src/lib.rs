@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use agent_env::Clock;
@@ -205,7 +206,7 @@ impl Metric {
 
     #[inline]
     fn record_times(&self, window: u64, value: f64, times: usize) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.advance(window);
         for _ in 0..times {
             state.current.add(value);
@@ -224,11 +225,6 @@ impl Metric {
         if let Some(kind) = self.pushed_as {
             state.unsent.get_or_insert_default().record(kind, value);
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // A panic cannot leave the state inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -296,7 +292,7 @@ impl Metrics {
         let is_new = |metrics: &BTreeMap<_, _>| {
             !metrics.contains_key(&Key::new(Kind::Counter, name, labels))
         };
-        let metrics = self.metrics();
+        let metrics = self.metrics.lock();
         let is_refused =
             bytes > LABEL_BYTES_MAX || (metrics.len() >= LABELLED_METRICS_MAX && is_new(&metrics));
         drop(metrics);
@@ -306,7 +302,7 @@ impl Metrics {
     /// Sets the value of a gauge.
     pub fn gauge(&self, name: &str, labels: &[(&str, &str)], value: f64) {
         let metric = self.metric(Kind::Gauge, name, labels);
-        let mut state = metric.state();
+        let mut state = metric.state.lock();
         state.gauge = value;
         metric.keep_for_push(&mut state, value);
     }
@@ -314,14 +310,16 @@ impl Metrics {
     /// Sets the gauges that are polled together. Removes gauges that the previous call set and this call does not, such as the
     /// leader gauges on a former leader.
     pub fn replace_gauges(&self, gauges: impl IntoIterator<Item = (&'static str, f64)>) {
-        let mut polled = self.polled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut polled = self.polled.lock();
         let previous = std::mem::take(&mut *polled);
         for (name, value) in gauges {
             self.gauge(name, &[], value);
             polled.push(name);
         }
         for name in previous.into_iter().filter(|name| !polled.contains(name)) {
-            self.metrics().remove(&Key::new(Kind::Gauge, name, &[]));
+            self.metrics
+                .lock()
+                .remove(&Key::new(Kind::Gauge, name, &[]));
         }
     }
 
@@ -343,7 +341,7 @@ impl Metrics {
     /// more values are recorded, as on a former leader.
     pub fn recent_timer(&self, name: &str, labels: &[(&str, &str)]) -> Timer {
         let timer = self.timer(name, labels);
-        timer.metric.state().expires = true;
+        timer.metric.state.lock().expires = true;
         timer
     }
 
@@ -367,8 +365,8 @@ impl Metrics {
             samples: Vec::new(),
         };
 
-        for (key, metric) in self.metrics().iter() {
-            let mut state = metric.state();
+        for (key, metric) in self.metrics.lock().iter() {
+            let mut state = metric.state.lock();
             if key.kind == Kind::Gauge {
                 summary.gauges.push(Gauge {
                     name: self.settings.shown_name(key),
@@ -415,8 +413,8 @@ impl Metrics {
         let mut text = String::new();
         let mut last = String::new();
 
-        for (key, metric) in self.metrics().iter() {
-            let mut state = metric.state();
+        for (key, metric) in self.metrics.lock().iter() {
+            let mut state = metric.state.lock();
             let name = prometheus_name(&format!("{PREFIX}.{}", key.name));
             if name != last {
                 let kind = match key.kind {
@@ -465,7 +463,7 @@ impl Metrics {
 
     fn metric(&self, kind: Kind, name: &str, labels: &[(&str, &str)]) -> Arc<Metric> {
         let key = Key::new(kind, name, labels);
-        let mut metrics = self.metrics();
+        let mut metrics = self.metrics.lock();
         let metric = metrics.entry(key).or_insert_with_key(|key| {
             let is_pushed = !self.settings.sinks.is_empty()
                 && self.settings.filter.allows(&self.settings.full_name(key));
@@ -478,18 +476,13 @@ impl Metrics {
         metric.clone()
     }
 
-    fn metrics(&self) -> MutexGuard<'_, BTreeMap<Key, Arc<Metric>>> {
-        // A panic cannot leave the map inconsistent.
-        self.metrics.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes the values that the metrics have recorded since the last call.
     fn take_unsent(&self) -> Vec<(Key, Box<Unsent>)> {
         let take = |(key, metric): (&Key, &Arc<Metric>)| {
-            let unsent = metric.state().unsent.take()?;
+            let unsent = metric.state.lock().unsent.take()?;
             Some((key.clone(), unsent))
         };
-        self.metrics().iter().filter_map(take).collect()
+        self.metrics.lock().iter().filter_map(take).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
@@ -56,10 +57,7 @@ impl ScriptedServer {
 
     /// All requests so far.
     pub fn requests(&self) -> Vec<ReceivedRequest> {
-        self.requests
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.requests.lock().clone()
     }
 
     /// Method and path of all requests so far.
@@ -101,19 +99,14 @@ async fn serve(
             .expect("the announced body");
 
         let line = line.trim_end_matches(" HTTP/1.1\r\n").to_owned();
-        log.lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(ReceivedRequest {
-                line,
-                headers,
-                body,
-                connection,
-            });
+        log.lock().push(ReceivedRequest {
+            line,
+            headers,
+            body,
+            connection,
+        });
 
-        let answer = answers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .pop_front();
+        let answer = answers.lock().pop_front();
         let (status, body) = answer.unwrap_or((599, "the script has no more answers"));
         if status == 0 {
             return;

@@ -5,8 +5,9 @@
 //! for seconds.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -65,7 +66,7 @@ impl ServerPort {
     pub async fn begin_handshake(self: &Arc<Self>) -> HandshakeSlot {
         let displaced = CancellationToken::new();
         let (number, has_displaced) = {
-            let mut handshakes = self.handshakes();
+            let mut handshakes = self.handshakes.lock();
             let mut permit = self.descriptors.take(DescriptorUse::Handshake);
             let is_full = permit.is_none() || handshakes.running.len() >= HANDSHAKES_MAX;
             if is_full && let Some((_, (oldest, freed))) = handshakes.running.pop_first() {
@@ -115,13 +116,6 @@ impl ServerPort {
             _count: count,
         })
     }
-
-    fn handshakes(&self) -> MutexGuard<'_, Handshakes> {
-        // The state is consistent even after a panic.
-        self.handshakes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl HandshakeSlot {
@@ -137,7 +131,7 @@ impl HandshakeSlot {
 
 impl Drop for HandshakeSlot {
     fn drop(&mut self) {
-        self.port.handshakes().running.remove(&self.number);
+        self.port.handshakes.lock().running.remove(&self.number);
     }
 }
 
@@ -163,6 +157,6 @@ mod tests {
         let has_ended = |slot: HandshakeSlot| slot.run(pending::<()>()).now_or_never().is_some();
         let ended: Vec<_> = silent.into_iter().map(has_ended).collect();
         assert_eq!(ended, [true, true, false, false, false, false]);
-        assert!(port.handshakes().running.is_empty());
+        assert!(port.handshakes.lock().running.is_empty());
     }
 }

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
+
+use parking_lot::Mutex;
 
 use super::{Disk, File};
 use crate::Shortage;
@@ -84,22 +86,18 @@ impl Calls {
         call: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
         let pending = (operation, directory.into(), Instant::now());
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.count += 1;
         let number = state.count;
         state.pending.insert(number, pending);
         drop(state);
         let result = call();
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.pending.remove(&number);
         if result.as_ref().is_err_and(is_shortage) {
             state.last_shortage = Some(Instant::now());
         }
         result
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CallsState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -186,7 +184,7 @@ impl<D: Disk> Disk for MonitoredDisk<D> {
     }
 
     fn activity(&self) -> DiskActivity {
-        let state = self.calls.lock();
+        let state = self.calls.0.lock();
         let oldest = state.pending.values().next();
         DiskActivity {
             oldest_call: oldest.map(|(operation, directory, began)| PendingCall {

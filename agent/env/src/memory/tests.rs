@@ -135,10 +135,10 @@ fn zeros_use_no_memory_and_corruption_flips_one_byte() {
     let file = disk.open(Path::new("/d/f")).unwrap();
     file.write_all_at(&vec![0; 1 << 20], 0).unwrap();
     file.sync_data().unwrap();
-    let Node::File(content) = disk.lock().node(Path::new("/d/f")).unwrap() else {
+    let Node::File(content) = disk.inner.lock().node(Path::new("/d/f")).unwrap() else {
         panic!("a file");
     };
-    assert!(lock(&content).has_no_pages());
+    assert!(content.lock().has_no_pages());
     disk.corrupt(Path::new("/d/f"), 70_000).unwrap();
     let content = disk.read(Path::new("/d/f")).unwrap();
     assert_eq!(content.iter().position(|byte| *byte != 0), Some(70_000));

@@ -8,11 +8,12 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::num::NonZeroUsize;
 use std::pin::Pin;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -194,7 +195,7 @@ impl Pool {
     }
 
     fn run(self: &Arc<Self>, job: Job) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         if queue.jobs.len() >= queue.idle && queue.threads < self.limit && !queue.is_stopped {
             let pool = self.clone();
             let thread = std::thread::Builder::new().name("pool".into());
@@ -212,19 +213,17 @@ impl Pool {
 
     fn work(&self) {
         lower_priority();
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         while !queue.is_stopped {
             if let Some(job) = queue.jobs.pop_front() {
                 drop(queue);
                 // If panics unwind, a panic ends only its own task, as on other threads.
                 let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(job));
-                queue = self.queue();
+                queue = self.queue.lock();
                 continue;
             }
             queue.idle += 1;
-            let waited = self.changed.wait_timeout(queue, IDLE_TIME_MAX);
-            let timeout;
-            (queue, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
+            let timeout = self.changed.wait_for(&mut queue, IDLE_TIME_MAX);
             queue.idle -= 1;
             if timeout.timed_out() && queue.jobs.is_empty() {
                 break;
@@ -236,18 +235,13 @@ impl Pool {
 
     /// Waits for the running jobs. Queued jobs are dropped.
     pub(super) fn stop(&self) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         queue.is_stopped = true;
         self.changed.notify_all();
-        let mut queue = (self.changed.wait_while(queue, |queue| queue.threads > 0))
-            .unwrap_or_else(PoisonError::into_inner);
+        self.changed
+            .wait_while(&mut queue, |queue| queue.threads > 0);
         let jobs = std::mem::take(&mut queue.jobs);
         drop(queue);
         drop(jobs);
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        // No job runs under the lock.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

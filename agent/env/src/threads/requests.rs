@@ -6,10 +6,11 @@ use std::cell::Cell;
 use std::num::NonZeroUsize;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
@@ -80,7 +81,7 @@ impl RequestThreads {
 
     pub(super) fn handle(&self, index: usize) -> Option<&Handle> {
         let start = || {
-            let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut started = self.started.lock();
             let started = started.as_mut()?;
             let thread = RuntimeThread::start_beside((self.role)(index), Some(self.main.clone())).inspect_err(|error| {
                 tracing::warn!(target: "agent", %error, "Cannot start another request thread; continuing with the existing ones");
@@ -114,7 +115,7 @@ impl RequestThreads {
                     running: share(times.running.saturating_sub(before.running)),
                     waiting: share(times.waiting.saturating_sub(before.waiting)),
                 };
-                let mut loads = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut loads = self.loads.lock();
                 self.in_use.store(loads.record(index, load, now), Relaxed);
             }
         }
@@ -124,7 +125,7 @@ impl RequestThreads {
     /// Uses more threads if many tasks are ready, as after a write that thousands of blocking queries watch.
     pub(super) fn record_burst(&self, tasks: usize) {
         if tasks >= BURST_PER_THREAD {
-            let mut loads = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut loads = self.loads.lock();
             self.in_use
                 .store(loads.record_burst(tasks, Instant::now()), Relaxed);
         }
@@ -168,7 +169,7 @@ impl RequestThreads {
 
     /// Stops all threads except the main thread.
     pub(super) fn stop(&self) {
-        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut started = self.started.lock();
         let threads = started.take();
         drop(started);
         drop(threads);
