@@ -4,12 +4,13 @@
 //! The thread that serves reads sends these heartbeats itself, on separate connections. Followers treat them like any other
 //! heartbeat.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::type_config::alias::{InstantOf, WatchReceiverOf};
 use openraft::{Instant as _, Raft, RaftMetrics};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -93,7 +94,7 @@ impl DirectConfirmation {
     fn ask(&self, metrics: &RaftMetrics<TypeConfig>) {
         let membership = &metrics.membership_config;
         let now = (metrics.vote, *membership.log_id());
-        let mut senders = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut senders = self.senders.lock();
         senders.take_if(|senders| senders.started_for != now);
         let senders = senders.get_or_insert_with(|| {
             let asked = watch::Sender::new(());

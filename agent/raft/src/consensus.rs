@@ -226,7 +226,7 @@ impl Consensus {
             replaced: ArcSwap::default(),
             contacts: contacts.clone(),
             lease: lease.clone(),
-            freshness: std::sync::Mutex::default(),
+            freshness: parking_lot::Mutex::default(),
             telemetry: telemetry.clone(),
             timeout: options.election_timeout_max * 2,
         });
@@ -276,7 +276,7 @@ impl Consensus {
             log: reader.clone(),
             lease: lease.clone(),
             disk_space: disk_space.clone(),
-            progress: std::sync::Mutex::default(),
+            progress: parking_lot::Mutex::default(),
         });
 
         let abstains_until = tokio::time::Instant::now() + vote_delay.unwrap_or_default();
@@ -528,7 +528,8 @@ impl Consensus {
         }
         let current_at = self
             .network
-            .freshness()
+            .freshness
+            .lock()
             .current_at(applied.map(|id| id.index));
         current_at.map(|at| at.elapsed())
     }

@@ -4,9 +4,9 @@
 //! that `confirmation` sends.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
 use openraft::type_config::alias::InstantOf;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{RaftId, TypeConfig};
@@ -46,7 +46,7 @@ pub(super) struct Contacts {
 impl Contacts {
     /// Records that `from` has confirmed a message of this term's leader, sent at `sent`.
     pub(super) fn confirmed(&self, from: RaftId, term: u64, sent: Instant) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let latest = last.entry(from).or_insert((term, sent));
         *latest = (*latest).max((term, sent));
         drop(last);
@@ -55,7 +55,7 @@ impl Contacts {
 
     /// Whether `from` has confirmed a message that the leader of `term` sent at or after `time`.
     pub(super) fn has_confirmed_since(&self, from: RaftId, term: u64, time: Instant) -> bool {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         last.get(&from)
             .is_some_and(|(of, sent)| *of == term && *sent >= time)
     }
@@ -67,7 +67,7 @@ impl Contacts {
         term: u64,
         configs: impl IntoIterator<Item = &'a BTreeSet<RaftId>>,
     ) -> Quorum {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         let mut quorum = Quorum::OnlyVoter;
         for voters in configs {
             let needed = (voters.len() / 2 + 1).saturating_sub(usize::from(voters.contains(&own)));

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -82,7 +83,7 @@ impl Gate {
 
     /// Records the process that has answered at `address`, the known address of `id`.
     pub(super) fn set_holder(&self, id: RaftId, address: SocketAddr, incarnation: Incarnation) {
-        let holders = &mut self.lock().holders;
+        let holders = &mut self.others.lock().holders;
         if let Some(known) = holders.get_mut(&id)
             && known.incarnation == incarnation
         {
@@ -107,7 +108,7 @@ impl Gate {
         address: SocketAddr,
         incarnation: Incarnation,
     ) -> Option<CancellationToken> {
-        let others = self.lock();
+        let others = self.others.lock();
         let holder = others.holders.get(&id)?;
         let is_same = (holder.address, holder.incarnation) == (address, incarnation);
         is_same.then(|| holder.replaced.clone())
@@ -129,7 +130,7 @@ impl Gate {
     pub(super) fn admit_from(&self, id: RaftId, message: Message<'_>) -> Verdict {
         let verdict = self.admit(message);
         if let Err(Refusal::Fork(fork)) = verdict {
-            let mut others = self.lock();
+            let mut others = self.others.lock();
             others.record(id, false, fork);
             // Close the server's connections. Heartbeats carry no conflicting entry, so they would otherwise keep being admitted.
             if let Some(holder) = others.holders.get_mut(&id) {
@@ -142,7 +143,7 @@ impl Gate {
     /// Compares this server's history with that of a process which is not known to hold `id`. Does not merge its epochs.
     pub(super) fn compare(&self, id: RaftId, has_address: bool, hello: &Hello) {
         let merged = self.epochs.read(|own| own.merged(&hello.epochs));
-        let mut others = self.lock();
+        let mut others = self.others.lock();
         if let (Err(fork), Some(holder)) = (merged, others.holders.get(&id)) {
             if has_address && holder.incarnation != hello.incarnation {
                 let known = others.unverified.get(&id);
@@ -162,7 +163,7 @@ impl Gate {
     /// Records that the address of `id` was greeted. A process with that id which has not answered there is a copy. A greeting
     /// that `started` before the process was first seen proves nothing, because the process may not have been listening yet.
     pub(super) fn record_greeting(&self, id: RaftId, started: Instant) {
-        let mut others = self.lock();
+        let mut others = self.others.lock();
         if let Entry::Occupied(entry) = others.unverified.entry(id)
             && entry.get().first_seen <= started
         {
@@ -175,7 +176,7 @@ impl Gate {
     /// Records a divergence if the process with `id` at a second address has a different history.
     pub(super) fn compare_copy(&self, id: RaftId, theirs: &Epochs) {
         if let Err(fork) = self.epochs.read(|own| own.merged(theirs)) {
-            self.lock().record(id, true, fork);
+            self.others.lock().record(id, true, fork);
         }
     }
 
@@ -189,7 +190,7 @@ impl Gate {
         // Another process has led this term, so the same log ids now name different entries. Close all connections, because only
         // a new hello reveals the fork.
         if known.is_some_and(|leader| leader != self.incarnation) {
-            for holder in self.lock().holders.values_mut() {
+            for holder in self.others.lock().holders.values_mut() {
                 std::mem::take(&mut holder.replaced).cancel();
             }
         }
@@ -209,7 +210,7 @@ impl Gate {
 
     /// The servers in contact with this one whose history has diverged from its own.
     pub(super) fn divergences(&self) -> Vec<Divergence> {
-        let divergences = &mut self.lock().divergences;
+        let divergences = &mut self.others.lock().divergences;
         divergences.retain(|_, (_, seen)| seen.elapsed() < DIVERGENCE_RETENTION);
         let all = divergences.iter();
         all.map(|(&(id, is_copy), &(fork, _))| Divergence { id, is_copy, fork })
@@ -220,6 +221,7 @@ impl Gate {
     pub(super) fn may_lead(&self, id: RaftId, address: SocketAddr, term: u64) -> bool {
         let leader = self.epochs.read(|own| own.leader_of(term));
         let holder = self
+            .others
             .lock()
             .holders
             .get(&id)
@@ -232,12 +234,8 @@ impl Gate {
 
     /// Whether the holder of `id` is among [`Self::divergences`].
     fn has_diverged(&self, id: RaftId) -> bool {
-        let found = self.lock().divergences.get(&(id, false)).copied();
+        let found = self.others.lock().divergences.get(&(id, false)).copied();
         found.is_some_and(|(_, seen)| seen.elapsed() < DIVERGENCE_RETENTION)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Others> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,20 +5,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, RaftMetrics, ServerState};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::admission::{Message, Verdict};
+use super::admission::{Message, Refusal, Verdict};
 use super::consensus::SILENCE_MAX;
 use super::contacts::Quorum;
 use super::lease::quorum;
@@ -67,6 +68,15 @@ impl Contact {
     fn has_failed(self) -> bool {
         matches!(self.presence, Presence::Absent | Presence::Unresponsive)
     }
+}
+
+/// Why the sender of a message is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum VerifyError {
+    #[error("raft server {id} is known at {address}, and the sender does not answer there")]
+    NotAtAddress { id: RaftId, address: SocketAddr },
+    #[error(transparent)]
+    Refused(#[from] Refusal),
 }
 
 /// Greets the other servers.
@@ -201,7 +211,9 @@ impl Greeter {
 
     /// Greets the server at `address` at once, because it is reported to be back.
     pub(super) fn expect_back(&self, address: SocketAddr) {
-        lock(&self.greeted).retain(|(_, greeted), _| *greeted != address);
+        self.greeted
+            .lock()
+            .retain(|(_, greeted), _| *greeted != address);
         self.news.notify_one();
     }
 
@@ -213,7 +225,7 @@ impl Greeter {
         &self,
         id: RaftId,
         hello: &Hello,
-    ) -> Result<CancellationToken, String> {
+    ) -> Result<CancellationToken, VerifyError> {
         let gate = &self.network.gate;
         // Without an address, no other holder is known: this server is new, or far behind.
         let mut replaced = CancellationToken::new();
@@ -223,12 +235,10 @@ impl Greeter {
             }
             replaced = gate.holds(id, address, hello.incarnation).ok_or_else(|| {
                 self.learn_from_moved(id, hello);
-                format!(
-                    "raft server {id} is known at {address}, and the sender does not answer there"
-                )
+                VerifyError::NotAtAddress { id, address }
             })?;
         }
-        self.learn(id, hello).map_err(|why| why.to_string())?;
+        self.learn(id, hello)?;
         Ok(replaced)
     }
 
@@ -274,7 +284,7 @@ impl Greeter {
 
     /// The servers that say that their disk is full.
     pub(super) fn lacking_space(&self) -> BTreeSet<RaftId> {
-        let contacts = lock(&self.contacts);
+        let contacts = self.contacts.lock();
         let lacking = contacts.iter().filter(|(_, contact)| contact.lacks_space);
         lacking.map(|(id, _)| *id).collect()
     }
@@ -282,7 +292,7 @@ impl Greeter {
     /// The servers that this one reaches, but that cannot connect to it.
     pub(super) fn blocked(&self) -> BTreeSet<RaftId> {
         let is_lasting = |since: Instant| since.elapsed() >= UNREACHABLE_TIME_MIN;
-        let contacts = lock(&self.contacts);
+        let contacts = self.contacts.lock();
         let blocked = contacts
             .iter()
             .filter(|(_, contact)| contact.blocked_since.is_some_and(is_lasting));
@@ -292,8 +302,10 @@ impl Greeter {
     /// The servers to greet now.
     fn take_due(&self, now: Instant) -> BTreeMap<RaftId, SocketAddr> {
         let mut servers = self.servers();
-        lock(&self.contacts).retain(|id, _| servers.contains_key(id));
-        let mut greeted = lock(&self.greeted);
+        self.contacts
+            .lock()
+            .retain(|id, _| servers.contains_key(id));
+        let mut greeted = self.greeted.lock();
         greeted.retain(|(id, address), last| {
             servers.get(id) == Some(address) && now < *last + self.interval(*id)
         });
@@ -345,7 +357,7 @@ impl Greeter {
         }
 
         self.network.gate.record_greeting(id, started);
-        lock(&self.contacts).insert(id, contact);
+        self.contacts.lock().insert(id, contact);
     }
 
     /// Whether a process listens at `address`, where a greeting has failed after `time`. Only the roll call needs to know.
@@ -399,10 +411,6 @@ impl Greeter {
     }
 
     fn contact(&self, id: RaftId) -> Contact {
-        lock(&self.contacts).get(&id).copied().unwrap_or_default()
+        self.contacts.lock().get(&id).copied().unwrap_or_default()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,8 +10,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -189,7 +190,7 @@ impl Identity {
 
     /// The cluster that this server has promised to join, and the server that is forming it.
     pub fn promise(&self) -> Option<(Uuid, Uuid)> {
-        let content = self.lock();
+        let content = self.content.lock();
         content.cluster_id.zip(content.promised_to)
     }
 
@@ -244,7 +245,7 @@ impl Identity {
     pub(crate) fn verify(&self) -> Result<(), Error> {
         let _guard = self.changing.lock();
         let read = |path: &Path| read_uncached(&*self.env.disk, path);
-        if load(&self.env, &self.path, read)? != *self.lock() {
+        if load(&self.env, &self.path, read)? != *self.content.lock() {
             return Err(malformed(&self.path, "it has changed since it was written"));
         }
         Ok(())
@@ -253,7 +254,7 @@ impl Identity {
     /// Writes the file again.
     pub(crate) fn rewrite(&self) -> Result<(), Error> {
         let _guard = self.changing.lock();
-        let content = self.lock().clone();
+        let content = self.content.lock().clone();
         save(&self.env, &self.path, &content)
     }
 
@@ -271,24 +272,18 @@ impl Identity {
 
     fn change(&self, edit: impl FnOnce(&mut Content) -> Result<(), Error>) -> Result<(), Error> {
         let _guard = self.changing.lock();
-        let before = self.lock().clone();
+        let before = self.content.lock().clone();
         let mut next = before.clone();
         edit(&mut next)?;
         if next != before {
             save(&self.env, &self.path, &next)?;
         }
-        let mut content = self.lock();
+        let mut content = self.content.lock();
         *content = next;
         let formed = content.formed_cluster();
         self.cluster
             .send_if_modified(|cluster| std::mem::replace(cluster, formed) != formed);
         Ok(())
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Content> {
-        self.content
-            .lock()
-            .expect("no code panics while it holds this lock")
     }
 }
 

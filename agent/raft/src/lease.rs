@@ -16,11 +16,11 @@
 //! that are suspended, or use `consistent` reads there.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use openraft::type_config::alias::InstantOf;
 use openraft::{Instant as _, RaftMetrics, ServerState};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::TypeConfig;
@@ -61,10 +61,7 @@ impl Lease {
 
     /// Waives the lease for the rest of `term`.
     pub(super) fn waive(&self, term: u64) {
-        let mut at = self
-            .waived_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut at = self.waived_at.lock();
         if self.waived.fetch_max(term, Ordering::SeqCst) < term {
             *at = Some(Instant::now());
         }
@@ -77,10 +74,7 @@ impl Lease {
 
     /// When the lease of `term` was waived, if it was.
     pub(super) fn waived_at(&self, term: u64) -> Option<Instant> {
-        let at = self
-            .waived_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let at = self.waived_at.lock();
         if self.is_waived(term) { *at } else { None }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -21,6 +21,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::InstantOf;
 use openraft::{Instant as _, LogIdOptionExt as _, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
@@ -100,12 +101,6 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn freshness(&self) -> MutexGuard<'_, Freshness> {
-        self.freshness
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Replaces all connections, because they were opened under other settings.
     pub(super) fn replace_connections(&self) {
         self.votes.replace_connections();

@@ -102,20 +102,60 @@ pub enum Error {
         /// The file.
         path: PathBuf,
         /// What is wrong, with line and column if known.
-        reason: String,
+        reason: PeersError,
     },
     /// The log or the snapshot cannot be read or written.
     #[error("cannot apply peers.json: {0}")]
     Storage(#[source] io::Error),
 }
 
+/// Why the content of `peers.json` cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub enum PeersError {
+    /// The file is not UTF-8 text.
+    #[error(transparent)]
+    NotText(#[from] text_file::NotText),
+    /// The file is not a JSON list.
+    #[error("{0}; {EXPECTED}")]
+    NotAList(serde_json::Error),
+    /// An entry of the list is invalid.
+    #[error("server {number}: {error}; {EXPECTED}")]
+    InvalidEntry {
+        /// Position in the list, starting at 1.
+        number: usize,
+        /// The parser's error.
+        error: serde_json::Error,
+    },
+    /// The list has no voter.
+    #[error("it lists no voter")]
+    NoVoter,
+    /// An entry has only an address, and several known servers have that address.
+    #[error("several servers have the address {0}; {EXPECTED}")]
+    AmbiguousAddress(SocketAddr),
+    /// An entry matches no known server.
+    #[error("{0:?} has never been in this server's Raft configuration")]
+    UnknownServer(PeerEntry),
+    /// The list omits this server.
+    #[error("it does not list this server")]
+    OmitsThisServer,
+    /// openraft rejects the configuration. The text is openraft's.
+    #[error("{0}")]
+    InvalidMembership(String),
+    /// This server has neither a log entry nor a snapshot.
+    #[error("this server has no raft data to recover from")]
+    NoRaftData,
+}
+
 /// One server in `peers.json`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum PeerEntry {
+pub enum PeerEntry {
     /// Format of Raft protocol 3.
     Server {
+        /// Node ID.
         id: Uuid,
+        /// Server RPC address.
         address: SocketAddr,
+        /// Whether the server is a learner.
         non_voter: bool,
     },
     /// Format of Raft protocol 2.
@@ -154,7 +194,7 @@ pub(super) async fn recover(
 
     tracing::info!(target: "consul", "found peers.json file, recovering Raft configuration...");
     let bytes = env.disk.read(&path).map_err(disk("read", &path))?;
-    let malformed = |reason: String| Error::Malformed {
+    let malformed = |reason: PeersError| Error::Malformed {
         path: path.clone(),
         reason,
     };
@@ -177,9 +217,7 @@ pub(super) async fn recover(
         .map_err(Error::Storage)?;
     let membership = membership(&listed, &replayed.known, identity.raft_id()).map_err(malformed)?;
     let Some(last) = replayed.last else {
-        return Err(malformed(
-            "this server has no raft data to recover from".to_owned(),
-        ));
+        return Err(malformed(PeersError::NoRaftData));
     };
     replayed.membership = StoredMembership::new(Some(last), membership);
 
@@ -350,12 +388,11 @@ fn disk(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
 const EXPECTED: &str =
     r#"expected a list of {"id": NODE-ID, "address": "IP:PORT", "non_voter": false}"#;
 
-fn parse(bytes: Vec<u8>) -> Result<Vec<PeerEntry>, String> {
-    let text = text_file::decode(bytes).map_err(|e| e.to_string())?;
-    let listed: Vec<Value> =
-        serde_json::from_str(&text).map_err(|error| format!("{error}; {EXPECTED}"))?;
+fn parse(bytes: Vec<u8>) -> Result<Vec<PeerEntry>, PeersError> {
+    let text = text_file::decode(bytes)?;
+    let listed: Vec<Value> = serde_json::from_str(&text).map_err(PeersError::NotAList)?;
     let listed = listed.into_iter().zip(1..).map(|(entry, number)| {
-        read_entry(entry).map_err(|error| format!("server {number}: {error}; {EXPECTED}"))
+        read_entry(entry).map_err(|error| PeersError::InvalidEntry { number, error })
     });
     let listed: Vec<PeerEntry> = listed.collect::<Result<_, _>>()?;
     let is_non_voter = |entry: &PeerEntry| {
@@ -368,7 +405,7 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<PeerEntry>, String> {
         )
     };
     if listed.iter().all(is_non_voter) {
-        return Err("it lists no voter".to_owned());
+        return Err(PeersError::NoVoter);
     }
     Ok(listed)
 }
@@ -404,7 +441,7 @@ fn membership(
     listed: &[PeerEntry],
     known: &KnownPeers,
     own: RaftId,
-) -> Result<Membership<RaftId, PeerNode>, String> {
+) -> Result<Membership<RaftId, PeerNode>, PeersError> {
     let mut voters = BTreeSet::new();
     let mut nodes = BTreeMap::new();
     for server in listed {
@@ -421,17 +458,13 @@ fn membership(
             PeerEntry::Address(address) => {
                 let found = known.newest(|node| node.addr == *address);
                 if found.len() > 1 {
-                    return Err(format!(
-                        "several servers have the address {address}; {EXPECTED}"
-                    ));
+                    return Err(PeersError::AmbiguousAddress(*address));
                 }
                 (found, *address, true)
             }
         };
         let Some(&(raft_id, node)) = found.last() else {
-            return Err(format!(
-                "{server:?} has never been in this server's Raft configuration"
-            ));
+            return Err(PeersError::UnknownServer(server.clone()));
         };
         if votes {
             voters.insert(raft_id);
@@ -445,9 +478,10 @@ fn membership(
         );
     }
     if !nodes.contains_key(&own) {
-        return Err("it does not list this server".to_owned());
+        return Err(PeersError::OmitsThisServer);
     }
-    Membership::new(vec![voters], nodes).map_err(|e| e.to_string())
+    Membership::new(vec![voters], nodes)
+        .map_err(|error| PeersError::InvalidMembership(error.to_string()))
 }
 
 /// The state after the snapshot and the whole log.
@@ -566,7 +600,7 @@ mod tests {
         known.record([(&100, &node(1)), (&400, &replacement)]);
         let recover = |text: &str| membership(&parse(text.into()).unwrap(), &known, 400);
 
-        let error = recover(r#"["127.0.0.1:8300"]"#).unwrap_err();
+        let error = recover(r#"["127.0.0.1:8300"]"#).unwrap_err().to_string();
         assert!(error.contains("several servers"), "{error}");
 
         let by_id = r#"[{"id":"00000000-0000-0000-0000-000000000004","address":"127.0.0.1:8300"}]"#;
@@ -606,7 +640,8 @@ mod tests {
         ] {
             let error = parse(text.into())
                 .and_then(|listed| membership(&listed, &known(), 100))
-                .unwrap_err();
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(expected), "{text}: {error}");
         }
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::AppendError;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -22,17 +23,17 @@ use super::greeting::Greeter;
 use super::identity::Identity;
 use super::log::DiskSpace;
 use super::network::{Shared as Network, answer, method};
-use super::snapshot::{Meta, SnapshotStore, SnapshotWriter};
+use super::snapshot::{self, Meta, SnapshotStore, SnapshotWriter};
 use super::state_machine::{Content, Received, Snapshot, StateMachine};
 use super::wire::{
-    Admission, Route, SnapshotPart, WireAppendResponse, WireSnapshotHead, WireTransfer,
-    WireVoteRequest, WireVoteResponse, decode_append, take_hello,
+    Admission, Route, SnapshotPart, SnapshotPartError, WireAppendResponse, WireSnapshotHead,
+    WireTransfer, WireVoteRequest, WireVoteResponse, decode_append, take_hello,
 };
 use super::{TypeConfig, types};
 use crate::transport::{
     self, HANDSHAKE_TIMEOUT, Handler, IncomingCall, Negotiated, put_frame, read_frame, write_frame,
 };
-use agent_state::{KeyTable, StoreDecoder};
+use agent_state::{DecodeError, KeyTable, StoreDecoder};
 
 /// Maximum number of append requests queued for openraft; more stay in the socket's buffer.
 const APPEND_QUEUE: usize = 16;
@@ -56,7 +57,7 @@ pub struct Service {
     greeter: Arc<Greeter>,
     identity: Arc<Identity>,
     raft: openraft::Raft<TypeConfig, StateMachine>,
-    last_append: std::sync::Mutex<Option<tokio::time::Instant>>,
+    last_append: Mutex<Option<tokio::time::Instant>>,
     /// This server does not vote before this time: it may have confirmed a leader before it was restarted, whose lease
     /// may still be valid.
     votes_from: Option<tokio::time::Instant>,
@@ -123,7 +124,7 @@ impl Service {
             network,
             greeter,
             raft,
-            last_append: std::sync::Mutex::new(None),
+            last_append: Mutex::new(None),
             votes_from: vote_delay.map(|vote_delay| tokio::time::Instant::now() + vote_delay),
             disk_space,
             snapshots,
@@ -132,19 +133,13 @@ impl Service {
 
     /// When a leader's append or snapshot was last accepted.
     pub(super) fn last_append(&self) -> Option<tokio::time::Instant> {
-        *self
-            .last_append
-            .lock()
-            .expect("no code panics while it holds this lock")
+        *self.last_append.lock()
     }
 
     /// Records that the leader has just sent something.
     fn record_leader_contact(&self) {
         let now = tokio::time::Instant::now();
-        *self
-            .last_append
-            .lock()
-            .expect("no code panics while it holds this lock") = Some(now);
+        *self.last_append.lock() = Some(now);
     }
 
     /// Removes the introduction from the front of a message, and checks it: the route, the sender's process and its
@@ -158,7 +153,7 @@ impl Service {
         }
         self.check_route(route, adopts)?;
         let verified = self.greeter.verify(route.from, &hello).await;
-        let replaced = verified.map_err(Rejection::Refused)?;
+        let replaced = verified.map_err(|error| Rejection::Refused(error.to_string()))?;
         self.greeter.wait_for_roll_call().await;
         Ok(Sender {
             route,
@@ -252,7 +247,8 @@ impl Service {
                 {
                     let now = tokio::time::Instant::now();
                     network
-                        .freshness()
+                        .freshness
+                        .lock()
                         .record_commit(commit.index, now, applied);
                 }
                 if !request.entries.is_empty() && !wait_for_space(&mut disk_space).await {
@@ -321,7 +317,7 @@ impl Service {
             Ok(received) => self.install(&leader, head, received).await,
             Err(why) => {
                 tracing::warn!(target: "raft", "refused a snapshot: {why}");
-                Admission::Refused(why)
+                Admission::Refused(why.to_string())
             }
         };
         if matches!(admission, Admission::Admitted(_)) {
@@ -338,9 +334,9 @@ impl Service {
         &self,
         read: &mut R,
         head: &WireSnapshotHead,
-    ) -> Result<Result<Received, String>, transport::Error> {
+    ) -> Result<Result<Received, ReceiveError>, transport::Error> {
         if self.disk_space.borrow().lacking().is_some() {
-            return Ok(Err(DISK_FULL.to_owned()));
+            return Ok(Err(ReceiveError::DiskFull));
         }
         let cluster = self.identity.cluster();
         let meta = Meta {
@@ -540,31 +536,49 @@ enum SnapshotProgress {
     Complete(Box<Received>),
 }
 
+/// Why an incoming snapshot is refused before it is installed.
+#[derive(Debug, thiserror::Error)]
+enum ReceiveError {
+    #[error("{DISK_FULL}")]
+    DiskFull,
+    #[error(transparent)]
+    Frame(#[from] SnapshotPartError),
+    #[error("received {received} of {sent} sections")]
+    SectionCount { received: u64, sent: u64 },
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error(transparent)]
+    Write(#[from] snapshot::Error),
+}
+
 impl IncomingSnapshot {
-    fn begin(snapshots: &SnapshotStore, meta: &Meta) -> Result<Self, String> {
+    fn begin(snapshots: &SnapshotStore, meta: &Meta) -> Result<Self, ReceiveError> {
         Ok(Self {
-            writer: snapshots.writer(meta).map_err(|e| e.to_string())?,
+            writer: snapshots.writer(meta)?,
             decoder: StoreDecoder::default(),
             keys: KeyTable::default(),
             sections: 0,
         })
     }
 
-    fn take(mut self, frame: &Bytes) -> Result<SnapshotProgress, String> {
+    fn take(mut self, frame: &Bytes) -> Result<SnapshotProgress, ReceiveError> {
         match SnapshotPart::decode(frame)? {
             SnapshotPart::Section(section) => {
                 self.sections += 1;
-                let keys = self.decoder.decode(&section).map_err(|e| e.to_string())?;
+                let keys = self.decoder.decode(&section)?;
                 self.keys.add(keys);
-                self.writer.push(&section).map_err(|e| e.to_string())?;
+                self.writer.push(&section)?;
                 Ok(SnapshotProgress::More(Box::new(self)))
             }
             SnapshotPart::End(sections) if sections != self.sections => {
-                Err(format!("received {} of {sections} sections", self.sections))
+                Err(ReceiveError::SectionCount {
+                    received: self.sections,
+                    sent: sections,
+                })
             }
             SnapshotPart::End(_) => {
-                let store = self.decoder.finish(self.keys).map_err(|e| e.to_string())?;
-                let staged = self.writer.stage().map_err(|e| e.to_string())?;
+                let store = self.decoder.finish(self.keys)?;
+                let staged = self.writer.stage()?;
                 Ok(SnapshotProgress::Complete(Box::new(Received {
                     staged,
                     store,
@@ -638,7 +652,7 @@ mod tests {
             match incoming.take(frame) {
                 Ok(SnapshotProgress::More(rest)) => incoming = *rest,
                 Ok(SnapshotProgress::Complete(received)) => return Ok((*received, store)),
-                Err(why) => return Err((why, left())),
+                Err(why) => return Err((why.to_string(), left())),
             }
         }
         drop(incoming);

@@ -1,9 +1,10 @@
 //! Publishes the store to readers, and wakes blocking queries.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::watch;
@@ -99,7 +100,7 @@ impl SharedStore {
         let published = Arc::new(store.clone());
 
         // Under one lock, so that a wait list either learns of this change, or begins with the new version.
-        let waiters = self.waiters();
+        let waiters = self.waiters.lock();
         let woken = waiters.lists.affected(&changes);
         for wait_list in &woken {
             wait_list.record_change(store.last_index());
@@ -183,7 +184,7 @@ impl SharedStore {
     /// A cache for the indexes of this query.
     pub fn index_cache(self: &Arc<Self>, query: &Query) -> IndexCache {
         let joined = query.key_prefix().map(|_| {
-            let (ticket, wait_list) = self.join_list(&mut self.waiters(), query);
+            let (ticket, wait_list) = self.join_list(&mut self.waiters.lock(), query);
             (self.clone(), ticket, wait_list)
         });
         IndexCache(joined)
@@ -191,11 +192,11 @@ impl SharedStore {
 
     /// Number of waiting queries, for metrics.
     pub fn waiting(&self) -> usize {
-        self.waiters().waiting
+        self.waiters.lock().waiting
     }
 
     fn join(&self, query: &Query, counts: bool) -> Waiter<'_> {
-        let mut waiters = self.waiters();
+        let mut waiters = self.waiters.lock();
         waiters.waiting += usize::from(counts);
         let (ticket, wait_list) = self.join_list(&mut waiters, query);
         Waiter {
@@ -211,11 +212,6 @@ impl SharedStore {
         let (ticket, wait_list) = waiters.lists.join(query);
         wait_list.begin_at(self.store.load().last_index());
         (ticket, wait_list)
-    }
-
-    fn waiters(&self) -> MutexGuard<'_, Waiters> {
-        // No code under the lock panics halfway through a change.
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -244,7 +240,7 @@ impl IndexCache {
 impl Drop for IndexCache {
     fn drop(&mut self) {
         if let Some((shared, ticket, _)) = &self.0 {
-            shared.waiters().lists.leave(ticket);
+            shared.waiters.lock().lists.leave(ticket);
         }
     }
 }
@@ -262,7 +258,7 @@ struct Waiter<'a> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let mut waiters = self.shared.waiters();
+        let mut waiters = self.shared.waiters.lock();
         waiters.waiting -= usize::from(self.counts);
         waiters.lists.leave(&self.ticket);
     }

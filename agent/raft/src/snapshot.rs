@@ -18,8 +18,9 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -175,7 +176,7 @@ impl SnapshotStore {
             }
         }
         let snapshots = inner.snapshots()?;
-        *inner.lock_newest() = snapshots.last().copied();
+        *inner.newest.lock() = snapshots.last().copied();
         let last = snapshots.iter().map(|name| name.sequence).max();
         inner.next_sequence.store(
             last.map_or(1, |last| last.saturating_add(1)),
@@ -256,14 +257,14 @@ impl SnapshotStore {
 
     /// The name of the newest snapshot. It changes with each snapshot that is saved at the last applied entry.
     pub(crate) fn newest_name(&self) -> Option<Name> {
-        *self.inner.lock_newest()
+        *self.inner.newest.lock()
     }
 
     /// Opens the newest snapshot and evicts it from the page cache, so that it is read from the disk. Unlike with
     /// [`Self::latest`], read errors do not wake [`Self::read_failure`].
     pub(crate) fn reopen_newest(&self) -> Result<Option<SnapshotFile>, Error> {
         let (path, file) = {
-            let _names = self.inner.lock_names();
+            let _names = self.inner.names.lock();
             match self.newest_name() {
                 Some(newest) => self.inner.open_file(newest)?,
                 None => return Ok(None),
@@ -290,7 +291,7 @@ impl SnapshotStore {
     pub fn latest(&self) -> Result<Option<SnapshotFile>, Error> {
         let newest = {
             // The file must not be removed before it is open.
-            let _names = self.inner.lock_names();
+            let _names = self.inner.names.lock();
             match self.newest_name() {
                 None => return Ok(None),
                 Some(newest) => self.inner.open_file(newest)?,
@@ -311,15 +312,6 @@ impl SnapshotStore {
 }
 
 impl Inner {
-    fn lock_names(&self) -> std::sync::MutexGuard<'_, ()> {
-        // Ignore poisoning: this lock guards no data.
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock_newest(&self) -> std::sync::MutexGuard<'_, Option<Name>> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn list(&self) -> Result<Vec<std::ffi::OsString>, Error> {
         self.disk
             .read_dir(&self.folder)

@@ -1,12 +1,13 @@
 //! Supplements openraft: decides whether this server may start an election, makes a leader step down when it cannot do its job,
 //! and records progress.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::VoteRequest;
 use openraft::{Instant as _, Raft, ServerState};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -79,7 +80,7 @@ impl Supervisor {
 
     /// The stage at which writes are stuck on this server, if any.
     fn stall(&self) -> Option<Stall> {
-        let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let progress = self.progress.lock();
         progress.stall(SILENCE_MAX, Instant::now())
     }
 
@@ -91,7 +92,7 @@ impl Supervisor {
         if self.disk_space.borrow().lacking().is_some() {
             status.lacking_space.insert(status.id);
         }
-        let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let progress = self.progress.lock();
         status.stalled_peers = progress.stalled_peers(SILENCE_MAX, Instant::now());
         status
     }
@@ -138,11 +139,11 @@ impl Supervisor {
         drop(metrics);
 
         if let Some(at) = led_at {
-            self.network.freshness().record_leading(at);
+            self.network.freshness.lock().record_leading(at);
             self.network.telemetry.record_last_quorum(at, now);
         }
 
-        let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress = self.progress.lock();
         progress.observe(samples, now);
         progress.observe_peers(&peers, now);
     }

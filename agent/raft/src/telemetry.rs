@@ -1,10 +1,11 @@
 //! Metrics of Raft, with Consul's names.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::{Instant as _, RaftMetrics, ServerState};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::consensus::SILENCE_MAX;
@@ -99,7 +100,7 @@ impl Telemetry {
 
     /// Counts each round of pre-votes as an election, because a server without a quorum never gets past the pre-vote.
     pub(super) fn record_pre_vote(&self, term: u64, voter: RaftId) {
-        let mut roles = self.roles();
+        let mut roles = self.roles.lock();
         if roles.campaign_term < Some(term) || roles.first_asked == Some(voter) {
             roles.campaign_term = Some(term);
             roles.first_asked = Some(voter);
@@ -109,7 +110,7 @@ impl Telemetry {
 
     /// Counts changes of the role. Elections are read from the vote, because a short candidacy may never be observed.
     pub(super) fn record_role(&self, own: RaftId, state: ServerState, vote: Vote) {
-        let mut roles = self.roles();
+        let mut roles = self.roles.lock();
         let term = vote.leader_id.term;
 
         // The first observed vote was loaded from the disk, so it is not counted as an election.
@@ -134,7 +135,7 @@ impl Telemetry {
     /// Counts an election for every [`SILENCE_MAX`] in which a leader has no quorum. This mimics Consul, whose leader steps down
     /// and campaigns in that case; openraft's leader does not.
     pub(super) fn record_last_quorum(&self, confirmed: Instant, now: Instant) {
-        let counted = &mut self.roles().counted_without_quorum;
+        let counted = &mut self.roles.lock().counted_without_quorum;
         if now > counted.unwrap_or(confirmed).max(confirmed) + SILENCE_MAX {
             *counted = Some(now);
             self.candidate.count();
@@ -144,7 +145,8 @@ impl Telemetry {
     /// On the leader, samples the time since each other voter's last response, or since the election if it has not responded.
     pub(super) fn sample_contacts(&self, raft: &RaftMetrics<TypeConfig>) {
         let led = self
-            .roles()
+            .roles
+            .lock()
             .led
             .filter(|(term, _)| *term == raft.current_term);
         let (Some(responses), Some((_, elected))) = (&raft.heartbeat, led) else {
@@ -172,10 +174,6 @@ impl Telemetry {
         let took_ms = took.as_secs_f64() * 1000.0;
         self.metrics
             .gauge("raft.fsm.lastRestoreDuration", &[], took_ms);
-    }
-
-    fn roles(&self) -> MutexGuard<'_, Roles> {
-        self.roles.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -131,6 +131,19 @@ pub(super) enum SnapshotPart {
     End(u64),
 }
 
+/// Why a frame is not a valid [`SnapshotPart`].
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SnapshotPartError {
+    #[error("truncated section")]
+    TruncatedSection,
+    #[error("section checksum mismatch")]
+    Checksum,
+    #[error("truncated last frame")]
+    TruncatedEnd,
+    #[error("unknown frame")]
+    UnknownFrame,
+}
+
 impl SnapshotPart {
     /// The first bytes of a frame with a section: kind and checksum. The unchanged section follows.
     pub(super) fn section_head(section: &[u8]) -> [u8; 5] {
@@ -146,20 +159,24 @@ impl SnapshotPart {
     }
 
     /// Decodes a frame.
-    pub(super) fn decode(frame: &Bytes) -> Result<Self, &'static str> {
+    pub(super) fn decode(frame: &Bytes) -> Result<Self, SnapshotPartError> {
         match frame.split_first() {
             Some((1, rest)) => {
-                let (crc, section) = rest.split_first_chunk().ok_or("truncated section")?;
+                let (crc, section) = rest
+                    .split_first_chunk()
+                    .ok_or(SnapshotPartError::TruncatedSection)?;
                 if crc32c::crc32c(section) != u32::from_le_bytes(*crc) {
-                    return Err("section checksum mismatch");
+                    return Err(SnapshotPartError::Checksum);
                 }
                 Ok(Self::Section(frame.slice(5..)))
             }
             Some((2, rest)) => {
-                let sections = rest.try_into().map_err(|_| "truncated last frame")?;
+                let sections = rest
+                    .try_into()
+                    .map_err(|_| SnapshotPartError::TruncatedEnd)?;
                 Ok(Self::End(u64::from_le_bytes(sections)))
             }
-            _ => Err("unknown frame"),
+            _ => Err(SnapshotPartError::UnknownFrame),
         }
     }
 }
@@ -516,7 +533,8 @@ mod tests {
                 Err(error) => error.to_string(),
             };
             let route = Route::take(&mut shared.clone()).is_ok();
-            let part = SnapshotPart::decode(&shared).err().unwrap_or("part");
+            let part = SnapshotPart::decode(&shared)
+                .map_or_else(|error| error.to_string(), |_| "part".to_owned());
             let vote = decode::<WireVoteRequest>(bytes).is_ok();
             let head = decode::<WireSnapshotHead>(bytes).is_ok();
             let transfer = decode::<WireTransfer>(bytes).is_ok();

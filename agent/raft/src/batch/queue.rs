@@ -5,9 +5,10 @@
 
 use std::collections::VecDeque;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 /// Time after which a batch no longer delays the next batch. It exceeds the leader's lease, after which Raft refuses requests at
@@ -109,7 +110,7 @@ impl<T> BatchQueue<T> {
     /// Queues a request of `bytes` bytes. Returns `true` if the caller must start a worker that calls
     /// [`BatchQueue::next`] until it returns `None`.
     fn add(&self, request: T, bytes: usize) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.waiting.push_back((request, bytes));
         let start = !state.starting && state.in_flight < self.max_in_flight;
         if start {
@@ -122,13 +123,13 @@ impl<T> BatchQueue<T> {
     /// Like [`BatchQueue::next`], but first yields for as long as other tasks add requests. The fixed cost of a batch, on all
     /// servers, equals that of ten or more requests.
     async fn gather(&self) -> Option<Vec<T>> {
-        yield_while_growing(|| self.lock().waiting.len()).await;
+        yield_while_growing(|| self.state.lock().waiting.len()).await;
         self.next()
     }
 
     /// Takes the next batch. `None` if the queue is empty; the worker then ends.
     fn next(&self) -> Option<Vec<T>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.starting = false;
         if state.waiting.is_empty() {
             state.in_flight -= 1;
@@ -146,7 +147,7 @@ impl<T> BatchQueue<T> {
 
     /// Stops counting a stalled batch. Returns `true` if the caller must start a worker, as after [`BatchQueue::add`].
     fn release(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.in_flight -= 1;
         let start = !state.waiting.is_empty() && !state.starting;
         if start {
@@ -154,12 +155,6 @@ impl<T> BatchQueue<T> {
             state.in_flight += 1;
         }
         start
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state
-            .lock()
-            .expect("no code panics while it holds this lock")
     }
 }
 

@@ -4,9 +4,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -105,10 +106,7 @@ impl EpochStore {
 
     /// Runs `edit` under the lock, and schedules a write of the file if `edit` sets [`Knowledge::must_save`].
     pub(crate) fn change<T>(&self, edit: impl FnOnce(&mut Knowledge) -> T) -> T {
-        let mut own = self
-            .knowledge
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.knowledge.lock();
         let result = edit(&mut own);
         if std::mem::take(&mut own.must_save) {
             self.changed.send_replace(());
@@ -149,7 +147,7 @@ impl EpochStore {
 
     /// Writes the file. Blocks.
     pub(crate) fn save(&self) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let epochs = self.read(Epochs::clone);
         let content = Content {
             version: VERSION,

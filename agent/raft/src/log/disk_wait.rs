@@ -1,8 +1,8 @@
 //! Records when openraft waits for the disk. openraft handles no messages during such a wait.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// A period in which openraft waited for the disk.
@@ -23,23 +23,19 @@ impl DiskWaits {
     /// Runs `wait`, and records its time.
     pub(super) async fn record<T>(&self, wait: impl Future<Output = T>) -> T {
         let start = Instant::now();
-        *self.lock() = Some((start, None));
+        *self.0.lock() = Some((start, None));
         let result = wait.await;
-        *self.lock() = Some((start, Some(Instant::now())));
+        *self.0.lock() = Some((start, Some(Instant::now())));
         result
     }
 
     pub(super) fn last(&self) -> Option<DiskWait> {
-        let (start, end) = (*self.lock())?;
+        let (start, end) = (*self.0.lock())?;
         let now = Instant::now();
         Some(DiskWait {
             time: end.unwrap_or(now) - start,
             ago: now - end.unwrap_or(now),
             has_ended: end.is_some(),
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(Instant, Option<Instant>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

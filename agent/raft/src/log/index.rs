@@ -50,6 +50,14 @@ pub(super) struct Version {
     pub(super) truncations: u64,
 }
 
+/// A replayed entry does not follow the previous entry.
+#[derive(Debug, thiserror::Error)]
+#[error("found entry {index}, expected entry {expected}")]
+pub(super) struct OutOfOrder {
+    index: u64,
+    expected: u64,
+}
+
 /// The entries after the last purged one.
 pub(super) struct Index {
     state: LogState,
@@ -193,12 +201,16 @@ impl Index {
     }
 
     /// Adds a record that was read when the log was opened.
-    pub(super) fn replay(&mut self, record: Record, location: EntryLocation) -> Result<(), String> {
+    pub(super) fn replay(
+        &mut self,
+        record: Record,
+        location: EntryLocation,
+    ) -> Result<(), OutOfOrder> {
         match record {
             Record::Entry(entry) => {
                 let index = entry.log_id.index;
                 if let Some(expected) = self.expected().filter(|expected| *expected != index) {
-                    return Err(format!("found entry {index}, expected entry {expected}"));
+                    return Err(OutOfOrder { index, expected });
                 }
                 self.push_at(entry, location);
             }
@@ -461,6 +473,9 @@ mod tests {
     fn entry_out_of_order_is_not_replayed() {
         let mut index = index_of(&[(1, 0)], 0);
         let error = index.replay(Record::Entry(entry(1, 2)), location(1, 0));
-        assert_eq!(error.unwrap_err(), "found entry 2, expected entry 1");
+        assert_eq!(
+            error.unwrap_err().to_string(),
+            "found entry 2, expected entry 1"
+        );
     }
 }

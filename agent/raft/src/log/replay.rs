@@ -197,7 +197,7 @@ impl Replay {
 
             self.index
                 .replay(record, location)
-                .map_err(|reason| Error::corrupt(&segment.path, offset, reason))?;
+                .map_err(|error| Error::corrupt(&segment.path, offset, error.to_string()))?;
             end = End {
                 offset: offset + header.record_len() as u64,
                 batch: header.batch,

@@ -1,9 +1,10 @@
 //! State shared by the log store, its readers and the writer.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::Metrics;
@@ -84,7 +85,7 @@ impl Shared {
     }
 
     pub(super) fn index(&self) -> MutexGuard<'_, Index> {
-        lock(&self.index)
+        self.index.lock()
     }
 
     /// Changes the index and queues the resulting records in one step, so that both have the same order.
@@ -94,7 +95,7 @@ impl Shared {
         done: Option<Completion>,
         urgency: Urgency,
     ) -> Result<(), Arc<Error>> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let checked = queue.check().and_then(|()| {
             let mut index = self.index();
             change(&mut index).map_err(Arc::new)
@@ -123,7 +124,7 @@ impl Shared {
 
     /// Whether the queue is short enough for more entries.
     pub(super) fn has_queue_space(&self) -> bool {
-        let queue = lock(&self.queue);
+        let queue = self.queue.lock();
         queue.bytes <= QUEUED_BYTES || queue.failed.is_some()
     }
 
@@ -149,7 +150,7 @@ impl Shared {
     pub(super) async fn next_work(&self, work: &mut VecDeque<QueueItem>) -> bool {
         loop {
             {
-                let mut queue = lock(&self.queue);
+                let mut queue = self.queue.lock();
                 if queue.urgent || queue.closing {
                     queue.urgent = false;
                     work.append(&mut queue.items);
@@ -162,7 +163,7 @@ impl Shared {
 
     /// Whether the writer has urgent records or must close the log.
     pub(super) fn has_work(&self) -> bool {
-        let queue = lock(&self.queue);
+        let queue = self.queue.lock();
         queue.urgent || queue.closing
     }
 
@@ -181,18 +182,18 @@ impl Shared {
             index.evict();
         }
         {
-            let mut queue = lock(&self.queue);
+            let mut queue = self.queue.lock();
             queue.bytes = queue.bytes.saturating_sub(queued_bytes);
         }
         self.queue_space.notify_waiters();
-        update_metrics(&mut lock(&self.metrics));
+        update_metrics(&mut self.metrics.lock());
     }
 
     /// Fails all waiting and all later calls.
     pub(super) fn fail(&self, error: Error, work: VecDeque<QueueItem>) {
         let error = Arc::new(error);
         let waiting = {
-            let mut queue = lock(&self.queue);
+            let mut queue = self.queue.lock();
             queue.failed = Some(error.clone());
             std::mem::take(&mut queue.items)
         };
@@ -209,7 +210,7 @@ impl Shared {
     /// Records that the writer has written everything and stopped.
     pub(super) fn finish(&self) {
         let late = {
-            let mut queue = lock(&self.queue);
+            let mut queue = self.queue.lock();
             queue.failed.get_or_insert_with(|| Arc::new(Error::Closed));
             std::mem::take(&mut queue.items)
         };
@@ -223,12 +224,12 @@ impl Shared {
 
     /// Asks the writer to write queued records and to stop.
     pub(super) fn close(&self) {
-        lock(&self.queue).closing = true;
+        self.queue.lock().closing = true;
         self.wake.notify_one();
     }
 
     pub(super) fn is_closing(&self) -> bool {
-        lock(&self.queue).closing
+        self.queue.lock().closing
     }
 
     pub(super) fn space(&self) -> &SpaceReporter {
@@ -249,22 +250,22 @@ impl Shared {
 
     /// The error, if the log has failed or is closed.
     pub(super) fn check(&self) -> Result<(), std::io::Error> {
-        lock(&self.queue).check().map_err(|error| shared(&error))
+        self.queue.lock().check().map_err(|error| shared(&error))
     }
 
     pub(super) fn metrics(&self) -> Metrics {
-        let mut metrics = lock(&self.metrics).clone();
-        metrics.segments = lock(&self.files).len();
+        let mut metrics = self.metrics.lock().clone();
+        metrics.segments = self.files.lock().len();
         metrics.failure = self.failure.borrow().as_ref().map(ToString::to_string);
         metrics
     }
 
     pub(super) fn add_file(&self, segment: &Arc<Segment>) {
-        lock(&self.files).insert(segment.number, segment.clone());
+        self.files.lock().insert(segment.number, segment.clone());
     }
 
     pub(super) fn remove_file(&self, number: u32) {
-        lock(&self.files).remove(&number);
+        self.files.lock().remove(&number);
     }
 
     pub(super) fn mark_damaged(&self, number: u32) {
@@ -277,19 +278,19 @@ impl Shared {
     }
 
     pub(super) fn file_numbers(&self) -> Vec<u32> {
-        lock(&self.files).keys().copied().collect()
+        self.files.lock().keys().copied().collect()
     }
 
     /// Number and size in bytes of each file, oldest first.
     pub(super) fn file_sizes(&self) -> Vec<(u32, u64)> {
-        let files = lock(&self.files);
+        let files = self.files.lock();
         // A file whose length cannot be read counts as empty; reading it will fail later.
         let size = |segment: &Arc<Segment>| (segment.number, segment.file.len().unwrap_or(0));
         files.values().map(size).collect()
     }
 
     pub(super) fn file(&self, number: u32) -> Option<Arc<Segment>> {
-        lock(&self.files).get(&number).cloned()
+        self.files.lock().get(&number).cloned()
     }
 }
 
@@ -313,9 +314,4 @@ impl Queue {
         self.bytes += record.len_bound();
         self.items.push_back(QueueItem::Record(record));
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Ignore poisoning: the panic has been reported, and no code panics in the middle of a change.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,7 +7,9 @@
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use agent_env::Disk;
 
@@ -48,36 +50,31 @@ impl Spares {
 
     /// Adds a file that has its final name.
     pub(super) fn add(&self, path: PathBuf) {
-        self.lock().push(path);
+        self.files.lock().push(path);
     }
 
     /// Takes a spare file. The caller must rename it.
     pub(super) fn take(&self) -> Option<PathBuf> {
-        self.lock().pop()
+        self.files.lock().pop()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.lock().is_empty()
+        self.files.lock().is_empty()
     }
 
     /// Whether no more files should be kept.
     pub(super) fn are_enough(&self) -> bool {
-        self.lock().len() >= self.limit
+        self.files.lock().len() >= self.limit
     }
 
     /// Removes all files, to make room for something else. Returns whether there were any.
     pub(crate) fn remove_all(&self) -> io::Result<bool> {
-        let mut files = self.lock();
+        let mut files = self.files.lock();
         let any = !files.is_empty();
         while let Some(path) = files.pop() {
             self.disk.remove_file(&path)?;
         }
         Ok(any)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<PathBuf>> {
-        // Ignore poisoning: a panic cannot leave the list half changed.
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

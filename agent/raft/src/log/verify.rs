@@ -5,7 +5,7 @@ use std::path::Path;
 use super::error::Error;
 use super::record::Record;
 use super::segment::{HEADER_BYTES, Window};
-use super::shared::{Urgency, lock};
+use super::shared::Urgency;
 use super::{LogReader, replay};
 use agent_env::Disk;
 
@@ -38,13 +38,13 @@ impl LogReader {
 
     /// Records that the entries from `start` on could not be read for a follower.
     pub(super) fn record_failed_read(&self, start: u64) {
-        *lock(&self.shared.failed_read) = Some(start);
+        *self.shared.failed_read.lock() = Some(start);
         self.shared.read_failure.notify_one();
     }
 
     /// Whether a follower's read from `start` has just failed. Returns `true` once per failure.
     pub(crate) fn take_failed_read(&self, start: u64) -> bool {
-        let mut failed = lock(&self.shared.failed_read);
+        let mut failed = self.shared.failed_read.lock();
         failed.take_if(|index| *index == start).is_some()
     }
 

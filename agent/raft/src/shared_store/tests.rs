@@ -144,7 +144,7 @@ fn write_wakes_only_its_key_and_prefixes() {
     }
     drop(waiters);
     assert_eq!(shared.waiting(), 0);
-    assert!(shared.waiters().lists.is_empty());
+    assert!(shared.waiters.lock().lists.is_empty());
 }
 
 #[test]
@@ -352,5 +352,5 @@ async fn cached_indexes_of_a_large_prefix_are_right_for_every_version() {
     }
 
     drop(cache);
-    assert!(shared.waiters().lists.is_empty());
+    assert!(shared.waiters.lock().lists.is_empty());
 }

@@ -1,7 +1,6 @@
 //! State shared by the blocking queries on one topic.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use agent_state::{Indexes, Query, Store};
@@ -31,12 +30,12 @@ impl Memo {
 impl WaitList {
     /// Records the log index of the current version, unless the list has had a waiter before.
     pub(super) fn begin_at(&self, index: u64) {
-        self.memo().unchanged_since.get_or_insert(index);
+        self.memo.lock().unchanged_since.get_or_insert(index);
     }
 
     /// Must be called before the version with this log index is published.
     pub(super) fn record_change(&self, index: u64) {
-        *self.memo() = Memo {
+        *self.memo.lock() = Memo {
             unchanged_since: Some(index),
             known: None,
         };
@@ -58,7 +57,7 @@ impl WaitList {
         // The indexes of a prefix without keys also change with other keys, but such a prefix is never slow and so never cached.
         let indexes = store.indexes(query);
         if store.has_slow_index(query) {
-            let mut memo = self.memo();
+            let mut memo = self.memo.lock();
             if memo.covers(store) {
                 memo.known = Some((store.reaped_index(), indexes));
             }
@@ -67,13 +66,8 @@ impl WaitList {
     }
 
     fn known(&self, store: &Store) -> Option<Indexes> {
-        let memo = self.memo();
+        let memo = self.memo.lock();
         let (reaped, indexes) = memo.known?;
         (memo.covers(store) && reaped == store.reaped_index()).then_some(indexes)
-    }
-
-    fn memo(&self) -> MutexGuard<'_, Memo> {
-        // Ignore poisoning: each change is a single assignment.
-        self.memo.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,9 +1,10 @@
 use std::ffi::OsString;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use openraft::RaftSnapshotBuilder as _;
 use openraft::storage::RaftStateMachine as _;
+use parking_lot::Mutex;
 
 use super::*;
 use crate::SharedStore;
@@ -36,15 +37,15 @@ impl FailingDisk {
 
     /// Lets the method of [`Disk`] with this name fail from now on.
     pub(crate) fn fail(&self, operation: &'static str, errno: i32) {
-        *self.failing.lock().unwrap() = Some((operation, errno));
+        *self.failing.lock() = Some((operation, errno));
     }
 
     pub(crate) fn recover(&self) {
-        *self.failing.lock().unwrap() = None;
+        *self.failing.lock() = None;
     }
 
     fn unless_failing(&self, operation: &str) -> io::Result<&MemoryDisk> {
-        match *self.failing.lock().unwrap() {
+        match *self.failing.lock() {
             Some((failing, errno)) if failing == operation => {
                 Err(io::Error::from_raw_os_error(errno))
             }

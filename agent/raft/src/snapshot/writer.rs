@@ -173,7 +173,7 @@ impl Staged {
     pub(crate) fn try_publish(&mut self) -> Result<SnapshotFile, Error> {
         let writer = &mut self.0;
         let store = &writer.store.inner;
-        let _names = store.lock_names();
+        let _names = store.names.lock();
         if !writer.finished {
             writer.path = store.rename(&writer.path, writer.name)?;
             writer.finished = true;
@@ -182,7 +182,7 @@ impl Staged {
         store.remove_old()?;
         let latest = &writer.store.inner.latest_bytes;
         latest.store(writer.written, Ordering::Relaxed);
-        let mut newest = store.lock_newest();
+        let mut newest = store.newest.lock();
         *newest = (*newest).max(Some(writer.name));
         Ok(SnapshotFile {
             path: writer.path.clone(),

@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use parking_lot::Mutex;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, BufWriter, ReadHalf, WriteHalf,
 };
@@ -150,12 +151,12 @@ impl Caller {
 
     /// Whether further calls must use another connection: this one has ended, or is being replaced.
     pub fn is_closed(&self) -> bool {
-        self.replaced.is_cancelled() || self.queue.is_closed() || lock(&self.waiters).is_none()
+        self.replaced.is_cancelled() || self.queue.is_closed() || self.waiters.lock().is_none()
     }
 
     /// Fails all calls that wait for a response with [`Error::Lost`], and all later ones.
     pub fn end(&self) {
-        lock(&self.waiters).take();
+        self.waiters.lock().take();
     }
 
     /// Fails the blocking queries with [`Error::Lost`], unless the server responds to a ping by `deadline`, or a large response
@@ -166,7 +167,7 @@ impl Caller {
             .await
             .is_err()
             && !self.is_receiving.load(Ordering::Relaxed)
-            && let Some(waiters) = lock(&self.waiters).as_mut()
+            && let Some(waiters) = self.waiters.lock().as_mut()
         {
             waiters.retain(|_, waiter| !waiter.is_long);
         }
@@ -182,7 +183,7 @@ impl Caller {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let (answer, waiting) = oneshot::channel();
         {
-            let mut waiters = lock(&self.waiters);
+            let mut waiters = self.waiters.lock();
             let waiters = waiters.as_mut().ok_or_else(lost)?;
             if waiters.len() >= MAX_WAITING {
                 return Err(Error::Busy(self.address));
@@ -219,7 +220,10 @@ struct PendingCall<'a> {
 
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
-        let waiter = lock(&self.caller.waiters)
+        let waiter = self
+            .caller
+            .waiters
+            .lock()
             .as_mut()
             .and_then(|waiters| waiters.remove(&self.number));
         let left = self.deadline.saturating_duration_since(Instant::now());
@@ -232,12 +236,6 @@ impl Drop for PendingCall<'_> {
             });
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex
-        .lock()
-        .expect("no code panics while it holds this lock")
 }
 
 async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receiver<Outgoing>) {
@@ -309,7 +307,8 @@ async fn read_responses(
             if number == REPLACE {
                 replaced.cancel();
             }
-            let waiter = lock(&waiters)
+            let waiter = waiters
+                .lock()
                 .as_mut()
                 .and_then(|waiters| waiters.remove(&number));
             if let Some(waiter) = waiter {
@@ -324,7 +323,7 @@ async fn read_responses(
         () = replaced_for_long(&replaced) => {}
     }
     // Dropping the senders fails all waiting calls with `Error::Lost`.
-    lock(&waiters).take();
+    waiters.lock().take();
 }
 
 async fn replaced_for_long(replaced: &CancellationToken) {

@@ -3,10 +3,11 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -122,7 +123,7 @@ impl Pool {
 
     /// The connection to `address`, or a new one that is not open yet.
     fn connection(&self, address: SocketAddr) -> Arc<Connection> {
-        let mut connections = self.lock();
+        let mut connections = self.connections.lock();
         let connection = connections.entry(address).or_default();
         if connection.caller.get().is_some_and(Caller::is_closed) {
             *connection = Arc::default();
@@ -133,7 +134,7 @@ impl Pool {
 
     /// Closes the connections that have no pending call and were not used since the previous call of this method.
     pub fn close_idle(&self) {
-        self.lock().retain(|_, connection| {
+        self.connections.lock().retain(|_, connection| {
             let has_calls = Arc::strong_count(connection) > 1;
             connection.is_used.swap(has_calls, Ordering::Relaxed) || has_calls
         });
@@ -202,12 +203,12 @@ impl Pool {
     /// Ends the calls that wait for a server, because gossip says that its process is gone. Their connections may
     /// stay open: a frozen machine closes none, and neither does a broken network.
     pub fn abandon(&self, address: SocketAddr) {
-        let current = self.lock().remove(&address);
+        let current = self.connections.lock().remove(&address);
         if let Some(connection) = &current {
             connection.is_abandoned.store(true, Ordering::Relaxed);
         }
         let mut silent: Vec<Arc<Connection>> = current.into_iter().collect();
-        self.retired().retain(|(retired, connection)| {
+        self.retired.lock().retain(|(retired, connection)| {
             if *retired == address {
                 silent.extend(connection.upgrade());
             }
@@ -229,7 +230,7 @@ impl Pool {
 
     /// Uses a new connection for further calls to a server that has stopped responding. Calls that wait continue to wait.
     pub fn retire_connection(&self, address: SocketAddr) {
-        let current = self.lock().get(&address).cloned();
+        let current = self.connections.lock().get(&address).cloned();
         if let Some(connection) = current {
             self.retire(address, &connection);
         }
@@ -238,12 +239,12 @@ impl Pool {
     /// Uses new connections from now on, because the open ones were made under other settings. The old connections end within
     /// [`REPLACED_TIME_MAX`](super::REPLACED_TIME_MAX), which lets their pending calls finish.
     pub fn replace_connections(&self) {
-        let open = std::mem::take(&mut *self.lock());
+        let open = std::mem::take(&mut *self.connections.lock());
         for connection in open.into_values() {
             connection.replaced.cancel();
         }
         // Retired connections may still have pending calls.
-        for (_, connection) in self.retired().iter() {
+        for (_, connection) in self.retired.lock().iter() {
             if let Some(connection) = connection.upgrade() {
                 connection.replaced.cancel();
             }
@@ -255,13 +256,13 @@ impl Pool {
     /// After an outage, TCP retransmits only after a pause as long as the outage, up to two minutes. A new connection
     /// works at once.
     fn retire(&self, address: SocketAddr, silent: &Arc<Connection>) {
-        let mut connections = self.lock();
+        let mut connections = self.connections.lock();
         if connections
             .get(&address)
             .is_some_and(|connection| Arc::ptr_eq(connection, silent))
         {
             connections.remove(&address);
-            let mut retired = self.retired();
+            let mut retired = self.retired.lock();
             retired.retain(|(_, connection)| connection.strong_count() > 0);
             retired.push((address, Arc::downgrade(silent)));
         }
@@ -273,7 +274,7 @@ impl Pool {
             return;
         }
         let deadline = Instant::now() + LAST_RESPONSE_TIME;
-        let retired = self.retired();
+        let retired = self.retired.lock();
         let of_server = retired.iter().filter(|(server, _)| *server == address);
         for connection in of_server.filter_map(|(_, connection)| connection.upgrade()) {
             tokio::spawn(async move {
@@ -282,18 +283,6 @@ impl Pool {
                 }
             });
         }
-    }
-
-    fn retired(&self) -> MutexGuard<'_, Vec<(SocketAddr, Weak<Connection>)>> {
-        self.retired
-            .lock()
-            .expect("no code panics while it holds this lock")
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Arc<Connection>>> {
-        self.connections
-            .lock()
-            .expect("no code panics while it holds this lock")
     }
 }
 
@@ -359,7 +348,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn connection_is_retired_only_after_a_timeout_that_was_long_enough() {
         let pool = pool(ms(0));
-        let connections = || pool.connections.lock().unwrap().len();
+        let connections = || pool.connections.lock().len();
         for (timeout, expected) in [(ms(10), 1), (ms(1000), 0)] {
             let answer = pool.call(ADDRESS, 0, empty, timeout).await;
             assert!(matches!(answer, Err(Error::Timeout(_))), "{answer:?}");
@@ -372,7 +361,7 @@ mod tests {
         let pool = pool(ms(0));
         let open_after_closing = || {
             pool.close_idle();
-            pool.lock().len()
+            pool.connections.lock().len()
         };
         let waiting = pool.call(ADDRESS, 0, empty, ms(10));
         let meanwhile = async { [(); 3].map(|()| open_after_closing()) };

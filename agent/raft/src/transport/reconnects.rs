@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -45,7 +46,7 @@ impl Reconnects {
     /// Starts an attempt. During the server's backoff, returns the time until the next attempt as an error instead.
     pub(crate) fn start(&self, address: SocketAddr) -> Result<(), Duration> {
         let now = Instant::now();
-        match self.failing().get_mut(&address) {
+        match self.failing.lock().get_mut(&address) {
             Some(failing) if now < failing.next_attempt => Err(failing.next_attempt - now),
             Some(failing) => {
                 // Make other callers wait while this attempt runs.
@@ -81,7 +82,7 @@ impl Reconnects {
     /// Records that an attempt has failed, or that the server closed the new connection at once.
     pub(crate) fn failed(&self, address: SocketAddr) {
         let now = Instant::now();
-        let mut all = self.failing();
+        let mut all = self.failing.lock();
         all.retain(|_, failing| now < failing.next_attempt + FORGOTTEN_AFTER);
         let failing = all.entry(address).or_insert_with(|| Failing {
             backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
@@ -94,7 +95,7 @@ impl Reconnects {
     /// does not grow.
     fn abandoned(&self, address: SocketAddr) {
         let now = Instant::now();
-        let mut all = self.failing();
+        let mut all = self.failing.lock();
         let failing = all.entry(address).or_insert_with(|| Failing {
             backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
             next_attempt: now,
@@ -104,13 +105,9 @@ impl Reconnects {
 
     /// Forgets the failures of a server, because it has answered, or because gossip says that it is back.
     pub(crate) fn reset(&self, address: SocketAddr) {
-        if self.failing().remove(&address).is_some() {
+        if self.failing.lock().remove(&address).is_some() {
             self.reset.notify_waiters();
         }
-    }
-
-    fn failing(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Failing>> {
-        self.failing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -217,6 +214,6 @@ mod tests {
         assert_eq!(reconnects.start(server(2)), Ok(()));
         tokio::time::advance(FORGOTTEN_AFTER * 2).await;
         reconnects.failed(server(2));
-        assert_eq!(reconnects.failing().len(), 1);
+        assert_eq!(reconnects.failing.lock().len(), 1);
     }
 }

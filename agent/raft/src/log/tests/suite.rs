@@ -33,7 +33,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
             last_log_id: self.applied,
             last_membership: self.membership.clone(),
         };
-        *self.snapshot.lock().unwrap() = Some(meta.clone());
+        *self.snapshot.lock() = Some(meta.clone());
         Ok(snapshot(meta))
     }
 }
@@ -69,12 +69,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, _: ()) -> io::Result<()> {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        *self.snapshot.lock().unwrap() = Some(meta.clone());
+        *self.snapshot.lock() = Some(meta.clone());
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<MachineSnapshot>> {
-        Ok(self.snapshot.lock().unwrap().clone().map(snapshot))
+        Ok(self.snapshot.lock().clone().map(snapshot))
     }
 }
 
