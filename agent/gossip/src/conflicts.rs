@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -116,7 +117,7 @@ impl<K: Ord, V: Clone> Recent<K, V> {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<K, (V, Instant)>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, (_, seen)| seen.elapsed() < RETENTION);
         all
     }

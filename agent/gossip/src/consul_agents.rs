@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{MemberList, Status};
@@ -20,7 +20,7 @@ pub(super) struct ConsulAgents(Mutex<VecDeque<(IpAddr, Instant)>>);
 impl ConsulAgents {
     pub(super) fn note(&self, address: IpAddr) {
         let address = address.to_canonical();
-        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.0.lock();
         addresses.retain(|(known, _)| *known != address);
         addresses.push_front((address, Instant::now()));
         addresses.truncate(ADDRESSES_MAX);
@@ -35,7 +35,7 @@ impl ConsulAgents {
 
     /// The addresses that no living member has, and whose last contact is at most `age_max` old.
     pub(super) fn list(&self, members: &MemberList, age_max: Duration) -> Vec<IpAddr> {
-        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.0.lock();
         if !addresses.is_empty() {
             let living = members
                 .iter()

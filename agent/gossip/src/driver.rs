@@ -21,6 +21,7 @@ use super::foca_codec::Codec;
 use super::identity::Identity;
 use super::known_servers::{KnownServer, KnownServers};
 use super::metadata::SharedMetadata;
+use super::refusal::Refusal;
 use super::snapshot::{KnownMember, Snapshot, Writer};
 use super::swim::{Due, Health, Outbox, Size, SuspectCheck, Swim, Timers, config};
 use super::user::UserEvent;
@@ -39,8 +40,6 @@ mod publish;
 mod reap;
 mod reconnect;
 mod suspicion;
-
-pub(crate) use exchange::Refusal;
 
 /// Maximum number of datagrams handled in a row before due timers run. Datagrams go first, so that a response waiting in the
 /// socket is seen before its timeout fires.
@@ -77,7 +76,7 @@ pub(crate) enum Command {
     Answer {
         kind: FrameKind,
         request: Exchange,
-        reply: oneshot::Sender<Result<Exchange, String>>,
+        reply: oneshot::Sender<Result<Exchange, Refusal>>,
     },
     /// Compares the state with that of a member.
     #[cfg(feature = "hollow")]

@@ -16,10 +16,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::{Mutex, RwLock};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 
@@ -29,8 +30,9 @@ mod tests;
 
 pub(super) use stream::{answer, is_encrypted_stream, was_closed};
 
-use super::keyring::{Keyring, KeyringOp};
+use super::keyring::{Keyring, KeyringFileError, KeyringOp};
 use super::replay_window::ReplayWindow;
+use super::{KeyringError, StartError};
 use agent_env::{Datagrams, Env, Random, write_atomic};
 use agent_types::GossipKey;
 
@@ -180,17 +182,15 @@ impl Sealer {
         env: &Env,
         pool: &str,
         settings: &Encryption,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, StartError> {
         let stored = settings.file.as_ref().filter(|file| env.disk.exists(file));
         let keys = match (stored, &settings.key) {
             (Some(file), _) => {
-                let read = env.disk.read(file).map_err(|error| error.to_string());
+                let read = env.disk.read(file).map_err(KeyringFileError::Read);
                 let keys = read.and_then(|bytes| Keyring::decode(&bytes));
-                keys.map_err(|error| {
-                    format!(
-                        "the keyring {} cannot be read: {error}; restore it, or remove it to start with the key of 'encrypt'",
-                        file.display()
-                    )
+                keys.map_err(|error| StartError::ReadKeyring {
+                    path: file.clone(),
+                    error,
                 })?
             }
             (None, Some(key)) => Keyring::new(key.clone()),
@@ -217,17 +217,19 @@ impl Sealer {
         };
         // An existing file is not rewritten, so that a restart needs no free disk space.
         if stored.is_none() {
-            sealer.save_keys(&keys).map_err(|error| {
-                let file = settings.file.as_deref().unwrap_or("".as_ref()).display();
-                format!("the keyring {file} cannot be written: {error}")
-            })?;
+            sealer
+                .save_keys(&keys)
+                .map_err(|error| StartError::WriteKeyring {
+                    path: settings.file.clone().unwrap_or_default(),
+                    error,
+                })?;
         }
         Ok(Some(sealer))
     }
 
     /// Warns if the keyring file does not contain the configured key.
     pub(super) fn warn_about_ignored_key(&self, settings: &Encryption) {
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         if let (Some(file), Some(key)) = (&settings.file, &settings.key)
             && !ring.keys.has(key)
         {
@@ -244,7 +246,7 @@ impl Sealer {
 
     /// All keys in base64, the primary first.
     pub(super) fn keys(&self) -> Vec<String> {
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         ring.keys.keys().iter().map(ToString::to_string).collect()
     }
 
@@ -252,7 +254,7 @@ impl Sealer {
     pub(super) async fn change_in_background(
         self: &Arc<Self>,
         op: &KeyringOp,
-    ) -> Result<(), String> {
+    ) -> Result<(), KeyringError> {
         if matches!(op, KeyringOp::List) {
             return Ok(());
         }
@@ -262,24 +264,23 @@ impl Sealer {
         let sealer = Arc::clone(self);
         let op = op.clone();
         let changed = tokio::task::spawn_blocking(move || sealer.change(&op)).await;
-        changed.map_err(|error| error.to_string())?
+        changed.map_err(KeyringError::Interrupted)?
     }
 
     /// Changes the keyring and saves it.
     ///
     /// # Errors
     /// The change is not allowed; the text is Consul's. The keyring is then unchanged.
-    pub(super) fn change(&self, op: &KeyringOp) -> Result<(), String> {
-        let _guard = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn change(&self, op: &KeyringOp) -> Result<(), KeyringError> {
+        let _guard = self.changing.lock();
+        let ring = self.ring.read();
         let keys = ring.keys.after(op)?;
         if keys == ring.keys {
             return Ok(());
         }
         drop(ring);
-        self.save_keys(&keys)
-            .map_err(|error| format!("the keyring could not be written: {error}"))?;
-        let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
+        self.save_keys(&keys).map_err(KeyringError::Write)?;
+        let mut ring = self.ring.write();
         ring.sealing_key = derive(&keys.keys()[0], &self.own_id, &purpose(&self.pool));
         ring.keys = keys;
         Ok(())
@@ -294,7 +295,7 @@ impl Sealer {
         out.extend_from_slice(&number.to_be_bytes());
         out.extend_from_slice(plain);
         let (head, body) = out.split_at_mut(HEAD_BYTES);
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         let tag = ring
             .sealing_key
             .seal_in_place_separate_tag(nonce(number), Aad::from(&*head), body)
@@ -334,13 +335,13 @@ impl Sealer {
         body: &'a mut [u8],
     ) -> Result<&'a [u8], OpenError> {
         // Derive the key for each datagram: that takes microseconds, while a cache per sender would take 10 MB in a large pool.
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         let keys = ring.keys.keys().iter();
         let mut keys = keys.map(|key| derive(key, &name, &purpose(&self.pool)));
         if !keys.any(|key| try_open(&key, number, head, body)) {
             return Err(OpenError::NoKey);
         }
-        let mut senders = self.senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut senders = self.senders.lock();
         let is_new = senders.admit(name, number);
         let plain = &body[..body.len() - TAG_BYTES];
         is_new.then_some(plain).ok_or(OpenError::Replayed)

@@ -11,6 +11,7 @@ use super::identity::Identity;
 use super::member_list::MemberList;
 use super::metadata::MemberMetadata;
 use super::record::Intent;
+use super::refusal::Refusal;
 use super::{Event, Member, Status};
 
 /// SWIM's state of a member, and the time at which it entered that state.
@@ -307,7 +308,7 @@ pub(crate) fn collision<'a>(
     living_named: impl Fn(&str) -> Option<&'a Identity>,
     newcomer: &Identity,
     theirs: &[Entry],
-) -> Option<String> {
+) -> Option<Refusal> {
     let up = theirs
         .iter()
         .filter(|entry| entry.member.state() != foca::State::Down)
@@ -315,11 +316,9 @@ pub(crate) fn collision<'a>(
         .map(|entry| entry.member.id());
     std::iter::once(newcomer).chain(up).find_map(|their| {
         let holder = living_named(&their.name)?;
-        (holder.id != their.id && holder.addr != their.addr).then(|| {
-            format!(
-                "name '{}' of node {} at {} is in use by node {} at {}",
-                their.name, their.id, their.addr, holder.id, holder.addr
-            )
+        (holder.id != their.id && holder.addr != their.addr).then(|| Refusal::NameInUse {
+            newcomer: their.clone(),
+            holder: holder.clone(),
         })
     })
 }

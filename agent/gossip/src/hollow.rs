@@ -8,11 +8,12 @@ mod datagrams;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use foca::State;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
@@ -24,6 +25,7 @@ use super::driver::Command;
 use super::identity::Identity;
 use super::pages::Paging;
 use super::record::Record;
+use super::refusal::Refusal;
 use super::start::{Links, start_through};
 use super::swim::{Size, config};
 use super::sync::DEADLINE;
@@ -93,7 +95,7 @@ impl HollowPool {
 
     /// How often a hollow member was declared dead while it ran.
     pub fn false_failures(&self) -> u64 {
-        self.members().false_failures
+        self.0.members.lock().false_failures
     }
 
     /// Starts a member. It can join and die, but neither leave nor change its tags.
@@ -109,7 +111,7 @@ impl HollowPool {
             record: Some(record),
             ..Entry::of(foca::Member::alive(identity))
         };
-        self.members().running.insert(settings.id, entry);
+        self.0.members.lock().running.insert(settings.id, entry);
         let (commands, received) = mpsc::channel(1);
         let member = self.clone().run_member(settings.id, received);
         self.0.runtime.spawn(member);
@@ -139,7 +141,7 @@ impl HollowPool {
                 _ => {}
             }
         }
-        let last = self.members().running.remove(&id);
+        let last = self.0.members.lock().running.remove(&id);
         if let Some(last) = last {
             Box::pin(self.detect_death(last)).await;
         }
@@ -148,7 +150,7 @@ impl HollowPool {
     /// Adds the cluster to a member's tags, as a client does after its first join.
     fn take_cluster(&self, id: Uuid) -> Option<Entry> {
         let cluster = cluster_of(&self.hub().local().tags)?;
-        let mut members = self.members();
+        let mut members = self.0.members.lock();
         let entry = members.running.get_mut(&id)?;
         let record = entry.record.as_mut()?;
         if cluster_of(&record.tags).is_none() {
@@ -219,7 +221,7 @@ impl HollowPool {
         self,
         kind: FrameKind,
         mut request: Exchange,
-        reply: oneshot::Sender<Result<Exchange, String>>,
+        reply: oneshot::Sender<Result<Exchange, Refusal>>,
     ) {
         let hub = self.hub();
         let sender = request.hello.identity.clone();
@@ -261,7 +263,7 @@ impl HollowPool {
     /// Lets a running member refute that it is suspect or dead.
     fn refute(&self, rumour: &foca::Member<Identity>) {
         let refutation = {
-            let members = &mut *self.members();
+            let members = &mut *self.0.members.lock();
             let own = members.running.get_mut(&rumour.id().id);
             let Some(own) = own.filter(|own| own.member.id() == rumour.id()) else {
                 return;
@@ -290,25 +292,20 @@ impl HollowPool {
 
     /// The own entry of a member, if it runs.
     fn entry(&self, id: Uuid) -> Option<Entry> {
-        self.members().running.get(&id).cloned()
+        self.0.members.lock().running.get(&id).cloned()
     }
 
     /// A random running member that has joined.
     fn random_member(&self) -> Option<foca::Member<Identity>> {
         let from = self.hub().env.random.uuid();
         let listed = self.hub().member_list();
-        let members = self.members();
+        let members = self.0.members.lock();
         let mut ring = members
             .running
             .range(from..)
             .chain(members.running.range(..from));
         let found = ring.find(|(id, _)| listed.get(**id).is_some());
         found.map(|(_, entry)| entry.member.clone())
-    }
-
-    fn members(&self) -> MutexGuard<'_, Members> {
-        // Ignore poisoning: a panic cannot leave a change half done.
-        (self.0.members.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The keyring of a pool: key formats, operations, and the keyring file. Pure.
 
-use std::fmt;
+use std::{fmt, io};
 
 use agent_env::text_file;
 use agent_types::{GossipKey, KeyError};
@@ -42,12 +42,51 @@ impl KeyringOp {
     }
 }
 
-// Error messages. Most are Consul's own, which users know.
-const REMOVES_PRIMARY: &str = "Removing the primary key is not allowed";
-const NOT_INSTALLED: &str = "Requested key is not in the keyring";
-const WRONG_SIZE: &str = "key size must be 16, 24 or 32 bytes";
-const NOT_BASE64: &str = "key is not base64";
-const TOO_MANY: &str = "the keyring is full: remove keys that are not used any more";
+/// Why a [`KeyringOp`] is not allowed. Most texts are Consul's own, which users know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum KeyringOpError {
+    /// The key to remove is the primary key.
+    #[error("Removing the primary key is not allowed")]
+    RemovesPrimary,
+    /// The key to use has not been installed.
+    #[error("Requested key is not in the keyring")]
+    NotInstalled,
+    /// The key has an unsupported length.
+    #[error("key size must be 16, 24 or 32 bytes")]
+    WrongSize,
+    /// The key cannot be decoded.
+    #[error("key is not base64")]
+    NotBase64,
+    /// The keyring has the maximum number of keys.
+    #[error("the keyring is full: remove keys that are not used any more")]
+    Full,
+}
+
+/// Why the keyring file cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyringFileError {
+    /// The operating system's error.
+    #[error("{0}")]
+    Read(io::Error),
+    /// The file is not UTF-8 text.
+    #[error(transparent)]
+    NotText(#[from] text_file::NotText),
+    /// The file is not valid JSON.
+    #[error("{0}")]
+    NotJson(serde_json::Error),
+    /// The JSON value is not a list of strings. The parser's message is omitted, because it would quote a key.
+    #[error("it is not a list of keys")]
+    NotAList,
+    /// A string in the list is not a key.
+    #[error(transparent)]
+    InvalidKey(#[from] KeyError),
+    /// The list is empty.
+    #[error("it has no key")]
+    Empty,
+    /// The list has this number of different keys, which exceeds the maximum.
+    #[error("it has {0} keys, more than {KEYS_MAX}")]
+    TooManyKeys(usize),
+}
 
 /// The keys of one member; the first one is the primary key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,23 +110,25 @@ impl Keyring {
         self.keys.contains(key)
     }
 
-    /// Returns the keyring after `op`, or Consul's error text if `op` is not allowed.
-    pub(crate) fn after(&self, op: &KeyringOp) -> Result<Self, &'static str> {
+    /// Returns the keyring after `op`, if `op` is allowed.
+    pub(crate) fn after(&self, op: &KeyringOp) -> Result<Self, KeyringOpError> {
         let Some(text) = op.key() else {
             return Ok(self.clone());
         };
         let key: GossipKey = text.parse().map_err(|error| match error {
-            KeyError::NotBase64 => NOT_BASE64,
-            KeyError::Length(_) => WRONG_SIZE,
+            KeyError::NotBase64 => KeyringOpError::NotBase64,
+            KeyError::Length(_) => KeyringOpError::WrongSize,
         })?;
         let mut keys = self.keys.clone();
         let at = keys.iter().position(|known| *known == key);
         match (op, at) {
-            (KeyringOp::Install(_), None) if keys.len() >= KEYS_MAX => return Err(TOO_MANY),
+            (KeyringOp::Install(_), None) if keys.len() >= KEYS_MAX => {
+                return Err(KeyringOpError::Full);
+            }
             (KeyringOp::Install(_), None) => keys.push(key),
-            (KeyringOp::Use(_), None) => return Err(NOT_INSTALLED),
+            (KeyringOp::Use(_), None) => return Err(KeyringOpError::NotInstalled),
             (KeyringOp::Use(_), Some(at)) => keys[..=at].rotate_right(1),
-            (KeyringOp::Remove(_), Some(0)) => return Err(REMOVES_PRIMARY),
+            (KeyringOp::Remove(_), Some(0)) => return Err(KeyringOpError::RemovesPrimary),
             (KeyringOp::Remove(_), Some(at)) => drop(keys.remove(at)),
             // Nothing to do.
             (KeyringOp::Install(_), Some(_)) | (KeyringOp::Remove(_), None) => {}
@@ -103,29 +144,28 @@ impl Keyring {
     }
 
     /// Decodes the keyring file. Duplicate keys are ignored.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let text = text_file::decode(bytes.to_vec()).map_err(|e| e.to_string())?;
-        let keys: Vec<String> = serde_json::from_str(&text).map_err(|e| {
-            if e.is_data() {
-                // Do not use serde's message, which would quote a key.
-                "it is not a list of keys".to_owned()
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, KeyringFileError> {
+        let text = text_file::decode(bytes.to_vec())?;
+        let keys: Vec<String> = serde_json::from_str(&text).map_err(|error| {
+            if error.is_data() {
+                KeyringFileError::NotAList
             } else {
-                e.to_string()
+                KeyringFileError::NotJson(error)
             }
         })?;
         let mut ring = Self {
             keys: Vec::with_capacity(keys.len()),
         };
         for key in keys {
-            let key: GossipKey = key.parse().map_err(|e: KeyError| e.to_string())?;
+            let key: GossipKey = key.parse()?;
             if !ring.has(&key) {
                 ring.keys.push(key);
             }
         }
         match ring.keys.len() {
-            0 => Err("it has no key".to_owned()),
+            0 => Err(KeyringFileError::Empty),
             1..=KEYS_MAX => Ok(ring),
-            many => Err(format!("it has {many} keys, more than {KEYS_MAX}")),
+            many => Err(KeyringFileError::TooManyKeys(many)),
         }
     }
 }
@@ -164,7 +204,7 @@ mod tests {
         assert_eq!(first_bytes(&ring), [1, 2]);
         assert_eq!(
             ring.after(&KeyringOp::Remove(text(1))),
-            Err("Removing the primary key is not allowed")
+            Err(KeyringOpError::RemovesPrimary)
         );
         let ring = ring.after(&KeyringOp::Use(text(2))).unwrap();
         assert_eq!(first_bytes(&ring), [2, 1]);
@@ -181,18 +221,38 @@ mod tests {
         assert_eq!(ring.after(&KeyringOp::List), Ok(ring.clone()));
         assert_eq!(
             ring.after(&KeyringOp::Use(text(9))),
-            Err("Requested key is not in the keyring")
+            Err(KeyringOpError::NotInstalled)
         );
         let short = KeyringOp::Install(KeyText("YWJj".to_owned()));
-        assert_eq!(
-            ring.after(&short),
-            Err("key size must be 16, 24 or 32 bytes")
-        );
+        assert_eq!(ring.after(&short), Err(KeyringOpError::WrongSize));
         let mut full = ring;
         for byte in 2..=KEYS_MAX as u8 {
             full = full.after(&KeyringOp::Install(text(byte))).unwrap();
         }
-        assert_eq!(full.after(&KeyringOp::Install(text(99))), Err(TOO_MANY));
+        assert_eq!(
+            full.after(&KeyringOp::Install(text(99))),
+            Err(KeyringOpError::Full)
+        );
+    }
+
+    #[test]
+    fn refused_operations_have_the_texts_of_consul() {
+        for (error, text) in [
+            (
+                KeyringOpError::RemovesPrimary,
+                "Removing the primary key is not allowed",
+            ),
+            (
+                KeyringOpError::NotInstalled,
+                "Requested key is not in the keyring",
+            ),
+            (
+                KeyringOpError::WrongSize,
+                "key size must be 16, 24 or 32 bytes",
+            ),
+        ] {
+            assert_eq!(error.to_string(), text);
+        }
     }
 
     #[test]
@@ -205,11 +265,7 @@ mod tests {
         assert_eq!(file, expected);
         let edited = format!("\u{feff}{}\r\n", file.replace('\n', "\r\n"));
         for file in [file, edited] {
-            assert_eq!(
-                Keyring::decode(file.as_bytes()),
-                Ok(ring.clone()),
-                "{file:?}"
-            );
+            assert_eq!(Keyring::decode(file.as_bytes()).unwrap(), ring, "{file:?}");
         }
         for (file, expected) in [
             ("[]", "it has no key"),
@@ -217,7 +273,7 @@ mod tests {
             ("[\"YWJj\"]", "3 bytes long"),
             ("\"YWJj\"", "it is not a list of keys"),
         ] {
-            let error = Keyring::decode(file.as_bytes()).unwrap_err();
+            let error = Keyring::decode(file.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(expected), "{file}: {error}");
         }
     }
@@ -235,10 +291,10 @@ mod tests {
         .into();
         agent_testing::fuzz::run("keyring", &seeds, |bytes| match Keyring::decode(bytes) {
             Ok(ring) => {
-                assert_eq!(Keyring::decode(&ring.encode()), Ok(ring.clone()));
+                assert_eq!(Keyring::decode(&ring.encode()).unwrap(), ring);
                 format!("{} keys", ring.keys().len().min(3))
             }
-            Err(error) => error,
+            Err(error) => error.to_string(),
         });
     }
 }

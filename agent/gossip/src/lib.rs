@@ -73,14 +73,15 @@ mod tags;
 mod user;
 
 use codec::FrameKind;
-use driver::{Command, Refusal};
+use driver::Command;
+use refusal::Refusal;
 use shared::Shared;
 use snapshot::KnownMember;
 
 pub use conflicts::Conflict;
 pub use encryption::Encryption;
 pub use holder::check_not_running;
-pub use keyring::{KeyText, KeyringOp};
+pub use keyring::{KeyText, KeyringFileError, KeyringOp, KeyringOpError};
 pub use known_servers::KnownServer;
 pub use member_list::MemberList;
 pub use refusal::RefusalKind;
@@ -184,9 +185,25 @@ pub enum StartError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The keyring cannot be read or written.
-    #[error("{0}")]
-    Keyring(String),
+    /// The keyring file cannot be read.
+    #[error(
+        "the keyring {} cannot be read: {error}; restore it, or remove it to start with the key of 'encrypt'",
+        path.display()
+    )]
+    ReadKeyring {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: KeyringFileError,
+    },
+    /// The keyring file cannot be created.
+    #[error("the keyring {} cannot be written: {error}", path.display())]
+    WriteKeyring {
+        /// The file.
+        path: PathBuf,
+        /// The operating system's error.
+        error: io::Error,
+    },
     /// Another process already runs as this node.
     #[error(
         "refusing to start: node '{name}' is running at {address}, where this data directory was last used. {}",
@@ -208,7 +225,22 @@ pub struct NotFound(pub String);
 /// Why the keys of a member were not changed or listed.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyringError {
-    /// The change is not allowed. The text is Consul's.
+    /// The pool is not encrypted, so there are no keys to list. The text is Consul's.
+    #[error("Keyring is empty (encryption not enabled)")]
+    NothingToList,
+    /// The pool is not encrypted, so there are no keys to change. The text is Consul's.
+    #[error("No keyring to modify (encryption not enabled)")]
+    NothingToModify,
+    /// The change is not allowed.
+    #[error(transparent)]
+    NotAllowed(#[from] KeyringOpError),
+    /// The keyring file cannot be written.
+    #[error("the keyring could not be written: {0}")]
+    Write(io::Error),
+    /// The task that writes the keyring file was cancelled or has panicked.
+    #[error("{0}")]
+    Interrupted(tokio::task::JoinError),
+    /// Another member has refused the operation with this text.
     #[error("{0}")]
     Refused(String),
     /// The member cannot be reached.
@@ -620,16 +652,24 @@ impl Gossip {
             address,
             source: io::Error::new(io::ErrorKind::NotConnected, "gossip is shut down here"),
         };
-        let refused = |reason| JoinError::Refused {
-            address,
-            kind: RefusalKind::Other,
-            reason,
+        let refused = |refusal: Refusal| {
+            let reason = refusal.to_string();
+            match refusal {
+                Refusal::Foreign { successor, .. } => JoinError::OtherCluster {
+                    address,
+                    reason,
+                    successor,
+                },
+                _ => JoinError::Refused {
+                    address,
+                    kind: RefusalKind::Other,
+                    reason,
+                },
+            }
         };
 
         // Refuse before connecting, because the request would reveal all members to that address.
-        if let Some(reason) = self.settings().refusal_of(address) {
-            return Err(refused(reason));
-        }
+        self.settings().check_address(address).map_err(refused)?;
 
         let kind = FrameKind::Join;
         let request = self
@@ -641,14 +681,7 @@ impl Gossip {
         self.ask(|reply| Command::Joined { answer, reply })
             .await
             .ok_or_else(stopped)?
-            .map_err(|refusal| match refusal {
-                Refusal::Foreign { reason, successor } => JoinError::OtherCluster {
-                    address,
-                    reason,
-                    successor,
-                },
-                Refusal::Other(reason) => refused(reason),
-            })?;
+            .map_err(refused)?;
         Ok(id)
     }
 
@@ -679,10 +712,7 @@ impl Gossip {
     /// # Errors
     /// The change is not allowed. The text is Consul's.
     pub async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, KeyringError> {
-        self.shared
-            .change_keys(op)
-            .await
-            .map_err(KeyringError::Refused)
+        self.shared.change_keys(op).await
     }
 
     /// Changes or lists the keys of a member.
@@ -698,8 +728,7 @@ impl Gossip {
         if member.id == self.settings.id || !self.is_encrypted() {
             return self.change_keys(op).await;
         }
-        let result = sync::change_keys(&self.env, &self.shared, member.addr, op).await;
-        result?.map_err(KeyringError::Refused)
+        sync::change_keys(&self.env, &self.shared, member.addr, op).await
     }
 
     /// The settings in use, with the port that was bound.

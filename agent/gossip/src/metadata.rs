@@ -1,10 +1,11 @@
 //! Member metadata that is gossiped alongside SWIM's membership: tags and leave intents.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use foca::{BroadcastHandler, Identity as _, Incarnation, Invalidates, Member, State};
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use super::affiliation::are_foreign;
@@ -344,9 +345,7 @@ impl SharedMetadata {
 
     /// Locks the metadata.
     pub(crate) fn lock(&self) -> MutexGuard<'_, MemberMetadata> {
-        self.0
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent_types::cidr::Cidr;
+use agent_types::cidr::{self, IpNet};
 use uuid::Uuid;
 
 use super::encryption::Encryption;
 use super::identity::Identity;
+use super::refusal::Refusal;
 use super::{Member, Status, Tags};
 
 /// Default of [`Settings::events`].
@@ -62,7 +63,7 @@ pub struct Settings {
     /// Encryption settings; `None` disables encryption.
     pub encryption: Option<Encryption>,
     /// Networks in which other members must be. Empty for all.
-    pub allowed_cidrs: Vec<Cidr>,
+    pub allowed_cidrs: Vec<IpNet>,
 }
 
 impl Settings {
@@ -114,23 +115,24 @@ impl Settings {
             || address == self.advertise
             || networks
                 .iter()
-                .any(|network| network.contains(address.ip()))
+                .any(|network| cidr::contains(network, address.ip()))
     }
 
-    /// Why a member may not have this address.
-    pub(crate) fn refusal_of(&self, address: SocketAddr) -> Option<String> {
+    /// Checks that a member may have this address.
+    pub(crate) fn check_address(&self, address: SocketAddr) -> Result<(), Refusal> {
+        if self.allows(address) {
+            return Ok(());
+        }
         let pool = if self.pool == ALL_DATACENTERS {
             "wan"
         } else {
             "lan"
         };
-        let reason = || {
-            format!(
-                "{address} is outside of serf_{pool}_allowed_cidrs of '{}'",
-                self.name
-            )
-        };
-        (!self.allows(address)).then(reason)
+        Err(Refusal::AddressNotAllowed {
+            address,
+            pool,
+            own_name: self.name.clone(),
+        })
     }
 
     /// This node in `generation`.

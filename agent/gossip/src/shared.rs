@@ -15,7 +15,7 @@ use super::consul_agents::ConsulAgents;
 use super::encryption::{self, Sealer};
 use super::keyring::KeyringOp;
 use super::metadata::{MemberMetadata, SharedMetadata};
-use super::{Event, Member, MemberList, UserEvent, codec};
+use super::{Event, KeyringError, Member, MemberList, UserEvent, codec};
 use agent_types::ReportedErrors;
 use agent_types::coordinate::Coordinate;
 
@@ -92,13 +92,12 @@ impl Shared {
         }
     }
 
-    pub(super) async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, String> {
+    pub(super) async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, KeyringError> {
         let Some(sealer) = &self.sealer else {
             return Err(match op {
-                KeyringOp::List => "Keyring is empty (encryption not enabled)",
-                _ => "No keyring to modify (encryption not enabled)",
-            }
-            .to_owned());
+                KeyringOp::List => KeyringError::NothingToList,
+                _ => KeyringError::NothingToModify,
+            });
         };
         sealer.change_in_background(op).await?;
         Ok(sealer.keys())

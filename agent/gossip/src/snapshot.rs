@@ -66,6 +66,17 @@ pub(crate) struct KnownMember {
     pub(crate) seen: u64,
 }
 
+/// Why a snapshot file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidSnapshot {
+    #[error(transparent)]
+    TooLarge(io::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("unknown version {0}")]
+    UnknownVersion(u32),
+}
+
 impl Snapshot {
     /// Snapshot of a node that has never run.
     pub(crate) fn new() -> Self {
@@ -93,12 +104,12 @@ impl Snapshot {
     }
 
     /// Decodes the file.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let snapshot: Self = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, InvalidSnapshot> {
+        let snapshot: Self = serde_json::from_slice(bytes)?;
         if snapshot.version == VERSION {
             Ok(snapshot)
         } else {
-            Err(format!("unknown version {}", snapshot.version))
+            Err(InvalidSnapshot::UnknownVersion(snapshot.version))
         }
     }
 
@@ -151,7 +162,9 @@ pub(crate) fn load(env: &Env, path: &Path) -> io::Result<Snapshot> {
         return Ok(Snapshot::new());
     }
     let decoded = match env.disk.read(path) {
-        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(error.to_string()),
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            Err(InvalidSnapshot::TooLarge(error))
+        }
         read => Snapshot::decode(&read?),
     };
     match decoded {

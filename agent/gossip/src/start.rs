@@ -126,7 +126,7 @@ impl Sealer {
             return Ok(None);
         };
         let opened = Self::open(env, &settings.pool, encryption);
-        Ok(opened.map_err(StartError::Keyring)?.map(Arc::new))
+        Ok(opened?.map(Arc::new))
     }
 }
 

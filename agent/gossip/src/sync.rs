@@ -16,7 +16,7 @@ use super::conflicts::Conflict;
 use super::driver::Command;
 use super::encryption::{self, OpenError, Sealer, is_encrypted_stream, is_of_consul, was_closed};
 use super::keyring::KeyringOp;
-use super::{JoinError, RefusalKind, Shared, Tags};
+use super::{JoinError, KeyringError, RefusalKind, Shared, Tags};
 use agent_env::{BoxStream, Env, Listener};
 
 /// Time limit of an exchange, on both sides.
@@ -128,7 +128,7 @@ pub(super) async fn change_keys(
     shared: &Shared,
     addr: SocketAddr,
     op: &KeyringOp,
-) -> Result<Result<Vec<String>, String>, JoinError> {
+) -> Result<Vec<String>, KeyringError> {
     let protocol = |reason: String| JoinError::Protocol {
         address: addr,
         reason,
@@ -138,11 +138,12 @@ pub(super) async fn change_keys(
     let sealer = shared.sealer.as_deref();
     let (kind, payload) =
         exchange_frames(stream, sealer, addr, FrameKind::Keyring, &request).await?;
-    match kind {
-        FrameKind::Keys => postcard::from_bytes(&payload).map_err(|e| protocol(e.to_string())),
-        FrameKind::Refuse => Ok(Err(String::from_utf8_lossy(&payload).into_owned())),
-        _ => Err(protocol(StreamError::Kind.to_string())),
-    }
+    let answer: Result<Vec<String>, String> = match kind {
+        FrameKind::Keys => postcard::from_bytes(&payload).map_err(|e| protocol(e.to_string()))?,
+        FrameKind::Refuse => Err(String::from_utf8_lossy(&payload).into_owned()),
+        _ => return Err(protocol(StreamError::Kind.to_string()).into()),
+    };
+    answer.map_err(KeyringError::Refused)
 }
 
 /// Connects to `address` within `limit`.
@@ -331,7 +332,8 @@ async fn serve_one(
 async fn handle_keyring(shared: &Shared, payload: &[u8]) -> Result<Vec<u8>, StreamError> {
     let op: Result<KeyringOp, _> = postcard::from_bytes(payload);
     let op = op.map_err(|_| DecodeError::Invalid("operation on keys"))?;
-    let keys = postcard::to_stdvec(&shared.change_keys(&op).await);
+    let keys = shared.change_keys(&op).await;
+    let keys = postcard::to_stdvec(&keys.map_err(|error| error.to_string()));
     let keys = keys.map_err(|_| DecodeError::TooLong("keyring"))?;
     Ok(encode_frame(FrameKind::Keys, &keys)?)
 }
@@ -361,7 +363,10 @@ async fn response_to(
     }
     Ok(match answer.await {
         Ok(Ok(exchange)) => Some(encode_frame(FrameKind::Accept, &exchange.encode())?),
-        Ok(Err(reason)) => Some(encode_frame(FrameKind::Refuse, reason.as_bytes())?),
+        Ok(Err(refusal)) => {
+            let reason = refusal.to_string();
+            Some(encode_frame(FrameKind::Refuse, reason.as_bytes())?)
+        }
         Err(_) => None,
     })
 }

@@ -11,6 +11,7 @@ use super::super::conflicts::Conflict;
 use super::super::events::is_active;
 use super::super::identity::Identity;
 use super::super::known_servers::KnownServers;
+use super::super::refusal::Refusal;
 use super::super::settings::ALL_DATACENTERS;
 use super::super::{Event, Status, Tags};
 use super::{Driver, ExchangePurpose};
@@ -28,7 +29,7 @@ impl Driver {
         &mut self,
         kind: FrameKind,
         theirs: &Exchange,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let Some(record) = theirs
             .sender_entry()
             .and_then(|entry| entry.record.as_ref())
@@ -67,12 +68,13 @@ impl Driver {
         {
             self.broadcast(Item::Record(sender.id, record.clone()));
         }
-        let reason = conflict.alarm.to_string();
+        let alarm = Box::new(conflict.alarm.clone());
         // Only a join has all that is needed to describe the two clusters.
         if kind == FrameKind::Join {
             self.shared.conflicts.record(conflict);
         }
-        Err(reason)
+        let successor = self.successor_in(theirs);
+        Err(Refusal::Foreign { alarm, successor })
     }
 
     /// Blocks the members of a foreign pool that has answered a join. That pool may have admitted this node, if this node
@@ -92,7 +94,7 @@ impl Driver {
     }
 
     /// The cluster of the sender of `theirs`, if it has restored a snapshot of this node's cluster or of a former one.
-    pub(super) fn successor_in(&self, theirs: &Exchange) -> Option<Uuid> {
+    fn successor_in(&self, theirs: &Exchange) -> Option<Uuid> {
         let own = cluster_of(&self.own_tags())?;
         pool_of(theirs)?.successor_of(&[&self.former_clusters[..], &[own]].concat())
     }
@@ -159,17 +161,16 @@ impl Driver {
     }
 
     /// Why a client may not have the name of `newcomer`: a server that is down would be refused when it returns.
-    pub(super) fn reserved_name(&self, newcomer: &Identity, tags: &Tags) -> Option<String> {
+    pub(super) fn reserved_name(&self, newcomer: &Identity, tags: &Tags) -> Option<Refusal> {
         let server = self.view.by_name(&newcomer.name)?;
         let is_reserved = server.id != newcomer.id
             && server.tags.contains_key(CLUSTER)
             && (server.status == Status::Failed || server.addr == newcomer.addr)
             && server.status != Status::Left;
-        (is_reserved && !is_server(tags)).then(|| {
-            format!(
-                "name '{0}' is reserved for the server {1} at {2}, which is down: choose another name, or run `agent force-leave {0}` if that server is permanently gone",
-                server.name, server.id, server.addr
-            )
+        (is_reserved && !is_server(tags)).then(|| Refusal::NameReserved {
+            name: server.name.clone(),
+            id: server.id,
+            address: server.addr,
         })
     }
 

@@ -16,8 +16,7 @@ use super::super::events::{collision, is_active};
 use super::super::identity::Identity;
 use super::super::pages::Paging;
 use super::super::record::Intent;
-use super::super::refusal::{HAS_LEFT, OTHER_NODE, in_use};
-use super::super::settings::ALL_DATACENTERS;
+use super::super::refusal::{Refusal, in_use};
 use super::super::swim::Due;
 use super::super::{JoinError, sync};
 use super::{Command, Driver, ExchangePurpose, Phase, log_failure};
@@ -26,25 +25,6 @@ use agent_env::with_jitter;
 /// Maximum number of new items of one exchange that are broadcast in datagrams. If there are more, as after a merge of two pools,
 /// none is broadcast, and they spread through exchanges instead.
 const NEW_ITEMS_MAX: usize = 16;
-
-/// Why a message is not merged.
-pub(crate) enum Refusal {
-    /// The sender's pool has another cluster.
-    Foreign {
-        reason: String,
-        /// The sender's cluster, if it has restored a snapshot of this node's cluster, so that this node could move to it.
-        successor: Option<Uuid>,
-    },
-    /// Any other reason.
-    Other(String),
-}
-
-impl Refusal {
-    fn into_reason(self) -> String {
-        let (Self::Foreign { reason, .. } | Self::Other(reason)) = self;
-        reason
-    }
-}
 
 impl Driver {
     pub(super) fn set_periodic_timers(&mut self) {
@@ -204,57 +184,44 @@ impl Driver {
         let own = &self.identity;
         let hello = &theirs.hello;
         if hello.to.is_some_and(|to| to != own.id) {
-            let reason = format!("{OTHER_NODE}: '{}', node {}", own.name, own.id);
-            return Err(Refusal::Other(reason));
+            return Err(Refusal::OtherNode { own: own.clone() });
         }
         if hello.instance == self.instance {
             return Ok(false);
         }
-        if let Some(reason) = self.settings.refusal_of(hello.identity.addr) {
-            return Err(Refusal::Other(reason));
-        }
+        self.settings.check_address(hello.identity.addr)?;
 
         if hello.datacenter != self.settings.pool {
-            let describe = |pool: &str| match pool {
-                ALL_DATACENTERS => "in the WAN pool".to_owned(),
-                datacenter => format!("in datacenter '{datacenter}'"),
-            };
-            return Err(Refusal::Other(format!(
-                "'{}' at {} is {}, '{}' at {} {}",
-                hello.identity.name,
-                hello.identity.addr,
-                describe(&hello.datacenter),
-                own.name,
-                own.addr,
-                describe(&self.settings.pool),
-            )));
+            return Err(Refusal::OtherPool {
+                sender: hello.identity.clone(),
+                sender_pool: hello.datacenter.clone(),
+                own: own.clone(),
+                own_pool: self.settings.pool.clone(),
+            });
         }
 
         if hello.identity.id == own.id {
             // This is another member probing this node's former address, which still reaches this node.
             if theirs.entries.is_empty() && hello.identity.addr != own.addr {
-                let reason = format!("{OTHER_NODE}: '{}' has moved to {}", own.name, own.addr);
-                return Err(Refusal::Other(reason));
+                return Err(Refusal::Moved { own: own.clone() });
             }
-            let reason = in_use(&hello.identity, own);
+            let refusal = in_use(&hello.identity, own);
             // A request without the sender's entry is another member's probe, not a duplicate.
             if let Some(copy) = theirs.sender_entry() {
-                let conflict = Conflict::duplicate(&hello.identity, copy.tags(), &reason);
+                let conflict =
+                    Conflict::duplicate(&hello.identity, copy.tags(), &refusal.to_string());
                 self.shared.conflicts.record(conflict);
             }
-            return Err(Refusal::Other(reason));
+            return Err(refusal);
         }
 
-        if let Err(reason) = self.check_cluster(kind, theirs) {
-            let successor = self.successor_in(theirs);
-            return Err(Refusal::Foreign { reason, successor });
-        }
+        self.check_cluster(kind, theirs)?;
 
         if kind == FrameKind::Join {
             let tags = theirs.sender_entry().map(Entry::tags).unwrap_or_default();
             let living_named = |name: &str| self.view.living_named(name);
-            let reason = collision(living_named, &hello.identity, &theirs.entries);
-            if let Some(reason) = reason.or_else(|| self.reserved_name(&hello.identity, &tags)) {
+            let refusal = collision(living_named, &hello.identity, &theirs.entries);
+            if let Some(refusal) = refusal.or_else(|| self.reserved_name(&hello.identity, &tags)) {
                 if crate::affiliation::is_server(&tags) {
                     self.shared.conflicts.record_refused_server(crate::Member {
                         name: hello.identity.name.to_string(),
@@ -265,7 +232,7 @@ impl Driver {
                         tags,
                     });
                 }
-                return Err(Refusal::Other(reason));
+                return Err(refusal);
             }
         }
         Ok(true)
@@ -276,9 +243,9 @@ impl Driver {
         &mut self,
         kind: FrameKind,
         request: Exchange,
-    ) -> Result<Exchange, String> {
+    ) -> Result<Exchange, Refusal> {
         if self.phase == Phase::Left {
-            return Err(HAS_LEFT.to_owned());
+            return Err(Refusal::HasLeft);
         }
         let to = Some(request.hello.identity.id);
         match self.admit(kind, &request) {
@@ -292,13 +259,12 @@ impl Driver {
                 return Ok(self.answer_to_join(&request));
             }
             Err(refusal) => {
-                let reason = refusal.into_reason();
                 if kind == FrameKind::Join {
-                    tracing::warn!(target: "serf", "refused a join: {reason}");
+                    tracing::warn!(target: "serf", "refused a join: {refusal}");
                 } else {
-                    tracing::debug!(target: "serf", "refused an exchange: {reason}");
+                    tracing::debug!(target: "serf", "refused an exchange: {refusal}");
                 }
-                return Err(reason);
+                return Err(refusal);
             }
         }
         // Merging may have changed the state of the pool and of this node.
@@ -510,8 +476,7 @@ impl Driver {
                     Ok(true) => self.merge(FrameKind::Sync, &answer),
                     Ok(false) => {}
                     Err(refusal) => {
-                        let reason = refusal.into_reason();
-                        tracing::debug!(target: "serf", "refused the answer to an exchange: {reason}");
+                        tracing::debug!(target: "serf", "refused the answer to an exchange: {refusal}");
                     }
                 }
                 Ok(answer)

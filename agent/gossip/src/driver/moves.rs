@@ -12,8 +12,8 @@ use super::super::codec::{Entry, Exchange, FrameKind};
 use super::super::conflicts::Conflict;
 use super::super::holder::{CONNECT_TIME_MIN, Presence, Prober};
 use super::super::identity::Identity;
-use super::super::refusal::in_use;
-use super::{Command, Driver, Phase, Refusal};
+use super::super::refusal::{Refusal, in_use};
+use super::{Command, Driver, Phase};
 
 /// Maximum number of members of a joining pool that are probed before the answer. One duplicate is enough to refuse the join.
 const JOIN_PROBES_MAX: usize = 4;
@@ -128,7 +128,8 @@ impl Driver {
                 Outcome::Moved => released.push(holder.clone()),
                 Outcome::Duplicate => {
                     let reason = in_use(claimant, holder);
-                    let conflict = Conflict::duplicate(claimant, claimed.claim.tags(), &reason);
+                    let conflict =
+                        Conflict::duplicate(claimant, claimed.claim.tags(), &reason.to_string());
                     self.shared.conflicts.record(conflict);
                     refusal = Some(reason);
                 }
@@ -145,7 +146,7 @@ impl Driver {
     }
 
     /// Answers or merges an exchange whose moves have been probed.
-    fn resume(&mut self, command: Command, moves: &[Move], refusal: Option<String>) {
+    fn resume(&mut self, command: Command, moves: &[Move], refusal: Option<Refusal>) {
         // The sender has sent this exchange, so it runs even if the probe of its address failed.
         let refusal = |theirs: &Exchange| {
             let sender = &theirs.hello.identity;
@@ -165,8 +166,7 @@ impl Driver {
                 let _ = reply.send(answer);
             }
             Command::Joined { answer, reply } => {
-                let refusal = refusal(&answer).map(Refusal::Other);
-                let joined = refusal.map_or_else(|| self.joined(answer), Err);
+                let joined = refusal(&answer).map_or_else(|| self.joined(answer), Err);
                 self.reply_when_visible(reply, joined);
             }
             _ => {}

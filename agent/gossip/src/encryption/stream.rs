@@ -1,7 +1,6 @@
 //! Encrypted streams: one request and one response under a key that both sides contribute to.
 
 use std::io;
-use std::sync::PoisonError;
 
 use ring::aead::{Aad, LessSafeKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,7 +19,7 @@ impl Sealer {
         client: &[u8; ID_BYTES],
         server: &[u8; ID_BYTES],
     ) -> Vec<LessSafeKey> {
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         let salt = [*client, *server].concat();
         let derived = ring
             .keys

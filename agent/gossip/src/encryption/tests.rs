@@ -141,6 +141,7 @@ fn keyring_file_takes_precedence_over_the_configured_key() {
     let file = env.disk.create("/d/local.keyring".as_ref()).unwrap();
     file.write_all_at(b"[\"half", 0).unwrap();
     let error = Sealer::open(&env, "dc1", &with_file(7)).err().expect("cut");
+    let error = error.to_string();
     assert!(error.contains("/d/local.keyring cannot be read"), "{error}");
 }
 

@@ -211,7 +211,9 @@ fn names_collide_only_if_both_members_are_alive_at_different_addresses() {
     let ours = |name: &str| fixture.view.living_named(name);
     let check = |theirs: &[Entry]| collision(ours, &newcomer, theirs);
     assert_eq!(check(&[entry(&newcomer, State::Alive)]), None);
-    let reason = check(&[entry(&other_b, State::Suspect)]).unwrap();
+    let reason = check(&[entry(&other_b, State::Suspect)])
+        .unwrap()
+        .to_string();
     assert!(reason.contains(&b.id.to_string()) && reason.contains("127.0.0.2:8301"));
     assert_eq!(check(&[entry(&other_b, State::Down)]), None);
     assert_eq!(check(&[entry(&b, State::Alive)]), None, "the same node");

@@ -89,7 +89,7 @@ async fn comparison_updates_both_sides_whichever_starts_it() {
         .await;
         let ip = |n: usize| -> IpAddr { peers[n].settings.advertise.ip() };
         {
-            let mut faults = faults.lock().unwrap();
+            let mut faults = faults.lock();
             faults.streams_only.insert(ip(1));
             faults.separated.insert((ip(1), ip(2)));
         }

@@ -184,10 +184,10 @@ async fn mass_departure_triggers_comparisons_that_find_missed_deaths() {
 async fn both_sides_of_a_partition_merge_and_find_each_other_after_a_restart_of_all() {
     let (peers, faults) = faulty_pool(&NAMES, large).await;
     let cut_off = peers[6..].iter().map(|peer| peer.settings.advertise.ip());
-    faults.lock().unwrap().isolated.extend(cut_off);
+    faults.lock().isolated.extend(cut_off);
     peers[0].wait_for_status(&peers[9], Status::Failed).await;
     peers[9].wait_for_status(&peers[0], Status::Failed).await;
-    faults.lock().unwrap().isolated.clear();
+    faults.lock().isolated.clear();
     wait_until_all_alive(&peers).await;
 
     let mut restarted = Vec::new();

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::Mutex;
 
 use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
 
 use super::*;
 use agent_env::{BoxStream, Datagrams, Listener, Net, RealNet};
@@ -50,12 +50,7 @@ impl Net for FaultyNet {
     }
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
-        if self
-            .faults
-            .lock()
-            .unwrap()
-            .blocks_streams(self.own, addr.ip())
-        {
+        if self.faults.lock().blocks_streams(self.own, addr.ip()) {
             return std::future::ready(Err(io::ErrorKind::TimedOut.into())).boxed();
         }
         async move { RealNet.connect(addr).await }.boxed()
@@ -83,12 +78,7 @@ impl Net for FaultyNet {
 
 impl Datagrams for FaultySocket {
     fn send_to<'a>(&'a self, data: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<usize>> {
-        if self
-            .faults
-            .lock()
-            .unwrap()
-            .blocks_datagrams(self.own, to.ip())
-        {
+        if self.faults.lock().blocks_datagrams(self.own, to.ip()) {
             return std::future::ready(Ok(data.len())).boxed();
         }
         self.socket.send_to(data, to)
@@ -137,11 +127,7 @@ pub(super) async fn wait_until_all_alive(peers: &[Peer]) {
 }
 
 fn isolate(faults: &Mutex<Faults>, peer: &Peer) {
-    faults
-        .lock()
-        .unwrap()
-        .isolated
-        .insert(peer.settings.advertise.ip());
+    faults.lock().isolated.insert(peer.settings.advertise.ip());
 }
 
 #[tokio::test]
@@ -154,7 +140,7 @@ async fn both_sides_of_a_partition_merge_after_it() {
             peer.wait_for_status(&peers[0], Status::Failed).await;
             peers[0].wait_for_status(peer, Status::Failed).await;
         }
-        faults.lock().unwrap().isolated.clear();
+        faults.lock().isolated.clear();
         wait_until_all_alive(&peers).await;
         // A considered C and D dead. B must not believe that when A returns.
         let mut texts = event_texts(&mut events);
@@ -180,7 +166,7 @@ async fn both_sides_merge_after_a_partition_longer_than_the_reconnect_timeout() 
                 observer.wait_until("the other is reaped", is_reaped).await;
             }
         }
-        faults.lock().unwrap().isolated.clear();
+        faults.lock().isolated.clear();
         wait_until_all_alive(&peers).await;
     }
 }
@@ -196,7 +182,7 @@ async fn tags_set_during_a_partition_arrive_after_it() {
     let tags = Tags::from([("vsn", "2")]);
     peers[0].gossip.set_tags(tags.clone()).await;
     peers[1].gossip.set_tags(tags.clone()).await;
-    faults.lock().unwrap().isolated.clear();
+    faults.lock().isolated.clear();
     wait_until_all_alive(&peers).await;
     peers[2]
         .wait_until("A has new tags", |me| {
@@ -220,7 +206,7 @@ async fn member_forced_to_leave_during_a_partition_returns_after_it() {
     for peer in &peers[1..] {
         peers[0].wait_for_status(peer, Status::Failed).await;
     }
-    faults.lock().unwrap().isolated.clear();
+    faults.lock().isolated.clear();
     wait_until_all_alive(&peers).await;
 }
 
@@ -230,14 +216,13 @@ async fn member_reachable_only_by_tcp_is_not_declared_dead() {
     let mut events = peers[1].gossip.events();
     faults
         .lock()
-        .unwrap()
         .streams_only
         .insert(peers[0].settings.advertise.ip());
     // Each failure and return of C takes long enough for A to miss many probes.
     for _ in 0..3 {
         isolate(&faults, &peers[2]);
         peers[1].wait_for_status(&peers[2], Status::Failed).await;
-        faults.lock().unwrap().isolated.clear();
+        faults.lock().isolated.clear();
         peers[1].wait_for_status(&peers[2], Status::Alive).await;
     }
     let texts = event_texts(&mut events);
