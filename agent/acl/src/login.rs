@@ -15,6 +15,8 @@ use agent_types::Secret;
 mod auth_method_config;
 mod binding_rules;
 mod client_assertion;
+mod config_error;
+mod error;
 mod es512;
 mod interpolation;
 mod jwks;
@@ -28,9 +30,12 @@ mod token_name;
 
 pub use auth_method_config::{AuthMethodConfig, HttpsEndpoint, Jwt, Kubernetes, Remote, Source};
 pub(super) use binding_rules::check_selector;
-pub use binding_rules::{Bindings, apply_binding_rules, check_binding_rule};
+pub use binding_rules::{BindError, Bindings, RuleError, apply_binding_rules, check_binding_rule};
 pub use client_assertion::SigningKey;
+pub use config_error::{ConfigError, EndpointError, PublicKeyError, SigningKeyError};
+pub use error::{BearerError, Error, ProviderError};
 pub(super) use interpolation::Interpolation;
+pub use interpolation::InterpolationError;
 pub use jwks::{Key, parse_jwks};
 pub use jwt::{Claims, JwtError, JwtHeader, identity_of};
 pub use jwt_crypto::Algorithm;
@@ -50,27 +55,6 @@ pub const BEARER_BYTES_MAX: usize = 64 * 1024;
 
 /// Maximum size of login metadata in bytes.
 const META_BYTES_MAX: usize = 16 * 1024;
-
-/// A login error, classified by the party that caused it.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    /// The auth method, or one of its binding rules, is invalid.
-    #[error("{0}")]
-    Config(String),
-    /// The bearer token does not prove an identity.
-    #[error("{0}")]
-    Bearer(String),
-    /// A response of the issuer is invalid.
-    #[error("{0}")]
-    Provider(String),
-}
-
-/// For callers that embed the error in a longer message.
-impl From<Error> for String {
-    fn from(error: Error) -> Self {
-        error.to_string()
-    }
-}
 
 /// A login request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,9 @@
 //! Resolves a token's secret to its permissions.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 use super::{DefaultPolicy, Denied, ResolvedToken, SharedResolvedToken, TokenRules};
 use agent_state::{ANONYMOUS_SECRET, Acl};
@@ -50,7 +52,7 @@ impl Resolver {
         let secret = or_anonymous(secret);
         let index = acl.grants_index();
         {
-            let cache = self.cache.read().unwrap_or_else(PoisonError::into_inner);
+            let cache = self.cache.read();
             if cache.index == index
                 && let Some(token) = cache.tokens.get(secret)
             {
@@ -64,7 +66,7 @@ impl Resolver {
 
         let token_rules = self.token_rules(acl, secret, unix_ms)?;
         let token = Arc::new(self.compile(&token_rules)?);
-        let mut cache = self.cache.write().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.cache.write();
         // The caller's tables may be older than the cache.
         if cache.index < index || cache.tokens.len() >= CACHED_TOKENS_MAX {
             cache.tokens.clear();

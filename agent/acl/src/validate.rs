@@ -1,7 +1,9 @@
 //! Validates ACL commands without looking at the state. Pure.
 
-use super::login::{AuthMethodConfig, Interpolation, check_selector};
-use super::{Rules, is_name, template};
+use super::login::{
+    AuthMethodConfig, ConfigError, Interpolation, InterpolationError, RuleError, check_selector,
+};
+use super::{Invalid, Rules, is_name, template, templates};
 use agent_state::filter::schema::Schema;
 use agent_state::{AclBindingRule, AclCommand, AclGrants, AclMethod, AclPolicy, AclRole, AclToken};
 
@@ -20,7 +22,88 @@ const LIFE_MIN_MS: u64 = 60_000;
 /// Accepts any field in a selector, because the fields of an identity depend on the auth method.
 static CLAIMS: Schema = Schema::Any;
 
-/// The validation error of a command, if any. Texts are Consul's where it has them.
+/// Why an ACL command is invalid. Texts are Consul's where it has them.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("Invalid Policy: no Name is set")]
+    PolicyWithoutName,
+    #[error(
+        "Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed, at most {POLICY_NAME_MAX}"
+    )]
+    PolicyName,
+    #[error("{0}")]
+    PolicyRules(Invalid),
+    #[error("Invalid Role: no Name is set")]
+    RoleWithoutName,
+    #[error(
+        "Invalid Role: invalid Name. Only alphanumeric characters, '-' and '_' are allowed, at most {NAME_MAX}"
+    )]
+    RoleName,
+    #[error("Invalid Token: no SecretID is set")]
+    TokenWithoutSecret,
+    #[error("Invalid Token: Name has {0} bytes; the maximum is {TOKEN_NAME_MAX}")]
+    TokenNameTooLong(usize),
+    #[error("ExpirationTime cannot be less than 1m0s in the future")]
+    TokenLifetimeTooShort,
+    #[error("Service identity is missing the service name field")]
+    ServiceIdentityWithoutName,
+    #[error(
+        "Service identity {0:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
+    )]
+    ServiceIdentityName(String),
+    #[error("Node identity is missing the node name field")]
+    NodeIdentityWithoutName,
+    #[error("Node identity is missing the datacenter field")]
+    NodeIdentityWithoutDatacenter,
+    #[error(
+        "Node identity {0:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
+    )]
+    NodeIdentityName(String),
+    #[error("templated policy is missing the template name field")]
+    TemplatedPolicyWithoutTemplate,
+    #[error("no such ACL templated policy with Name {0:?}")]
+    UnknownTemplate(String),
+    #[error(transparent)]
+    Template(#[from] templates::Error),
+    #[error("Invalid Auth Method: no Name is set")]
+    MethodWithoutName,
+    #[error(
+        "Invalid Auth Method: invalid Name. Only alphanumeric characters, '-' and '_' are allowed, at most {NAME_MAX}"
+    )]
+    MethodName,
+    #[error("Invalid Auth Method: TokenLocality {0:?} should be one of 'local' or 'global'")]
+    MethodTokenLocality(String),
+    #[error(
+        "Invalid Auth Method: MaxTokenTTL must be at least 1m0s, or 0 for tokens that do not expire"
+    )]
+    MethodTtlTooShort,
+    #[error("Invalid Auth Method: type \"oidc\" requires MaxTokenTTL, the lifetime of its tokens")]
+    OidcMethodWithoutTtl,
+    #[error("Invalid Auth Method: {0}")]
+    MethodConfig(ConfigError),
+    #[error("Invalid Binding Rule: no AuthMethod is set")]
+    RuleWithoutMethod,
+    #[error(transparent)]
+    RuleSelector(#[from] RuleError),
+    #[error("Invalid Binding Rule: no BindType is set")]
+    RuleWithoutBindType,
+    #[error(
+        "Invalid Binding Rule: invalid BindType {0:?}: must be service, node, role, policy or templated-policy"
+    )]
+    RuleBindType(String),
+    #[error("Invalid Binding Rule: no such templated policy {0:?}")]
+    RuleTemplate(String),
+    #[error("Invalid Binding Rule: no BindName is set")]
+    RuleWithoutBindName,
+    #[error("Invalid Binding Rule: BindVars: {0}")]
+    RuleBindVarsSyntax(InterpolationError),
+    #[error("Invalid Binding Rule: BindName: {0}")]
+    RuleBindNameSyntax(InterpolationError),
+    #[error("Invalid Binding Rule: BindName {0:?} is not a valid name")]
+    RuleBindName(String),
+}
+
+/// The text of the validation error of a command, if any.
 pub fn invalid_step(step: &AclCommand, unix_ms: u64) -> Option<String> {
     let checked = match step {
         AclCommand::Bootstrap { token, .. } | AclCommand::SetToken { token, .. } => {
@@ -28,9 +111,7 @@ pub fn invalid_step(step: &AclCommand, unix_ms: u64) -> Option<String> {
         }
         AclCommand::SetNamedToken { token, name, .. } => match name.len() {
             ..=TOKEN_NAME_MAX => check_token(token, unix_ms),
-            len => Err(format!(
-                "Invalid Token: Name has {len} bytes; the maximum is {TOKEN_NAME_MAX}"
-            )),
+            len => Err(Error::TokenNameTooLong(len)),
         },
         AclCommand::SetPolicy { policy, .. } => check_policy(policy),
         AclCommand::SetRole { role, .. } => check_role(role),
@@ -42,40 +123,36 @@ pub fn invalid_step(step: &AclCommand, unix_ms: u64) -> Option<String> {
         | AclCommand::DeleteMethod(_)
         | AclCommand::DeleteBindingRule(_) => Ok(()),
     };
-    checked.err()
+    checked.err().map(|error| error.to_string())
 }
 
-fn check_policy(policy: &AclPolicy) -> Result<(), String> {
+fn check_policy(policy: &AclPolicy) -> Result<(), Error> {
     if policy.name.is_empty() {
-        return Err("Invalid Policy: no Name is set".to_owned());
+        return Err(Error::PolicyWithoutName);
     }
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '/');
     if policy.name.len() > POLICY_NAME_MAX || !policy.name.chars().all(good) {
-        return Err(format!(
-            "Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed, at most {POLICY_NAME_MAX}"
-        ));
+        return Err(Error::PolicyName);
     }
     match Rules::parse(&policy.rules) {
         Ok(_) => Ok(()),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(Error::PolicyRules(error)),
     }
 }
 
-fn check_role(role: &AclRole) -> Result<(), String> {
+fn check_role(role: &AclRole) -> Result<(), Error> {
     if role.name.is_empty() {
-        return Err("Invalid Role: no Name is set".to_owned());
+        return Err(Error::RoleWithoutName);
     }
     if !is_plain(&role.name) {
-        return Err(format!(
-            "Invalid Role: invalid Name. Only alphanumeric characters, '-' and '_' are allowed, at most {NAME_MAX}"
-        ));
+        return Err(Error::RoleName);
     }
     check_grants(&role.grants)
 }
 
-fn check_token(token: &AclToken, unix_ms: u64) -> Result<(), String> {
+fn check_token(token: &AclToken, unix_ms: u64) -> Result<(), Error> {
     if token.secret.is_empty() {
-        return Err("Invalid Token: no SecretID is set".to_owned());
+        return Err(Error::TokenWithoutSecret);
     }
     // The minimum applies to new tokens only; the remaining time of an old one may be shorter.
     let is_new = token.created_ms.saturating_add(LIFE_MIN_MS) > unix_ms;
@@ -83,96 +160,76 @@ fn check_token(token: &AclToken, unix_ms: u64) -> Result<(), String> {
         && is_new
         && end < token.created_ms.saturating_add(LIFE_MIN_MS)
     {
-        return Err("ExpirationTime cannot be less than 1m0s in the future".to_owned());
+        return Err(Error::TokenLifetimeTooShort);
     }
     check_grants(&token.grants)
 }
 
-fn check_grants(grants: &AclGrants) -> Result<(), String> {
+fn check_grants(grants: &AclGrants) -> Result<(), Error> {
     for identity in &grants.service_identities {
         let name = &identity.service_name;
         if name.is_empty() {
-            return Err("Service identity is missing the service name field".to_owned());
+            return Err(Error::ServiceIdentityWithoutName);
         }
         if !is_name(name) {
-            return Err(format!(
-                "Service identity {name:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
-            ));
+            return Err(Error::ServiceIdentityName(name.clone()));
         }
     }
 
     for identity in &grants.node_identities {
         let name = &identity.node_name;
         if name.is_empty() {
-            return Err("Node identity is missing the node name field".to_owned());
+            return Err(Error::NodeIdentityWithoutName);
         }
         if identity.datacenter.is_empty() {
-            return Err("Node identity is missing the datacenter field".to_owned());
+            return Err(Error::NodeIdentityWithoutDatacenter);
         }
         if !is_name(name) {
-            return Err(format!(
-                "Node identity {name:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
-            ));
+            return Err(Error::NodeIdentityName(name.clone()));
         }
     }
 
     for policy in &grants.templated_policies {
         let name = &policy.template_name;
         if name.is_empty() {
-            return Err("templated policy is missing the template name field".to_owned());
+            return Err(Error::TemplatedPolicyWithoutTemplate);
         }
         let Some(template) = template(name) else {
-            return Err(format!("no such ACL templated policy with Name {name:?}"));
+            return Err(Error::UnknownTemplate(name.clone()));
         };
-        template
-            .render(&policy.name)
-            .map_err(|error| error.to_string())?;
+        template.render(&policy.name)?;
     }
     Ok(())
 }
 
-fn check_method(method: &AclMethod) -> Result<(), String> {
+fn check_method(method: &AclMethod) -> Result<(), Error> {
     if method.name.is_empty() {
-        return Err("Invalid Auth Method: no Name is set".to_owned());
+        return Err(Error::MethodWithoutName);
     }
     if !is_plain(&method.name) {
-        return Err(format!(
-            "Invalid Auth Method: invalid Name. Only alphanumeric characters, '-' and '_' are allowed, at most {NAME_MAX}"
-        ));
+        return Err(Error::MethodName);
     }
     if !matches!(method.token_locality.as_str(), "local" | "global") {
-        return Err(format!(
-            "Invalid Auth Method: TokenLocality {:?} should be one of 'local' or 'global'",
-            method.token_locality
-        ));
+        return Err(Error::MethodTokenLocality(method.token_locality.clone()));
     }
     if (1..LIFE_MIN_MS).contains(&method.max_ttl_ms) {
-        return Err(
-            "Invalid Auth Method: MaxTokenTTL must be at least 1m0s, or 0 for tokens that do not expire"
-                .to_owned(),
-        );
+        return Err(Error::MethodTtlTooShort);
     }
 
     // Users log in often and rarely log out, so tokens without a TTL would accumulate.
     if method.kind == "oidc" && method.max_ttl_ms == 0 {
-        return Err(
-            "Invalid Auth Method: type \"oidc\" requires MaxTokenTTL, the lifetime of its tokens"
-                .to_owned(),
-        );
+        return Err(Error::OidcMethodWithoutTtl);
     }
 
     match AuthMethodConfig::of(method) {
         Ok(_) => Ok(()),
-        Err(why) => Err(format!("Invalid Auth Method: {why}")),
+        Err(why) => Err(Error::MethodConfig(why)),
     }
 }
 
-fn check_rule(rule: &AclBindingRule) -> Result<(), String> {
-    fn wrong<T>(why: String) -> Result<T, String> {
-        Err(format!("Invalid Binding Rule: {why}"))
-    }
+fn check_rule(rule: &AclBindingRule) -> Result<(), Error> {
     if rule.auth_method.is_empty() {
-        return wrong("no AuthMethod is set".to_owned());
+        return Err(Error::RuleWithoutMethod);
     }
     check_selector(rule, &CLAIMS)?;
 
@@ -180,33 +237,27 @@ fn check_rule(rule: &AclBindingRule) -> Result<(), String> {
         "service" | "node" | "role" | "policy" => {}
         "templated-policy" => {
             if template(&rule.bind_name).is_none() {
-                let name = &rule.bind_name;
-                return wrong(format!("no such templated policy {name:?}"));
+                return Err(Error::RuleTemplate(rule.bind_name.clone()));
             }
         }
-        "" => return wrong("no BindType is set".to_owned()),
-        other => {
-            return wrong(format!(
-                "invalid BindType {other:?}: must be service, node, role, policy or templated-policy"
-            ));
-        }
+        "" => return Err(Error::RuleWithoutBindType),
+        other => return Err(Error::RuleBindType(other.to_owned())),
     }
 
     if rule.bind_name.is_empty() {
-        return wrong("no BindName is set".to_owned());
+        return Err(Error::RuleWithoutBindName);
     }
     for text in rule.bind_vars.values() {
-        Interpolation::parse(text).or_else(|why| wrong(format!("BindVars: {why}")))?;
+        Interpolation::parse(text).map_err(Error::RuleBindVarsSyntax)?;
     }
 
     // Only the fixed parts are checked here. Variable values are checked at login.
-    let name = Interpolation::parse(&rule.bind_name);
-    let name = name.or_else(|why| wrong(format!("BindName: {why}")))?;
+    let name = Interpolation::parse(&rule.bind_name).map_err(Error::RuleBindNameSyntax)?;
     let good = |part: &str| part.chars().all(|c| is_name(&c.to_string()) || c == '/');
     if name.texts().all(good) {
         Ok(())
     } else {
-        wrong(format!("BindName {:?} is not a valid name", rule.bind_name))
+        Err(Error::RuleBindName(rule.bind_name.clone()))
     }
 }
 

@@ -8,7 +8,7 @@ use url::Url;
 
 use super::jwks::{self, Key};
 use super::token_name::check_format;
-use super::{Algorithm, Error, kubernetes, oidc};
+use super::{Algorithm, ConfigError, EndpointError, kubernetes, oidc};
 use agent_state::AclMethod;
 use agent_state::entries::central_config::is_empty;
 use agent_state::filter::schema::Schema;
@@ -23,7 +23,7 @@ const LEEWAY: Duration = Duration::from_secs(150);
 const SKEW: Duration = Duration::from_secs(60);
 
 /// Maximum number of static keys in an auth method.
-const KEYS_MAX: usize = 32;
+pub(super) const KEYS_MAX: usize = 32;
 
 /// The schema of an identity that is built from JWT claims.
 static CLAIMS: Schema = Schema::Object(&[
@@ -122,24 +122,21 @@ impl HttpsEndpoint {
     ///
     /// # Errors
     /// When the URL is invalid or not https, or `authorities` has no certificate.
-    pub fn read(url: &str, authorities: &str) -> Result<Self, Error> {
-        Self::with_schemes(url, authorities, &["https"]).map_err(Error::Config)
+    pub fn read(url: &str, authorities: &str) -> Result<Self, EndpointError> {
+        Self::with_schemes(url, authorities, &["https"])
     }
 
     /// Refuses plain HTTP to another machine, unless `acl.enable_insecure_jwks` allows it.
     ///
     /// # Errors
     /// When the endpoint is insecure. The message names the setting that allows it.
-    pub fn check_secure(&self, allows_insecure: bool) -> Result<(), Error> {
+    pub fn check_secure(&self, allows_insecure: bool) -> Result<(), EndpointError> {
         let ip = self.host.parse::<std::net::IpAddr>();
         let is_loopback = self.host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback());
         if !self.is_plain() || is_loopback || allows_insecure {
             Ok(())
         } else {
-            Err(Error::Config(format!(
-                "{:?} must be an https URL, because an attacker who spoofs it could log in; to allow http, set acl.enable_insecure_jwks = true on the servers",
-                self.url
-            )))
+            Err(EndpointError::Insecure(self.url.clone()))
         }
     }
 
@@ -148,18 +145,16 @@ impl HttpsEndpoint {
         self.address.starts_with("http://")
     }
 
-    fn with_schemes(url: &str, authorities: &str, schemes: &[&str]) -> Result<Self, String> {
-        let parsed =
-            Url::parse(url).map_err(|error| format!("{url:?} is not a valid URL: {error}"))?;
+    fn with_schemes(url: &str, authorities: &str, schemes: &[&str]) -> Result<Self, EndpointError> {
+        let parsed = Url::parse(url).map_err(|error| EndpointError::InvalidUrl {
+            url: url.to_owned(),
+            error,
+        })?;
         if !schemes.contains(&parsed.scheme()) {
-            return Err(format!(
-                "{url:?} must be an https URL: without TLS, an attacker could spoof the response"
-            ));
+            return Err(EndpointError::NotHttps(url.to_owned()));
         }
         if !parsed.username().is_empty() || parsed.password().is_some() {
-            return Err(format!(
-                "{url:?} must not contain credentials: they are not sent"
-            ));
+            return Err(EndpointError::Credentials(url.to_owned()));
         }
 
         let host = parsed.host_str().unwrap_or_default();
@@ -192,13 +187,13 @@ impl HttpsEndpoint {
     ///
     /// # Errors
     /// See [`HttpsEndpoint::read`].
-    pub fn with_url(&self, url: &str) -> Result<Self, Error> {
+    pub fn with_url(&self, url: &str) -> Result<Self, EndpointError> {
         let schemes: &[&str] = if self.is_plain() {
             &["https", "http"]
         } else {
             &["https"]
         };
-        Self::with_schemes(url, &self.authorities, schemes).map_err(Error::Provider)
+        Self::with_schemes(url, &self.authorities, schemes)
     }
 }
 
@@ -207,7 +202,7 @@ impl AuthMethodConfig {
     ///
     /// # Errors
     /// The first invalid key.
-    pub fn of(method: &AclMethod) -> Result<Self, Error> {
+    pub fn of(method: &AclMethod) -> Result<Self, ConfigError> {
         Self::read(&method.kind, &method.config)
     }
 
@@ -215,22 +210,14 @@ impl AuthMethodConfig {
     ///
     /// # Errors
     /// The first invalid key.
-    pub fn read(kind: &str, config: &str) -> Result<Self, Error> {
-        Self::parse(kind, config).map_err(Error::Config)
-    }
-
-    fn parse(kind: &str, config: &str) -> Result<Self, String> {
+    pub fn read(kind: &str, config: &str) -> Result<Self, ConfigError> {
         let mut given = ConfigReader::new(config)?;
         let name_format = given.text(AclMethod::TOKEN_NAME_FORMAT)?;
         let settings = match kind {
             "jwt" => Self::Jwt(Box::new(jwt(&mut given)?)),
             "kubernetes" => Self::Kubernetes(Box::new(kubernetes(&mut given)?)),
             "oidc" => Self::Oidc(Box::new(oidc::read(&mut given)?)),
-            other => {
-                return Err(format!(
-                    "Type should be one of: [jwt kubernetes oidc]; {other:?} is not supported"
-                ));
-            }
+            other => return Err(ConfigError::UnknownType(other.to_owned())),
         };
         given.end(kind)?;
         check_format(&name_format, &settings.variables())?;
@@ -270,7 +257,7 @@ impl AuthMethodConfig {
     }
 }
 
-fn jwt(given: &mut ConfigReader) -> Result<Jwt, String> {
+fn jwt(given: &mut ConfigReader) -> Result<Jwt, ConfigError> {
     let issuer = given.text("BoundIssuer")?;
     let source = source(given)?;
     verification(given, source, issuer)
@@ -281,7 +268,7 @@ pub(super) fn verification(
     given: &mut ConfigReader,
     source: Source,
     issuer: String,
-) -> Result<Jwt, String> {
+) -> Result<Jwt, ConfigError> {
     let algorithms = algorithms(given.texts("JWTSupportedAlgs")?, &source)?;
     Ok(Jwt {
         source,
@@ -296,7 +283,7 @@ pub(super) fn verification(
     })
 }
 
-fn source(given: &mut ConfigReader) -> Result<Source, String> {
+fn source(given: &mut ConfigReader) -> Result<Source, ConfigError> {
     let keys = given.texts("JWTValidationPubKeys")?;
     let set = (given.text("JWKSURL")?, given.text("JWKSCACert")?);
     let issuer = (
@@ -304,8 +291,7 @@ fn source(given: &mut ConfigReader) -> Result<Source, String> {
         given.text("OIDCDiscoveryCACert")?,
     );
 
-    let needless =
-        |name: &str, of: &str| Err(format!("Config.{name} requires {of}, which is not set"));
+    let needless = |key, other| Err(ConfigError::Requires { key, other });
     if set.0.is_empty() && !set.1.is_empty() {
         return needless("JWKSCACert", "JWKSURL");
     }
@@ -313,21 +299,16 @@ fn source(given: &mut ConfigReader) -> Result<Source, String> {
         return needless("OIDCDiscoveryCACert", "OIDCDiscoveryURL");
     }
 
-    let place = |name: &str, (url, authorities): &(String, String)| {
+    let place = |key, (url, authorities): &(String, String)| {
         let endpoint = HttpsEndpoint::with_schemes(url, authorities, &["https", "http"]);
-        endpoint.map_err(|why| format!("Config.{name}: {why}"))
+        endpoint.map_err(|error| ConfigError::Endpoint { key, error })
     };
     match (keys.as_slice(), set.0.as_str(), issuer.0.as_str()) {
         ([_, ..], "", "") => {
             if keys.len() > KEYS_MAX {
-                return Err(format!(
-                    "Config.JWTValidationPubKeys has {} keys; the maximum is {KEYS_MAX}",
-                    keys.len()
-                ));
+                return Err(ConfigError::TooManyPublicKeys(keys.len()));
             }
-            let read = |pem: &String| {
-                jwks::parse_pem(pem).map_err(|why| format!("Config.JWTValidationPubKeys {why}"))
-            };
+            let read = |pem: &String| jwks::parse_pem(pem).map_err(ConfigError::PublicKey);
             Ok(Source::Keys(
                 keys.iter().map(read).collect::<Result<_, _>>()?,
             ))
@@ -339,38 +320,29 @@ fn source(given: &mut ConfigReader) -> Result<Source, String> {
             let place = place("OIDCDiscoveryURL", &issuer)?;
             Ok(Source::Remote(Remote::Discovery(place)))
         }
-        _ => Err(
-            "exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \"jwt\""
-                .to_owned(),
-        ),
+        _ => Err(ConfigError::NotOneKeySource),
     }
 }
 
-fn algorithms(names: Vec<String>, source: &Source) -> Result<Vec<Algorithm>, String> {
+fn algorithms(names: Vec<String>, source: &Source) -> Result<Vec<Algorithm>, ConfigError> {
     let names = match source {
         _ if !names.is_empty() => names,
         Source::Remote(Remote::Discovery(_)) => vec![ALGORITHM.to_owned()],
         // As in Consul, accept any algorithm that matches the key.
         _ => Algorithm::NAMES.map(str::to_owned).to_vec(),
     };
-    let read = |name: String| {
-        let known = Algorithm::NAMES.join(", ");
-        Algorithm::named(&name)
-            .ok_or_else(|| format!("Config.JWTSupportedAlgs: {name:?} is not one of {known}"))
-    };
+    let read = |name: String| Algorithm::named(&name).ok_or(ConfigError::UnknownAlgorithm(name));
     names.into_iter().map(read).collect()
 }
 
-fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, String> {
+fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, ConfigError> {
     for name in [
         "MapNamespaces",
         "ConsulNamespacePrefix",
         "ConsulNamespaceOverrides",
     ] {
         if given.take(name).is_some_and(|value| !is_empty(&value)) {
-            return Err(format!(
-                "Config.{name}: Namespaces are a Consul Enterprise feature"
-            ));
+            return Err(ConfigError::Namespaces(name));
         }
     }
 
@@ -378,10 +350,7 @@ fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, String> {
     let authorities = given.needed("CACert")?;
     let token = given.needed("ServiceAccountJWT")?;
     if token.split('.').count() != 3 || token.contains(char::is_whitespace) {
-        return Err(
-            "Config.ServiceAccountJWT is not a JWT: expected three parts separated by dots"
-                .to_owned(),
-        );
+        return Err(ConfigError::InvalidServiceAccountJwt);
     }
 
     let url = if host.contains("://") {
@@ -389,8 +358,8 @@ fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, String> {
     } else {
         format!("https://{host}")
     };
-    let api =
-        HttpsEndpoint::read(&url, &authorities).map_err(|why| format!("Config.Host: {why}"))?;
+    let api = HttpsEndpoint::read(&url, &authorities)
+        .map_err(|error| ConfigError::Endpoint { key: "Host", error })?;
     Ok(Kubernetes {
         api,
         token: Secret(token),
@@ -401,9 +370,10 @@ fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, String> {
 pub(super) struct ConfigReader(Map<String, Value>);
 
 impl ConfigReader {
-    fn new(config: &str) -> Result<Self, String> {
-        let read = serde_json::from_str(config);
-        Ok(Self(read.map_err(|error| format!("Config: {error}"))?))
+    fn new(config: &str) -> Result<Self, ConfigError> {
+        serde_json::from_str(config)
+            .map(Self)
+            .map_err(|error| ConfigError::NotJson(error.to_string()))
     }
 
     fn take(&mut self, name: &str) -> Option<Value> {
@@ -412,33 +382,37 @@ impl ConfigReader {
         self.0.remove(&key).filter(|value| !value.is_null())
     }
 
-    pub(super) fn text(&mut self, name: &str) -> Result<String, String> {
+    pub(super) fn text(&mut self, name: &'static str) -> Result<String, ConfigError> {
         match self.take(name) {
             None => Ok(String::new()),
             Some(Value::String(text)) => Ok(text),
-            Some(_) => Err(format!("Config.{name} must be a string")),
+            Some(_) => Err(wrong_type(name, "a string")),
         }
     }
 
-    pub(super) fn needed(&mut self, name: &str) -> Result<String, String> {
+    pub(super) fn needed(&mut self, name: &'static str) -> Result<String, ConfigError> {
         let text = self.text(name)?;
         if text.is_empty() {
-            Err(format!("Config.{name} is required"))
+            Err(ConfigError::Missing(name))
         } else {
             Ok(text)
         }
     }
 
-    pub(super) fn switch(&mut self, name: &str, default: bool) -> Result<bool, String> {
+    pub(super) fn switch(
+        &mut self,
+        name: &'static str,
+        default: bool,
+    ) -> Result<bool, ConfigError> {
         match self.take(name) {
             None => Ok(default),
             Some(Value::Bool(on)) => Ok(on),
-            Some(_) => Err(format!("Config.{name} must be true or false")),
+            Some(_) => Err(wrong_type(name, "true or false")),
         }
     }
 
     /// Flattens the nested object `name` into top-level keys of the form `NAME.FIELD`. Returns whether the object exists.
-    pub(super) fn open(&mut self, name: &str) -> Result<bool, String> {
+    pub(super) fn open(&mut self, name: &'static str) -> Result<bool, ConfigError> {
         match self.take(name) {
             None => Ok(false),
             Some(Value::Object(fields)) => {
@@ -447,12 +421,12 @@ impl ConfigReader {
                 self.0.extend(fields);
                 Ok(true)
             }
-            Some(_) => Err(format!("Config.{name} must be an object")),
+            Some(_) => Err(wrong_type(name, "an object")),
         }
     }
 
-    pub(super) fn texts(&mut self, name: &str) -> Result<Vec<String>, String> {
-        let wrong = || format!("Config.{name} must be a list of strings");
+    pub(super) fn texts(&mut self, name: &'static str) -> Result<Vec<String>, ConfigError> {
+        let wrong = || wrong_type(name, "a list of strings");
         match self.take(name) {
             None => Ok(Vec::new()),
             Some(Value::String(text)) => Ok(Vec::from_iter((!text.is_empty()).then_some(text))),
@@ -461,35 +435,40 @@ impl ConfigReader {
     }
 
     /// Reads a map from claims to field names. Two claims must not map to the same field.
-    fn names(&mut self, name: &str) -> Result<BTreeMap<String, String>, String> {
+    fn names(&mut self, name: &'static str) -> Result<BTreeMap<String, String>, ConfigError> {
         let Some(value) = self.take(name) else {
             return Ok(BTreeMap::new());
         };
-        let names: BTreeMap<String, String> = serde_json::from_value(value)
-            .map_err(|_| format!("Config.{name} must map claims to strings"))?;
+        let names: BTreeMap<String, String> =
+            serde_json::from_value(value).map_err(|_| ConfigError::InvalidMappings(name))?;
         let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
         for (claim, field) in &names {
             if field.is_empty() || !field.chars().all(good) {
-                return Err(format!(
-                    "Config.{name} maps claim {claim:?} to {field:?}: names may only contain letters, digits, '_' and '-'"
-                ));
+                return Err(ConfigError::InvalidFieldName {
+                    key: name,
+                    claim: claim.clone(),
+                    field: field.clone(),
+                });
             }
             if names.values().filter(|other| *other == field).count() > 1 {
-                return Err(format!("Config.{name} maps two claims to {field:?}"));
+                return Err(ConfigError::DuplicateField {
+                    key: name,
+                    field: field.clone(),
+                });
             }
         }
         Ok(names)
     }
 
     /// Reads a leeway. Zero selects the default, and a negative value disables the leeway.
-    fn leeway(&mut self, name: &str, default: Duration) -> Result<Duration, String> {
+    fn leeway(&mut self, name: &'static str, default: Duration) -> Result<Duration, ConfigError> {
         let leeway = match self.take(name) {
             None => Duration::ZERO,
             Some(Value::String(text)) if text.is_empty() => Duration::ZERO,
             Some(Value::String(text)) => match duration::parse(&text) {
                 Ok(leeway) => leeway,
                 Err(duration::ParseError::Negative(_)) => return Ok(Duration::ZERO),
-                Err(error) => return Err(format!("Config.{name}: {error}")),
+                Err(error) => return Err(ConfigError::InvalidDuration { key: name, error }),
             },
             // Go encodes durations as nanoseconds.
             Some(Value::Number(number)) => match number.as_i64() {
@@ -498,12 +477,10 @@ impl ConfigReader {
                     Duration::from_nanos(nanoseconds.unsigned_abs())
                 }
                 _ => {
-                    return Err(format!(
-                        "Config.{name}: {number} has no unit and would be read as nanoseconds; add a unit, as in \"30s\""
-                    ));
+                    return Err(ConfigError::DurationWithoutUnit { key: name, number });
                 }
             },
-            Some(_) => return Err(format!("Config.{name} must be a duration, like \"30s\"")),
+            Some(_) => return Err(wrong_type(name, "a duration, like \"30s\"")),
         };
 
         Ok(match leeway {
@@ -513,12 +490,17 @@ impl ConfigReader {
     }
 
     /// Rejects unread keys, unless they are empty: the Go client also sends empty settings for the other auth method types.
-    fn end(self, kind: &str) -> Result<(), String> {
+    fn end(self, kind: &str) -> Result<(), ConfigError> {
         match self.0.iter().find(|(_, value)| !is_empty(value)) {
-            Some((unknown, _)) => Err(format!(
-                "Config.{unknown} is not a valid setting for an auth method of type {kind:?}"
-            )),
+            Some((unknown, _)) => Err(ConfigError::UnknownKey {
+                key: unknown.clone(),
+                kind: kind.to_owned(),
+            }),
             None => Ok(()),
         }
     }
+}
+
+fn wrong_type(key: &'static str, wanted: &'static str) -> ConfigError {
+    ConfigError::WrongType { key, wanted }
 }

@@ -2,15 +2,76 @@
 
 use uuid::Uuid;
 
-use super::{AuthMethodConfig, Error, Identity, Interpolation};
-use crate::{is_name, template};
-use agent_state::filter::Filter;
+use super::{AuthMethodConfig, Identity, Interpolation, InterpolationError};
+use crate::{is_name, template, templates};
 use agent_state::filter::schema::Schema;
+use agent_state::filter::{self, Filter};
 use agent_state::{
     Acl, AclBindingRule, AclGrants, AclMethod, NodeIdentity, ServiceIdentity, TemplatedPolicy,
 };
 
 static CLAIMS: Schema = Schema::Any;
+
+/// Why a binding rule cannot be written or applied.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RuleError {
+    /// The selector cannot be parsed, or uses a field that identities do not have. The text is Consul's.
+    #[error("invalid Binding Rule: Selector is invalid: {0}")]
+    InvalidSelector(filter::Error),
+    /// The bind name or a bind variable cannot be parsed.
+    #[error("Invalid Binding Rule: {0}")]
+    InvalidName(InterpolationError),
+    /// The rule uses a variable that the auth method does not have.
+    #[error(
+        "Invalid Binding Rule: {text:?} refers to {name}, which identities of auth method {method:?} do not have; available: {}", available.join(", ")
+    )]
+    UnknownVariable {
+        /// The bind name or bind variable.
+        text: String,
+        /// The unknown variable.
+        name: String,
+        /// Name of the auth method.
+        method: String,
+        /// The variables of the auth method.
+        available: Vec<String>,
+    },
+    /// A stored rule cannot be applied to an identity.
+    #[error("binding rule {id}: {error}")]
+    Bind {
+        /// ID of the rule.
+        id: Uuid,
+        /// The cause.
+        error: BindError,
+    },
+}
+
+/// Why a stored binding rule cannot be applied to an identity.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum BindError {
+    /// The selector cannot be parsed.
+    #[error("cannot parse the selector: {0}")]
+    Selector(filter::Error),
+    /// The bind name or a bind variable cannot be rendered.
+    #[error(transparent)]
+    Interpolation(#[from] InterpolationError),
+    /// The rendered name is invalid.
+    #[error("{name:?} is not a valid {bind_type} name")]
+    InvalidName {
+        /// The rendered name.
+        name: String,
+        /// The bind type of the rule.
+        bind_type: String,
+    },
+    /// This bind type is not supported.
+    #[error("BindType {0:?} is unknown to this version")]
+    UnknownBindType(String),
+    /// This templated policy does not exist.
+    #[error("no such templated policy {0:?}")]
+    UnknownTemplate(String),
+    /// The templated policy cannot be rendered.
+    #[error(transparent)]
+    Template(#[from] templates::Error),
+}
 
 /// What the binding rules grant to an identity.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,10 +98,10 @@ pub fn apply_binding_rules(
     method: &str,
     identity: &Identity,
     datacenter: &str,
-) -> Result<Bindings, Error> {
+) -> Result<Bindings, RuleError> {
     let mut bound = Bindings::default();
     for rule in acl.rules_of(method) {
-        let because = |why: String| Error::Config(format!("binding rule {}: {why}", rule.id));
+        let because = |error| RuleError::Bind { id: rule.id, error };
         if selects(&rule, identity).map_err(because)? {
             add(&mut bound, acl, &rule, identity, datacenter).map_err(because)?;
         }
@@ -48,12 +109,11 @@ pub fn apply_binding_rules(
     Ok(bound)
 }
 
-fn selects(rule: &AclBindingRule, identity: &Identity) -> Result<bool, String> {
+fn selects(rule: &AclBindingRule, identity: &Identity) -> Result<bool, BindError> {
     if rule.selector.is_empty() {
         return Ok(true);
     }
-    let filter = Filter::new(&rule.selector, &CLAIMS);
-    let filter = filter.map_err(|error| format!("cannot parse the selector: {error}"))?;
+    let filter = Filter::new(&rule.selector, &CLAIMS).map_err(BindError::Selector)?;
     Ok(filter.keeps(&identity.fields))
 }
 
@@ -63,7 +123,7 @@ fn add(
     rule: &AclBindingRule,
     identity: &Identity,
     datacenter: &str,
-) -> Result<(), String> {
+) -> Result<(), BindError> {
     let name = Interpolation::parse(&rule.bind_name)?.render(&identity.variables)?;
     // An empty name means that the identity lacks the claim that the rule uses.
     if name.is_empty() {
@@ -74,7 +134,10 @@ fn add(
         if is_name(&name) {
             Ok(name)
         } else {
-            Err(format!("{name:?} is not a valid {} name", rule.bind_type))
+            Err(BindError::InvalidName {
+                name,
+                bind_type: rule.bind_type.clone(),
+            })
         }
     };
     let grants = &mut bound.grants;
@@ -104,7 +167,7 @@ fn add(
         "templated-policy" => templated(rule, identity)?
             .into_iter()
             .for_each(|policy| once(&mut grants.templated_policies, policy)),
-        other => return Err(format!("BindType {other:?} is unknown to this version")),
+        other => return Err(BindError::UnknownBindType(other.to_owned())),
     }
     Ok(())
 }
@@ -113,17 +176,17 @@ fn add(
 fn templated(
     rule: &AclBindingRule,
     identity: &Identity,
-) -> Result<Option<TemplatedPolicy>, String> {
+) -> Result<Option<TemplatedPolicy>, BindError> {
     let template_name = rule.bind_name.clone();
     let Some(template) = template(&template_name) else {
-        return Err(format!("no such templated policy {template_name:?}"));
+        return Err(BindError::UnknownTemplate(template_name));
     };
     let variable = rule.bind_vars.get("name").map_or("", String::as_str);
     let name = Interpolation::parse(variable)?.render(&identity.variables)?;
     if name.is_empty() && !variable.is_empty() && template.is_named() {
         return Ok(None);
     }
-    template.render(&name).map_err(|error| error.to_string())?;
+    template.render(&name)?;
     Ok(Some(TemplatedPolicy {
         template_name,
         name,
@@ -141,26 +204,23 @@ fn once<T: PartialEq>(list: &mut Vec<T>, new: T) {
 ///
 /// # Errors
 /// When the rule uses an unknown field or variable. For a variable, the message lists the available ones.
-pub fn check_binding_rule(method: &AclMethod, rule: &AclBindingRule) -> Result<(), Error> {
+pub fn check_binding_rule(method: &AclMethod, rule: &AclBindingRule) -> Result<(), RuleError> {
     // The auth method was validated when it was written.
     let Ok(settings) = AuthMethodConfig::of(method) else {
         return Ok(());
     };
-    check_selector(rule, settings.fields()).map_err(Error::Config)?;
-    let checked = check_variables(method, rule, &settings.variables());
-    checked.map_err(|why| Error::Config(format!("Invalid Binding Rule: {why}")))
+    check_selector(rule, settings.fields())?;
+    check_variables(method, rule, &settings.variables())
 }
 
 /// Checks the selector of a binding rule against the fields of identities. The error is Consul's.
-pub(crate) fn check_selector(rule: &AclBindingRule, fields: &Schema) -> Result<(), String> {
+pub(crate) fn check_selector(rule: &AclBindingRule, fields: &Schema) -> Result<(), RuleError> {
     if rule.selector.is_empty() {
         return Ok(());
     }
     match Filter::new(&rule.selector, fields) {
         Ok(_) => Ok(()),
-        Err(error) => Err(format!(
-            "invalid Binding Rule: Selector is invalid: {error}"
-        )),
+        Err(error) => Err(RuleError::InvalidSelector(error)),
     }
 }
 
@@ -168,18 +228,19 @@ fn check_variables(
     method: &AclMethod,
     rule: &AclBindingRule,
     known: &[String],
-) -> Result<(), String> {
+) -> Result<(), RuleError> {
     for text in std::iter::once(&rule.bind_name).chain(rule.bind_vars.values()) {
-        let pattern = Interpolation::parse(text)?;
+        let pattern = Interpolation::parse(text).map_err(RuleError::InvalidName)?;
         let unknown = pattern
             .variables()
             .find(|name| !known.iter().any(|variable| variable == name));
         if let Some(name) = unknown {
-            return Err(format!(
-                "{text:?} refers to {name}, which identities of auth method {:?} do not have; available: {}",
-                method.name,
-                known.join(", ")
-            ));
+            return Err(RuleError::UnknownVariable {
+                text: text.clone(),
+                name: name.to_owned(),
+                method: method.name.clone(),
+                available: known.to_vec(),
+            });
         }
     }
     Ok(())

@@ -10,6 +10,7 @@ use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
+use super::SigningKeyError;
 use agent_types::pem;
 
 /// Lifetime of an assertion in seconds. Assertions are used immediately.
@@ -21,16 +22,15 @@ pub struct SigningKey(Arc<RsaKeyPair>);
 
 impl SigningKey {
     /// Reads a private key in PEM.
-    pub(super) fn read(text: &str) -> Result<Self, String> {
-        let wrong = |why: &str| format!("contains no usable RSA key: {why}");
+    pub(super) fn read(text: &str) -> Result<Self, SigningKeyError> {
         let key = PrivateKeyDer::from_pem_slice(pem::normalize(text).as_bytes());
         let key = match key {
             Ok(PrivateKeyDer::Pkcs8(key)) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()),
             Ok(PrivateKeyDer::Pkcs1(key)) => RsaKeyPair::from_der(key.secret_pkcs1_der()),
-            Ok(_) => return Err(wrong("it is not an RSA key")),
-            Err(_) => return Err(wrong("no PEM-encoded PRIVATE KEY found")),
+            Ok(_) => return Err(SigningKeyError::NotRsa),
+            Err(_) => return Err(SigningKeyError::NotPem),
         };
-        let key = key.map_err(|error| wrong(&error.to_string()))?;
+        let key = key.map_err(|error| SigningKeyError::Rejected(error.to_string()))?;
         Ok(Self(Arc::new(key)))
     }
 
@@ -104,7 +104,7 @@ mod tests {
             ("x", "no PEM-encoded PRIVATE KEY"),
             ("", "no PEM-encoded PRIVATE KEY"),
         ] {
-            let said = SigningKey::read(text).unwrap_err();
+            let said = SigningKey::read(text).unwrap_err().to_string();
             assert!(said.contains(why), "{said}");
         }
     }

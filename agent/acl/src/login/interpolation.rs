@@ -2,6 +2,27 @@
 
 use std::collections::BTreeMap;
 
+/// Why a name with variables cannot be parsed or rendered.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InterpolationError {
+    /// A variable in this text has no closing brace.
+    #[error("{0:?} has a '${{' without a '}}'")]
+    Unclosed(String),
+    /// The text between braces is not a variable name.
+    #[error(
+        "{text:?} contains '${{{name}}}', which is not a variable: only fields of the identity can be used"
+    )]
+    InvalidVariable {
+        /// The whole text.
+        text: String,
+        /// The text between the braces.
+        name: String,
+    },
+    /// The identity has no value for this variable.
+    #[error("the identity has no {0}")]
+    MissingValue(String),
+}
+
 /// A parsed name with `${...}` variables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Interpolation(Vec<Part>);
@@ -14,19 +35,20 @@ enum Part {
 
 impl Interpolation {
     /// Parses a name with variables.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, InterpolationError> {
         let mut parts = Vec::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("${") {
             let Some((name, behind)) = after.split_once('}') else {
-                return Err(format!("{text:?} has a '${{' without a '}}'"));
+                return Err(InterpolationError::Unclosed(text.to_owned()));
             };
             let name = name.trim();
             let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
             if name.is_empty() || !name.chars().all(good) {
-                return Err(format!(
-                    "{text:?} contains '${{{name}}}', which is not a variable: only fields of the identity can be used"
-                ));
+                return Err(InterpolationError::InvalidVariable {
+                    text: text.to_owned(),
+                    name: name.to_owned(),
+                });
             }
             parts.push(Part::Text(before.to_owned()));
             parts.push(Part::Variable(name.to_owned()));
@@ -62,14 +84,17 @@ impl Interpolation {
     }
 
     /// Replaces the variables with their values in lower case, as Consul does.
-    pub(super) fn render(&self, values: &BTreeMap<String, String>) -> Result<String, String> {
+    pub(super) fn render(
+        &self,
+        values: &BTreeMap<String, String>,
+    ) -> Result<String, InterpolationError> {
         let mut name = String::new();
         for part in &self.0 {
             match part {
                 Part::Text(text) => name.push_str(text),
                 Part::Variable(variable) => match values.get(variable) {
                     Some(value) => name.push_str(&value.to_lowercase()),
-                    None => return Err(format!("the identity has no {variable}")),
+                    None => return Err(InterpolationError::MissingValue(variable.clone())),
                 },
             }
         }

@@ -9,7 +9,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use super::{Algorithm, Error, es512};
+use super::{Algorithm, Error, ProviderError, PublicKeyError, es512};
 use agent_types::pem;
 
 /// Maximum number of keys read from a key set. Issuers publish two or three, and a login may have to try each key.
@@ -56,23 +56,21 @@ impl Key {
 }
 
 /// Parses a public key, or the key of a certificate, in PEM.
-pub(super) fn parse_pem(pem: &str) -> Result<Key, String> {
-    let wrong = |why: &str| format!("contains a key that cannot be used: {why}");
+pub(super) fn parse_pem(pem: &str) -> Result<Key, PublicKeyError> {
     let pem = pem::normalize(pem);
     let bytes = pem.as_bytes();
     let key = if let Ok(der) = SubjectPublicKeyInfoDer::from_pem_slice(bytes) {
         let info = SubjectPublicKeyInfo::from_der(&der);
-        let (_, info) = info.map_err(|_| wrong("invalid public key"))?;
+        let (_, info) = info.map_err(|_| PublicKeyError::InvalidKey)?;
         of_info(&info)
     } else if let Ok(der) = CertificateDer::from_pem_slice(bytes) {
         let cert = X509Certificate::from_der(&der);
-        let (_, cert) = cert.map_err(|_| wrong("invalid certificate"))?;
+        let (_, cert) = cert.map_err(|_| PublicKeyError::InvalidCertificate)?;
         of_info(cert.public_key())
     } else {
-        return Err(wrong("no PEM-encoded PUBLIC KEY found"));
+        return Err(PublicKeyError::NotPem);
     };
-    let key =
-        key.ok_or_else(|| wrong("the key type must be RSA, P-256, P-384, P-521 or Ed25519"))?;
+    let key = key.ok_or(PublicKeyError::UnsupportedType)?;
     Ok(Key {
         id: None,
         algorithm: None,
@@ -105,18 +103,14 @@ fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
 /// When the text is not a key set, or has no usable key.
 pub fn parse_jwks(bytes: &[u8]) -> Result<Vec<Key>, Error> {
     let set: Value = serde_json::from_slice(bytes)
-        .map_err(|error| Error::Provider(format!("the key set cannot be parsed: {error}")))?;
+        .map_err(|error| ProviderError::InvalidKeySet(error.to_string()))?;
     let Some(list) = set.get("keys").and_then(Value::as_array) else {
-        return Err(Error::Provider(
-            "the key set has no \"keys\" list".to_owned(),
-        ));
+        return Err(ProviderError::NoKeyList.into());
     };
     let found = list.iter().filter_map(of_jwk).take(KEYS_MAX);
     let found: Vec<_> = found.collect();
     if found.is_empty() {
-        Err(Error::Provider(
-            "the key set contains no RSA, P-256, P-384, P-521 or Ed25519 public key".to_owned(),
-        ))
+        Err(ProviderError::NoUsableKey.into())
     } else {
         Ok(found)
     }

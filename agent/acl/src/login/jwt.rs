@@ -11,27 +11,20 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::jwks::{Key, Material};
-use super::{Algorithm, BEARER_BYTES_MAX, Error, Identity, Jwt, jwt_crypto};
+use super::{Algorithm, BEARER_BYTES_MAX, BearerError, Error, Identity, Jwt, jwt_crypto};
 
 /// The claims of a JWT by name.
 pub type Claims = Map<String, Value>;
 
 /// Why a JWT was refused.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JwtError {
     /// No known key verifies the JWT. The issuer may have published a new key.
-    UnknownKey(String),
+    #[error("the token is not signed by a key of the auth method")]
+    UnknownKey,
     /// The JWT is invalid regardless of the key.
-    Bearer(String),
-}
-
-impl JwtError {
-    /// The reason.
-    pub fn why(self) -> String {
-        match self {
-            JwtError::UnknownKey(why) | JwtError::Bearer(why) => why,
-        }
-    }
+    #[error(transparent)]
+    Bearer(#[from] BearerError),
 }
 
 /// The header of a JWT.
@@ -55,36 +48,27 @@ impl JwtHeader {
         }
 
         if bearer.len() > BEARER_BYTES_MAX {
-            return Err(Error::Bearer(format!(
-                "the token is longer than {BEARER_BYTES_MAX} bytes"
-            )));
+            return Err(BearerError::TooLong.into());
         }
         let parts: Vec<_> = bearer.split('.').collect();
         let [head, _, _] = parts.as_slice() else {
-            return Err(Error::Bearer(
-                "it is not a JWT: expected three parts separated by dots".to_owned(),
-            ));
+            return Err(BearerError::NotThreeParts.into());
         };
 
         let decoded = URL_SAFE_NO_PAD.decode(head).ok();
         let sent = decoded.and_then(|json| serde_json::from_slice::<RawHeader>(&json).ok());
-        let sent = sent.ok_or_else(|| {
-            Error::Bearer("it is not a JWT: its header cannot be parsed".to_owned())
-        })?;
+        let sent = sent.ok_or(BearerError::InvalidHeader)?;
         if sent.crit.is_some() {
-            return Err(Error::Bearer(
-                "the token requires an unsupported extension (crit)".to_owned(),
-            ));
+            return Err(BearerError::CriticalExtension.into());
         }
 
         let named = sent.alg.as_deref().unwrap_or("none");
         let taken = |allowed: &&Algorithm| Algorithm::named(named) == Some(**allowed);
         let Some(algorithm) = settings.algorithms.iter().find(taken) else {
-            let taken = settings.algorithms.iter().map(Algorithm::to_string);
-            return Err(Error::Bearer(format!(
-                "the token is signed with {named:?}, but the auth method only accepts {}",
-                taken.collect::<Vec<_>>().join(", ")
-            )));
+            return Err(Error::Bearer(BearerError::WrongAlgorithm {
+                found: named.to_owned(),
+                accepted: settings.algorithms.clone(),
+            }));
         };
         Ok(Self {
             algorithm: *algorithm,
@@ -105,12 +89,9 @@ impl JwtHeader {
         unix_s: u64,
     ) -> Result<Claims, JwtError> {
         let claims = self.verified(bearer, keys)?;
-        let all = || {
-            check_issuer(&claims, settings, issuer)?;
-            check_audience(&claims, settings)?;
-            check_times(&claims, settings, unix_s)
-        };
-        all().map_err(JwtError::Bearer)?;
+        check_issuer(&claims, settings, issuer)?;
+        check_audience(&claims, settings)?;
+        check_times(&claims, settings, unix_s)?;
         Ok(claims)
     }
 
@@ -120,18 +101,16 @@ impl JwtHeader {
             if !key.fits(self.algorithm, self.key_id.as_deref()) {
                 continue;
             }
-            let unreadable = |why| JwtError::Bearer(format!("it cannot be parsed: {why}"));
-            if let Some(claims) = self.signed_claims(bearer, key).map_err(unreadable)? {
+            if let Some(claims) = self.signed_claims(bearer, key)? {
                 return Ok(claims);
             }
         }
-        let why = "the token is not signed by a key of the auth method".to_owned();
         // Report an unknown key even if a key ID matched: an issuer may replace a key and keep its ID.
-        Err(JwtError::UnknownKey(why))
+        Err(JwtError::UnknownKey)
     }
 
     /// Returns the claims, or `None` if the JWT was not signed with this key.
-    fn signed_claims(&self, bearer: &str, key: &Key) -> Result<Option<Claims>, String> {
+    fn signed_claims(&self, bearer: &str, key: &Key) -> Result<Option<Claims>, BearerError> {
         match (key.material(), self.algorithm) {
             (Material::Library(key), Algorithm::Library(algorithm)) => {
                 jwt_crypto::install();
@@ -144,20 +123,22 @@ impl JwtHeader {
                 match decode::<Claims>(bearer, key, &validation) {
                     Ok(token) => Ok(Some(token.claims)),
                     Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => Ok(None),
-                    Err(error) => Err(error.to_string()),
+                    Err(error) => Err(BearerError::Malformed(error.to_string())),
                 }
             }
             (Material::P521(key), Algorithm::Es512) => {
                 let payload = key.verified_payload(bearer);
                 let claims = payload.map(|payload| serde_json::from_slice(&payload));
-                claims.transpose().map_err(|error| error.to_string())
+                claims
+                    .transpose()
+                    .map_err(|error| BearerError::Malformed(error.to_string()))
             }
             _ => Ok(None),
         }
     }
 }
 
-fn check_issuer(claims: &Claims, settings: &Jwt, issuer: Option<&str>) -> Result<(), String> {
+fn check_issuer(claims: &Claims, settings: &Jwt, issuer: Option<&str>) -> Result<(), BearerError> {
     let bound = settings.issuer.as_str();
     let bound = (!bound.is_empty()).then_some(bound);
     let said = claims.get("iss").and_then(Value::as_str).unwrap_or("");
@@ -166,9 +147,10 @@ fn check_issuer(claims: &Claims, settings: &Jwt, issuer: Option<&str>) -> Result
         .chain(issuer)
         .find(|wanted| *wanted != said)
     {
-        Some(wanted) => Err(format!(
-            "its issuer is {said:?}, but the auth method only accepts {wanted:?}"
-        )),
+        Some(wanted) => Err(BearerError::WrongIssuer {
+            found: said.to_owned(),
+            accepted: wanted.to_owned(),
+        }),
         None => Ok(()),
     }
 }
@@ -182,17 +164,16 @@ pub(super) fn audiences(claims: &Claims) -> Vec<&str> {
     }
 }
 
-fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
+fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), BearerError> {
     let said = audiences(claims);
+    let found = || said.iter().map(|&audience| audience.to_owned()).collect();
     if settings.audiences.is_empty() {
         // As in Consul, reject a JWT with an audience unless the keys come from discovery: the issuer may also sign tokens for
         // other applications.
         return if said.is_empty() || settings.uses_discovery() {
             Ok(())
         } else {
-            Err(format!(
-                "the token has the audience {said:?}, but the auth method has no BoundAudiences: add the audience there if it is meant for this cluster"
-            ))
+            Err(BearerError::UnexpectedAudience(found()))
         };
     }
     if settings
@@ -202,30 +183,30 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
     {
         Ok(())
     } else {
-        Err(format!(
-            "its audience is {said:?}, but the auth method only accepts {:?}",
-            settings.audiences
-        ))
+        Err(BearerError::WrongAudience {
+            found: found(),
+            accepted: settings.audiences.clone(),
+        })
     }
 }
 
 /// Reads a time claim as whole seconds since the Unix epoch. Any fraction is discarded.
-fn time(claims: &Claims, name: &str) -> Result<Option<i64>, String> {
+fn time(claims: &Claims, name: &'static str) -> Result<Option<i64>, BearerError> {
     match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::Number(number)) => Ok(number.as_f64().map(|seconds| seconds as i64)),
         // Ignoring a malformed time claim could make the JWT valid forever.
-        Some(_) => Err(format!("its claim {name:?} is not a timestamp")),
+        Some(_) => Err(BearerError::NotTimestamp(name)),
     }
 }
 
-fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), String> {
+fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), BearerError> {
     let seconds = |leeway: Duration| i64::try_from(leeway.as_secs()).unwrap_or(i64::MAX);
     let issued = time(claims, "iat")?;
     let begins = time(claims, "nbf")?;
     let ends = time(claims, "exp")?;
     if issued.or(begins).or(ends).is_none() {
-        return Err("the token has no time claim (iat, nbf, exp)".to_owned());
+        return Err(BearerError::NoTimeClaim);
     }
 
     let ends = ends.unwrap_or_else(|| {
@@ -239,17 +220,18 @@ fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), Strin
     let now = i64::try_from(unix_s).unwrap_or(i64::MAX);
     let skew = seconds(settings.clock_skew);
     if now.saturating_sub(skew) > ends {
-        return Err(format!("it expired {} s ago", now.saturating_sub(ends)));
+        let seconds = now.saturating_sub(ends);
+        return Err(BearerError::Expired { seconds });
     }
-    for (from, what) in [
-        (Some(begins), "it is not valid until"),
-        (issued, "it is issued"),
-    ] {
-        if let Some(from) = from
-            && now.saturating_add(skew) < from
-        {
-            return Err(format!("{what} {} s from now", from.saturating_sub(now)));
-        }
+    if now.saturating_add(skew) < begins {
+        let seconds = begins.saturating_sub(now);
+        return Err(BearerError::NotYetValid { seconds });
+    }
+    if let Some(issued) = issued
+        && now.saturating_add(skew) < issued
+    {
+        let seconds = issued.saturating_sub(now);
+        return Err(BearerError::IssuedInFuture { seconds });
     }
     Ok(())
 }
@@ -286,10 +268,6 @@ fn text(value: &Value) -> Option<String> {
 /// # Errors
 /// When a mapped claim is not a scalar, or a mapped list claim is not a list of scalars.
 pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
-    let wrong = |name: &str, what: &str| {
-        format!("its claim {name:?} is not {what}: values must be strings, numbers or booleans")
-    };
-
     let mut values = Map::new();
     let mut lists = Map::new();
     let mut variables = BTreeMap::new();
@@ -297,7 +275,7 @@ pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
         // As in Consul, an absent claim is empty in bind names, and absent for selectors.
         let variable: &mut String = variables.entry(format!("value.{field}")).or_default();
         if let Some(value) = claim(claims, name) {
-            *variable = text(value).ok_or_else(|| Error::Bearer(wrong(name, "a single value")))?;
+            *variable = text(value).ok_or_else(|| BearerError::ClaimNotScalar(name.clone()))?;
             values.insert(field.clone(), json!(variable));
         }
     }
@@ -308,8 +286,7 @@ pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
             Some(Value::Array(list)) => list.iter().map(text).collect(),
             Some(single) => text(single).map(|text| vec![text]),
         };
-        let list: Vec<String> =
-            list.ok_or_else(|| Error::Bearer(wrong(name, "a list of single values")))?;
+        let list: Vec<String> = list.ok_or_else(|| BearerError::ClaimNotList(name.clone()))?;
         lists.insert(field.clone(), json!(list));
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Error, HttpsEndpoint, Identity};
+use super::{BearerError, Error, HttpsEndpoint, Identity, ProviderError};
 use agent_state::filter::schema::Schema;
 
 /// Variables that an identity has.
@@ -74,9 +74,8 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, Error> {
         uid: String,
     }
 
-    let answer: Answer = serde_json::from_slice(answer).map_err(|error| {
-        Error::Provider(format!("cannot parse the TokenReview response: {error}"))
-    })?;
+    let answer: Answer = serde_json::from_slice(answer)
+        .map_err(|error| ProviderError::InvalidTokenReview(error.to_string()))?;
     let Status {
         authenticated,
         user,
@@ -85,14 +84,10 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, Error> {
     match (authenticated, error.as_str()) {
         (true, "") => {}
         (_, "") => {
-            return Err(Error::Bearer(
-                "Kubernetes did not authenticate the token".to_owned(),
-            ));
+            return Err(BearerError::NotAuthenticated.into());
         }
         (_, error) => {
-            return Err(Error::Bearer(format!(
-                "Kubernetes rejected the token: {error}"
-            )));
+            return Err(BearerError::RejectedByKubernetes(error.to_owned()).into());
         }
     }
 
@@ -105,10 +100,7 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, Error> {
                 uid: user.uid,
             })
         }
-        _ => Err(Error::Bearer(format!(
-            "the token belongs to {:?}, which is not a service account",
-            user.username
-        ))),
+        _ => Err(BearerError::NotServiceAccount(user.username).into()),
     }
 }
 
@@ -133,9 +125,8 @@ pub fn service_account_endpoint(api: &HttpsEndpoint, account: &ServiceAccount) -
 /// # Errors
 /// When the answer cannot be parsed.
 pub fn service_name_annotation(answer: &[u8]) -> Result<Option<String>, Error> {
-    let answer: Value = serde_json::from_slice(answer).map_err(|error| {
-        Error::Provider(format!("cannot parse the token's service account: {error}"))
-    })?;
+    let answer: Value = serde_json::from_slice(answer)
+        .map_err(|error| ProviderError::InvalidServiceAccount(error.to_string()))?;
     let annotations = &answer["metadata"]["annotations"];
     let name = annotations[SERVICE_NAME].as_str().unwrap_or("");
     Ok((!name.is_empty()).then(|| name.to_owned()))

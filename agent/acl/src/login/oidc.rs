@@ -14,7 +14,7 @@ use url::form_urlencoded;
 use super::auth_method_config::{ConfigReader, HttpsEndpoint, Jwt, Remote, Source, verification};
 use super::client_assertion::SigningKey;
 use super::jwt::{Claims, audiences};
-use super::{BEARER_BYTES_MAX, Error, meta_bytes};
+use super::{BEARER_BYTES_MAX, BearerError, ConfigError, Error, ProviderError, meta_bytes};
 use crate::HIDDEN_SECRET;
 use agent_types::Secret;
 
@@ -178,19 +178,20 @@ impl OidcCallback {
 }
 
 /// Reads the configuration of an auth method of type `oidc`.
-pub(super) fn read(given: &mut ConfigReader) -> Result<Oidc, String> {
+pub(super) fn read(given: &mut ConfigReader) -> Result<Oidc, ConfigError> {
     let url = given.needed("OIDCDiscoveryURL")?;
     let provider = HttpsEndpoint::read(&url, &given.text("OIDCDiscoveryCACert")?);
-    let provider = provider.map_err(|why| format!("Config.OIDCDiscoveryURL: {why}"))?;
+    let provider = provider.map_err(|error| ConfigError::Endpoint {
+        key: "OIDCDiscoveryURL",
+        error,
+    })?;
     let client_id = given.needed("OIDCClientID")?;
     let redirect_uris = given.texts("AllowedRedirectURIs")?;
     if redirect_uris.is_empty() {
-        return Err("Config.AllowedRedirectURIs is required: the web interface needs https://HOST:PORT/ui/oidc/callback, and the CLI http://localhost:8550/oidc/callback".to_owned());
+        return Err(ConfigError::NoRedirectUris);
     }
     if let Some(bad) = redirect_uris.iter().find(|uri| Url::parse(uri).is_err()) {
-        return Err(format!(
-            "Config.AllowedRedirectURIs: {bad:?} is not a valid URL"
-        ));
+        return Err(ConfigError::InvalidRedirectUri(bad.clone()));
     }
 
     let source = Source::Remote(Remote::Discovery(provider.clone()));
@@ -226,23 +227,21 @@ pub(crate) fn without_secrets(config: &str) -> String {
     Value::Object(config).to_string()
 }
 
-fn client_proof(given: &mut ConfigReader, provider: &str) -> Result<ClientProof, String> {
+fn client_proof(given: &mut ConfigReader, provider: &str) -> Result<ClientProof, ConfigError> {
     const ASSERTION: &str = "OIDCClientAssertion";
     const PEM: &str = "OIDCClientAssertion.PrivateKey.PemKey";
     let secret = given.text("OIDCClientSecret")?;
     let is_signed = given.open(ASSERTION)?;
     match (secret.as_str(), is_signed) {
-        ("", false) => Err("Config.OIDCClientSecret or Config.OIDCClientAssertion is required".to_owned()),
+        ("", false) => Err(ConfigError::NoClientProof),
         (_, false) => Ok(ClientProof::Secret(Secret(secret))),
         ("", true) => {
             given.open("OIDCClientAssertion.PrivateKey")?;
             let pem = given.needed(PEM)?;
-            let key = SigningKey::read(&pem).map_err(|why| format!("Config.{PEM} {why}"))?;
+            let key = SigningKey::read(&pem).map_err(ConfigError::SigningKey)?;
             let algorithm = given.text("OIDCClientAssertion.KeyAlgorithm")?;
             if !matches!(algorithm.as_str(), "" | "RS256") {
-                return Err(format!(
-                    "Config.OIDCClientAssertion.KeyAlgorithm: {algorithm:?} is not RS256"
-                ));
+                return Err(ConfigError::UnknownAssertionAlgorithm(algorithm));
             }
             let mut audience = given.texts("OIDCClientAssertion.Audience")?;
             if audience.is_empty() {
@@ -250,10 +249,7 @@ fn client_proof(given: &mut ConfigReader, provider: &str) -> Result<ClientProof,
             }
             Ok(ClientProof::Assertion { key, audience })
         }
-        (_, true) => Err(
-            "Config.OIDCClientSecret and Config.OIDCClientAssertion are mutually exclusive: set only one of them"
-                .to_owned(),
-        ),
+        (_, true) => Err(ConfigError::TwoClientProofs),
     }
 }
 
@@ -289,7 +285,7 @@ impl Oidc {
     ) -> Result<String, Error> {
         let page = provider.authorization_endpoint.as_deref();
         let page = self.endpoint("authorization_endpoint", page)?;
-        let mut url = Url::parse(&page.url).map_err(|error| Error::Provider(error.to_string()))?;
+        let mut url = Url::parse(&page.url).map_err(ProviderError::InvalidLoginPage)?;
         let scopes = self.scopes.iter().map(String::as_str);
         let scopes: Vec<_> = std::iter::once(OPENID)
             .chain(scopes.filter(|scope| *scope != OPENID))
@@ -337,11 +333,13 @@ impl Oidc {
             .transpose()
     }
 
-    fn endpoint(&self, name: &str, url: Option<&str>) -> Result<HttpsEndpoint, Error> {
-        let url =
-            url.ok_or_else(|| Error::Provider(format!("{} has no {name}", self.provider.url)))?;
+    fn endpoint(&self, name: &'static str, url: Option<&str>) -> Result<HttpsEndpoint, Error> {
+        let url = url.ok_or_else(|| ProviderError::MissingEndpoint {
+            provider: self.provider.url.clone(),
+            name,
+        })?;
         let endpoint = self.provider.with_url(url);
-        endpoint.map_err(|why| Error::Provider(format!("the provider's {name}: {why}")))
+        endpoint.map_err(|error| ProviderError::InvalidEndpoint { name, error }.into())
     }
 
     /// The request that exchanges a code for an ID token. `assertion_id` is random.
@@ -395,22 +393,19 @@ impl Oidc {
     pub fn check_id_token(&self, claims: &Claims, nonce: &Secret) -> Result<(), Error> {
         let text = |name: &str| claims.get(name).and_then(Value::as_str);
         if text("nonce") != Some(nonce.0.as_str()) {
-            return Err(Error::Bearer(
-                "the ID token's nonce does not match this login".to_owned(),
-            ));
+            return Err(BearerError::WrongNonce.into());
         }
         let audiences = audiences(claims);
         let client = self.client_id.as_str();
         if !audiences.contains(&client) || text("azp").is_some_and(|party| party != client) {
-            return Err(Error::Bearer(format!(
-                "the ID token's audience {audiences:?} does not include OIDCClientID {client:?}"
-            )));
+            return Err(Error::Bearer(BearerError::WrongClient {
+                audiences: audiences.into_iter().map(str::to_owned).collect(),
+                client_id: client.to_owned(),
+            }));
         }
         match claims.get("exp") {
             Some(Value::Number(_)) => Ok(()),
-            _ => Err(Error::Bearer(
-                "the ID token has no expiration time (exp)".to_owned(),
-            )),
+            _ => Err(BearerError::NoExpiration.into()),
         }
     }
 }
@@ -436,12 +431,9 @@ impl TokenResponse {
             id_token: Option<String>,
             access_token: Option<String>,
         }
-        let answer: Answer = serde_json::from_slice(answer).map_err(|error| {
-            Error::Provider(format!("cannot parse the provider's response: {error}"))
-        })?;
-        let id_token = answer
-            .id_token
-            .ok_or_else(|| Error::Provider("the provider sent no id_token".to_owned()))?;
+        let answer: Answer = serde_json::from_slice(answer)
+            .map_err(|error| ProviderError::InvalidTokenResponse(error.to_string()))?;
+        let id_token = answer.id_token.ok_or(ProviderError::NoIdToken)?;
         Ok(Self {
             id_token: Secret(id_token),
             access_token: Secret(answer.access_token.unwrap_or_default()),
@@ -454,12 +446,10 @@ impl TokenResponse {
 /// # Errors
 /// When the response cannot be parsed or has a different subject. The claims are then left unchanged.
 pub fn add_userinfo(claims: &mut Claims, answer: &[u8]) -> Result<(), Error> {
-    let more: Claims =
-        serde_json::from_slice(answer).map_err(|error| Error::Provider(error.to_string()))?;
+    let more: Claims = serde_json::from_slice(answer)
+        .map_err(|error| ProviderError::InvalidUserinfo(error.to_string()))?;
     if more.get("sub") != claims.get("sub") {
-        return Err(Error::Provider(
-            "the userinfo subject does not match the ID token (sub)".to_owned(),
-        ));
+        return Err(ProviderError::WrongUserinfoSubject.into());
     }
     claims.extend(more);
     Ok(())

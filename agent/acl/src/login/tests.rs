@@ -74,7 +74,10 @@ pub(super) fn settings(more: &Value) -> Jwt {
 
 /// Verifies a bearer token and returns its identity.
 pub(super) fn read(bearer: &str, keys: &[Key], settings: &Jwt) -> Result<Identity, JwtError> {
-    let refused = |error: Error| JwtError::Bearer(error.into());
+    let refused = |error: Error| match error {
+        Error::Bearer(error) => JwtError::Bearer(error),
+        Error::Provider(error) => panic!("no provider is involved: {error}"),
+    };
     let head = JwtHeader::read(bearer, settings).map_err(refused)?;
     let claims = head.claims(bearer, keys, settings, None, NOW)?;
     identity_of(&claims, settings).map_err(refused)
@@ -107,7 +110,7 @@ fn signatures_verify_only_with_their_own_key() {
         let changed = format!("{message}.{other}{}", &signature[1..]);
         assert!(matches!(
             read(&changed, keys, &jwt),
-            Err(JwtError::UnknownKey(_))
+            Err(JwtError::UnknownKey)
         ));
         for other in vectors.iter().filter(|other| other.key != *key) {
             if let Ok(key) = jwks::parse_pem(&other.key) {
@@ -135,7 +138,8 @@ fn examples_of_the_rfc_verify() {
     for bearer in [by_point, by_number] {
         let why = read(&bearer, &keys, &settings).unwrap_err();
         let age = NOW - 1_300_819_380;
-        assert_eq!(why, JwtError::Bearer(format!("it expired {age} s ago")));
+        assert!(matches!(why, JwtError::Bearer(BearerError::Expired { .. })));
+        assert_eq!(why.to_string(), format!("it expired {age} s ago"));
         let head = JwtHeader::read(&bearer, &settings).unwrap();
         let then = head.claims(&bearer, &keys, &settings, Some("joe"), 1_300_819_380);
         assert!(then.is_ok(), "{then:?}");
@@ -202,9 +206,9 @@ fn key_is_used_only_for_its_published_purpose() {
     let with_id = issuer.sign(&json!({ "alg": "ES256", "kid": "a" }), &claims);
     assert!(read(&with_id, &issuer.keys("a"), &settings).is_ok());
     let unknown = read(&with_id, &issuer.keys("b"), &settings);
-    assert!(matches!(unknown, Err(JwtError::UnknownKey(_))));
+    assert!(matches!(unknown, Err(JwtError::UnknownKey)));
     let replaced = read(&with_id, &Issuer::new().keys("a"), &settings);
-    assert!(matches!(replaced, Err(JwtError::UnknownKey(_))));
+    assert!(matches!(replaced, Err(JwtError::UnknownKey)));
     let without = issuer.sign(&json!({ "alg": "ES256" }), &claims);
     assert!(read(&without, &issuer.keys("a"), &settings).is_ok());
     let mut jwk = issuer.jwk("a");

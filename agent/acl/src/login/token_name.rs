@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{Identity, Interpolation};
+use super::{ConfigError, Identity, Interpolation};
 use crate::validate::TOKEN_NAME_MAX;
 use agent_state::AclMethod;
 
@@ -15,19 +15,16 @@ const DEFAULT: &str = "${auth_method_type}-${auth_method_name}";
 const VARIABLES: [&str; 2] = ["auth_method_type", "auth_method_name"];
 
 /// Checks that a format uses only the variables in `known` and those that every auth method has.
-pub(super) fn check_format(format: &str, known: &[String]) -> Result<(), String> {
-    let parsed =
-        Interpolation::parse(format).map_err(|why| format!("{TOKEN_NAME_FORMAT}: {why}"))?;
+pub(super) fn check_format(format: &str, known: &[String]) -> Result<(), ConfigError> {
+    let parsed = Interpolation::parse(format).map_err(ConfigError::InvalidTokenNameFormat)?;
     let is_known =
         |name: &str| VARIABLES.contains(&name) || known.iter().any(|variable| variable == name);
     match parsed.variables().find(|name| !is_known(name)) {
         None => Ok(()),
-        Some(name) => Err(format!(
-            "{TOKEN_NAME_FORMAT}: unknown variable {name}; available: {}",
-            [&VARIABLES.map(str::to_owned)[..], known]
-                .concat()
-                .join(", ")
-        )),
+        Some(name) => Err(ConfigError::UnknownTokenNameVariable {
+            name: name.to_owned(),
+            available: [&VARIABLES.map(str::to_owned)[..], known].concat(),
+        }),
     }
 }
 

@@ -6,7 +6,7 @@ fn becomes(more: &Value, claims: &Value) -> Result<Identity, String> {
     let issuer = Issuer::new();
     let bearer = issuer.sign(&json!({ "alg": "ES256" }), claims);
     let read = read(&bearer, &issuer.keys("a"), &settings(more));
-    read.map_err(JwtError::why)
+    read.map_err(|error| error.to_string())
 }
 
 fn refused(more: Value, claims: Value) -> String {
@@ -136,7 +136,9 @@ fn jwt_with_another_algorithm_is_refused() {
     let issuer = Issuer::new();
     let settings = settings(&json!({}));
     let claims = json!({ "iat": NOW });
-    let read = |bearer: &str| read(bearer, &issuer.keys("a"), &settings).map_err(JwtError::why);
+    let read = |bearer: &str| {
+        read(bearer, &issuer.keys("a"), &settings).map_err(|error| error.to_string())
+    };
     let good = issuer.sign(&json!({ "alg": "ES256" }), &claims);
     assert!(read(&good).is_ok());
     let with = |head: Value| read(&issuer.sign(&head, &claims)).unwrap_err();

@@ -33,7 +33,7 @@ fn fuzzed_jwts_never_panic_and_unsigned_ones_are_refused() {
                 assert!(bearer.starts_with(&signed), "{bearer}");
                 "taken".to_owned()
             }
-            Err(refused) => refused.why(),
+            Err(refused) => refused.to_string(),
         }
     });
 }
@@ -59,7 +59,7 @@ fn fuzzed_claims_never_panic() {
         let bearer = format!("{message}.{}", base64(signed));
         match read(&bearer, &keys, &settings) {
             Ok(_) => "taken".to_owned(),
-            Err(refused) => refused.why(),
+            Err(refused) => refused.to_string(),
         }
     });
 }
@@ -79,9 +79,9 @@ fn fuzzed_key_sets_and_reviews_never_panic() {
         let set = match parse_jwks(bytes) {
             Ok(keys) => match read(&bearer, &keys, &settings) {
                 Ok(_) => "taken".to_owned(),
-                Err(refused) => refused.why(),
+                Err(refused) => refused.to_string(),
             },
-            Err(why) => why.into(),
+            Err(why) => why.to_string(),
         };
         let reviewed = parse_token_review(bytes).map(|_| "reviewed");
         let named = service_name_annotation(bytes).map(|name| name.is_some());

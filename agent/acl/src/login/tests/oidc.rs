@@ -14,7 +14,7 @@ fn config(more: &Value) -> Value {
     config
 }
 
-fn oidc(more: &Value) -> Result<Oidc, String> {
+fn oidc(more: &Value) -> Result<Oidc, ConfigError> {
     match AuthMethodConfig::read("oidc", &config(more).to_string())? {
         AuthMethodConfig::Oidc(oidc) => Ok(*oidc),
         _ => unreachable!("the auth method has type oidc"),
@@ -112,7 +112,7 @@ fn settings_of_type_oidc_are_checked() {
             "OIDCClientAssertion.Key is not a valid setting",
         ),
     ] {
-        let said = oidc(&more).unwrap_err();
+        let said = oidc(&more).unwrap_err().to_string();
         assert!(said.contains(why), "{more}: {said}");
     }
 }

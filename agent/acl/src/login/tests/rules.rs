@@ -51,8 +51,8 @@ impl Bed {
         self
     }
 
-    fn gives(&self, identity: &Identity) -> Result<Bindings, String> {
-        apply_binding_rules(self.0.acl(), METHOD, identity, "dc1").map_err(String::from)
+    fn gives(&self, identity: &Identity) -> Result<Bindings, RuleError> {
+        apply_binding_rules(self.0.acl(), METHOD, identity, "dc1")
     }
 }
 
@@ -135,14 +135,14 @@ fn missing_roles_are_skipped_and_invalid_names_are_refused() {
     let bed = Bed::new().rule("", "service", "${value.team}");
     assert!(bed.gives(&identity("", &[])).unwrap().is_empty());
     for bad in ["a b", "a\" { policy = \"write\" }", "ä"] {
-        let why = bed.gives(&identity(bad, &[])).unwrap_err();
+        let why = bed.gives(&identity(bad, &[])).unwrap_err().to_string();
         assert!(why.contains("is not a valid service name"), "{why}");
     }
     let nothing = Identity {
         variables: BTreeMap::new(),
         ..identity("a", &[])
     };
-    let why = bed.gives(&nothing).unwrap_err();
+    let why = bed.gives(&nothing).unwrap_err().to_string();
     assert!(why.contains("the identity has no value.team"), "{why}");
     let bed = Bed::new().rule("", "templated-policy", "builtin/service");
     assert!(bed.gives(&identity("a b", &[])).is_err());
