@@ -30,7 +30,7 @@ pub fn adopt(config: &CaConfig, roots: &[CaRoot]) -> Result<CaConfig, Error> {
         given.insert("RootCert".into(), root.root_cert.as_str().into());
     }
 
-    let parsed = settings::read(&given, "").map_err(Error::Settings)?;
+    let parsed = settings::read(&given, "")?;
     validate_user_provided(&Settings {
         private_key: root.signing_key.clone(),
         root_cert: root.root_cert.clone(),

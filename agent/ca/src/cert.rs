@@ -14,7 +14,7 @@ use uuid::Uuid;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, GeneralSubtree};
 
-use super::settings::{KeyKind, Settings};
+use super::settings::{self, KeyKind, RootCertError, Settings};
 use super::sign::Signer;
 use super::{Error, spiffe};
 use agent_client::tls::pem::{Validity, validity_of};
@@ -91,10 +91,7 @@ pub(super) fn create_root(
     let cert = parse(&der)?;
     let ms = |at: x509_parser::time::ASN1Time| u64::try_from(at.timestamp()).unwrap_or(0) * 1000;
     if ms(cert.validity().not_before) > stamp.now_ms.saturating_add(DRIFT_MS) {
-        return Err(Error::Settings(
-            "RootCert: the certificate is not valid yet: configure it after its start date"
-                .to_owned(),
-        ));
+        return Err(RootCertError::NotYetValid.into());
     }
 
     let (kind, bits) = key_type(&key);
@@ -164,29 +161,27 @@ pub(super) const CA_KEY_USAGES: [KeyUsagePurpose; 3] = [
 
 /// Checks that a user-provided root can sign certificates with this key.
 fn validate_root(pem: &str, key: &KeyPair, stamp: Stamp) -> Result<(), Error> {
-    let refuse = |why: &str| Err(Error::Settings(format!("RootCert: {why}")));
     let der = read_cert(pem)?;
     let cert = parse(&der)?;
     if !cert.is_ca() {
-        return refuse("not a CA certificate");
+        return Err(RootCertError::NotCa.into());
     }
     if cert.public_key().raw != key.subject_public_key_info() {
-        return refuse("the certificate does not match the PrivateKey");
+        return Err(RootCertError::WrongKey.into());
     }
     let now = i64::try_from(stamp.now_ms / 1000).unwrap_or(i64::MAX);
     if cert.validity().not_after.timestamp() <= now {
-        return refuse("the certificate has expired");
+        return Err(RootCertError::Expired.into());
     }
     if key_id(&cert).is_none() {
-        return refuse("the certificate has no Subject Key Identifier extension");
+        return Err(RootCertError::NoKeyId.into());
     }
     Ok(())
 }
 
 /// Checks every certificate in a root's PEM text, because proxies get the whole text in one bundle with the other roots.
 fn check_text(pem: &str) -> Result<(), Error> {
-    let all = agent_types::pem::certificates(pem);
-    let all = all.map_err(|why| Error::Settings(format!("RootCert: {why}")))?;
+    let all = agent_types::pem::certificates(pem).map_err(RootCertError::InvalidPem)?;
     all.iter().try_for_each(|der| parse(der).map(drop))
 }
 
@@ -213,12 +208,11 @@ pub(super) fn remove_damage(root: &mut CaRoot) {
 
 /// Refuses a new root that would make proxies reject all roots, or the certificates that it signs.
 fn check_usable_by_proxies(pem: &str, trust_domain: &str) -> Result<(), Error> {
-    let invalid = |why: &str| Error::Settings(format!("RootCert: {why}"));
     check_text(pem)?;
     let der = read_cert(pem)?;
     let cert = parse(&der)?;
     if matches!(cert.key_usage(), Ok(Some(usage)) if !usage.value.key_cert_sign()) {
-        return Err(invalid("the certificate's key usage lacks keyCertSign"));
+        return Err(RootCertError::CannotSignCertificates.into());
     }
 
     let Ok(Some(constraints)) = cert.name_constraints() else {
@@ -242,9 +236,8 @@ fn check_usable_by_proxies(pem: &str, trust_domain: &str) -> Result<(), Error> {
     if covers(&constraints.value.permitted_subtrees) == Some(false)
         || covers(&constraints.value.excluded_subtrees) == Some(true)
     {
-        return Err(invalid(&format!(
-            "the certificate's name constraints must permit URIs of {trust_domain}"
-        )));
+        let trust_domain = trust_domain.to_owned();
+        return Err(RootCertError::NameConstraints { trust_domain }.into());
     }
     Ok(())
 }
@@ -335,23 +328,17 @@ pub(super) fn new_key_type(kind: KeyKind) -> (&'static str, u32) {
 
 /// Reads a private key in PKCS #8, SEC 1 (EC) or PKCS #1 (RSA) format.
 pub(super) fn read_key(pem: &str) -> Result<KeyPair, Error> {
-    signing_key::read(pem).ok_or_else(|| {
-        Error::Settings(
-            "PrivateKey: not a PEM-encoded key (PKCS #8, EC or RSA) of a type that this version can sign with"
-                .to_owned(),
-        )
-    })
+    signing_key::read(pem).ok_or(Error::Settings(settings::Error::InvalidPrivateKey))
 }
 
 pub(super) fn read_cert(pem: &str) -> Result<CertificateDer<'static>, Error> {
-    CertificateDer::from_pem_slice(pem.as_bytes())
-        .map_err(|_| Error::Settings("RootCert: not a PEM-encoded certificate".to_owned()))
+    CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| RootCertError::NotPem.into())
 }
 
 pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     match x509_parser::parse_x509_certificate(der) {
         Ok(([], cert)) => Ok(cert),
-        _ => Err(Error::Settings("RootCert: not a certificate".to_owned())),
+        _ => Err(RootCertError::NotCertificate.into()),
     }
 }
 

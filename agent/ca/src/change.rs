@@ -45,7 +45,7 @@ pub fn initialize(
     random: &dyn Random,
 ) -> Result<CaCommand, Error> {
     let stamp = stamp(now_ms, random);
-    let chosen = settings::cluster_id(&parsed.shown).map_err(Error::Settings)?;
+    let chosen = settings::cluster_id(&parsed.shown)?;
     let cluster_id = chosen.unwrap_or(cluster_id);
     Ok(CaCommand::Set {
         config: Box::new(row(parsed, cluster_id)?),
@@ -101,10 +101,7 @@ pub fn change_secondary(
         return Ok(None);
     };
     if !parsed.settings.private_key.is_empty() {
-        return Err(Error::Settings(
-            "PrivateKey and RootCert: the primary datacenter owns the root, change it there"
-                .to_owned(),
-        ));
+        return Err(settings::Error::RootInSecondary.into());
     }
     let command = CaCommand::Set {
         config: Box::new(row(&parsed, old.cluster_id)?),
@@ -127,8 +124,8 @@ fn read<'a>(
         return Ok(None);
     }
     let config = serde_json::from_str(&update.config)
-        .map_err(|error| Error::Settings(format!("error decoding config: {error}")))?;
-    let parsed = settings::read(&config, &old.private_key).map_err(Error::Settings)?;
+        .map_err(|error| settings::Error::Decode(error.to_string()))?;
+    let parsed = settings::read(&config, &old.private_key)?;
     Ok(Some((old, parsed)))
 }
 
@@ -210,7 +207,7 @@ pub fn current(store: &Store) -> Result<Settings, Error> {
     let row = store.ca_config().ok_or(Error::Uninitialized)?;
     let mut config = settings::show(&row.config, !row.private_key.is_empty());
     config.insert("PrivateKey".to_owned(), row.private_key.clone().into());
-    let parsed = settings::read(&config, "").map_err(Error::Settings)?;
+    let parsed = settings::read(&config, "")?;
     Ok(parsed.settings)
 }
 
@@ -259,11 +256,7 @@ fn rotate(
                 new.intermediate_certs.truncate(links);
             }
             Err(_) if update.without_cross_signing => {}
-            Err(error) => {
-                return Err(Error::Settings(format!(
-                    "the current root cannot sign the new one ({error}): ForceWithoutCrossSigning or `agent connect ca rotate -force` skips this, but clients that do not know the new root yet will fail to connect"
-                )));
-            }
+            Err(error) => return Err(Error::CrossSign(Box::new(error))),
         }
         active.active = false;
         active.rotated_out_at_ms = Some(root_stamp.now_ms);
@@ -283,7 +276,7 @@ pub(super) fn row(parsed: &ParsedSettings, cluster_id: Uuid) -> Result<CaConfig,
     Ok(CaConfig {
         cluster_id,
         provider: PROVIDER.to_owned(),
-        config: config.map_err(|error| Error::Settings(error.to_string()))?,
+        config: config.map_err(|error| settings::Error::Encode(error.to_string()))?,
         private_key: parsed.settings.private_key.clone(),
         ..CaConfig::default()
     })

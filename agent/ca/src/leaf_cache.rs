@@ -1,7 +1,9 @@
 //! Cache of the service certificates that an agent has requested.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::Signed;
 
@@ -66,7 +68,7 @@ impl LeafCache {
         }
         let key = (service.to_owned(), hosts.to_vec());
         // The map is consistent even after a panic.
-        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.0.lock();
         slots.lookups += 1;
         let lookups = slots.lookups;
         if let Some((slot, used)) = slots.by_service.get_mut(&key) {
@@ -145,7 +147,7 @@ mod tests {
         }
         cache.slot("1", &[]);
         cache.slot("one more", &[]);
-        let slots = cache.0.lock().unwrap();
+        let slots = cache.0.lock();
         let cached = |service: &str| {
             slots
                 .by_service

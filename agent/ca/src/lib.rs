@@ -47,14 +47,25 @@ pub enum Error {
     #[error("{0}")]
     Primary(String),
     /// Invalid settings.
-    #[error("{0}")]
-    Settings(String),
+    #[error(transparent)]
+    Settings(#[from] settings::Error),
+    /// The current root cannot cross-sign the new root, for this reason.
+    #[error(
+        "the current root cannot sign the new one ({0}): ForceWithoutCrossSigning or `agent connect ca rotate -force` skips this, but clients that do not know the new root yet will fail to connect"
+    )]
+    CrossSign(Box<Error>),
     /// The certificate request was refused.
     #[error("{0}")]
     Request(String),
     /// Creating a certificate failed.
     #[error("cannot create a certificate: {0}")]
     Make(String),
+}
+
+impl From<settings::RootCertError> for Error {
+    fn from(error: settings::RootCertError) -> Self {
+        Error::Settings(settings::Error::RootCert(error))
+    }
 }
 
 impl From<rcgen::Error> for Error {

@@ -1,8 +1,8 @@
 //! Limits how many certificates a leader signs, per second or concurrently.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -50,13 +50,14 @@ impl CsrLimit {
     pub async fn acquire(&self, settings: &Settings) -> Result<SigningPermit<'_>, Error> {
         if settings.csr_max_per_second > 0.0 {
             let reserved = self
+                .state
                 .lock()
                 .reserve(Instant::now(), settings.csr_max_per_second);
             let wait = reserved.ok_or(Error::RateLimited)?;
             if !wait.is_zero() {
                 sleep(wait).await;
             }
-            self.lock().running += 1;
+            self.state.lock().running += 1;
             return Ok(SigningPermit(self));
         }
 
@@ -68,7 +69,7 @@ impl CsrLimit {
             // Register before checking the count, or a release in between is missed.
             released.as_mut().enable();
             {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 if max == 0 || state.running < max {
                     state.running += 1;
                     return Ok(SigningPermit(self));
@@ -79,16 +80,11 @@ impl CsrLimit {
             }
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // The state is consistent even after a panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for SigningPermit<'_> {
     fn drop(&mut self) {
-        self.0.lock().running -= 1;
+        self.0.state.lock().running -= 1;
         self.0.released.notify_waiters();
     }
 }

@@ -5,11 +5,15 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use agent_client::tls::pem;
 use agent_state::HIDDEN;
 use agent_types::document::normalize_key;
 use agent_types::duration;
 use agent_types::go_bool;
+use agent_types::pem;
+
+mod error;
+
+pub use error::{Error, RootCertError};
 
 /// The only supported provider.
 pub const PROVIDER: &str = "consul";
@@ -98,7 +102,7 @@ pub fn name_of(key: &str) -> &str {
 ///
 /// # Errors
 /// When a setting is invalid. The message is Consul's where Consul has the same check.
-pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettings, String> {
+pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettings, Error> {
     let mut shown = Map::new();
     for (key, value) in config.iter().filter(|(_, value)| !value.is_null()) {
         shown.insert(name_of(key).to_owned(), value.clone());
@@ -123,10 +127,10 @@ pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettin
     if !is_set(&shown, "SkipValidate")? {
         check(&settings)?;
     } else if settings.leaf_ttl < Duration::from_secs(1) {
-        return Err("leaf cert TTL must be greater or equal than 1s".to_owned());
+        return Err(Error::LeafTtlBelowOneSecond);
     }
     if settings.private_key.is_empty() && !settings.root_cert.is_empty() {
-        return Err("RootCert needs the matching PrivateKey".to_owned());
+        return Err(Error::RootWithoutKey);
     }
 
     let has_no_effect = |key: &&String| *key == "RotationPeriod" || !NAMES.contains(&key.as_str());
@@ -141,13 +145,13 @@ pub fn read(config: &Map<String, Value>, known_key: &str) -> Result<ParsedSettin
 ///
 /// # Errors
 /// When the value is not a UUID. The message is Consul's.
-pub fn cluster_id(shown: &Map<String, Value>) -> Result<Option<Uuid>, String> {
+pub fn cluster_id(shown: &Map<String, Value>) -> Result<Option<Uuid>, Error> {
     match shown.get("cluster_id") {
         None => Ok(None),
         Some(Value::String(id)) => Uuid::try_parse(id)
             .map(Some)
-            .map_err(|_| "cluster_id was supplied but was not a valid UUID".to_owned()),
-        Some(_) => Err("cluster_id was supplied but was not a string".to_owned()),
+            .map_err(|_| Error::ClusterIdNotUuid),
+        Some(_) => Err(Error::ClusterIdNotString),
     }
 }
 
@@ -170,65 +174,51 @@ pub fn show(shown: &str, has_key: bool) -> Map<String, Value> {
     shown
 }
 
-fn check(settings: &Settings) -> Result<(), String> {
+fn check(settings: &Settings) -> Result<(), Error> {
     let Settings {
         leaf_ttl,
         intermediate_ttl,
         root_ttl,
         ..
-    } = settings;
-    let print = |time: Duration| duration::print(time);
-    if *leaf_ttl < LEAF_TTL_MIN {
-        let min = print(LEAF_TTL_MIN);
-        return Err(format!("leaf cert TTL must be greater or equal than {min}"));
+    } = *settings;
+    if leaf_ttl < LEAF_TTL_MIN {
+        return Err(Error::LeafTtlTooShort);
     }
-    if *leaf_ttl > LEAF_TTL_MAX {
-        let max = print(LEAF_TTL_MAX);
-        return Err(format!("leaf cert TTL must be less than {max}"));
+    if leaf_ttl > LEAF_TTL_MAX {
+        return Err(Error::LeafTtlTooLong);
     }
-    if *intermediate_ttl < INTERMEDIATE_TTL_MIN {
-        return Err("Intermediate Cert TTL must be greater or equal than 3h".to_owned());
+    if intermediate_ttl < INTERMEDIATE_TTL_MIN {
+        return Err(Error::IntermediateTtlTooShort);
     }
-    if *intermediate_ttl < *leaf_ttl * 3 {
-        let least = print(*leaf_ttl * 3);
-        return Err(format!(
-            "Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>={least})."
-        ));
+    if intermediate_ttl < leaf_ttl * 3 {
+        return Err(Error::IntermediateTtlTooShortForLeaves { min: leaf_ttl * 3 });
     }
     if root_ttl <= intermediate_ttl {
-        return Err(format!(
-            "root cert TTL is set and is not greater than intermediate cert ttl. root cert ttl: {}, intermediate cert ttl: {}",
-            print(*root_ttl),
-            print(*intermediate_ttl)
-        ));
+        return Err(Error::RootTtlTooShort {
+            root_ttl,
+            intermediate_ttl,
+        });
     }
     Ok(())
 }
 
-fn key_kind(shown: &Map<String, Value>) -> Result<KeyKind, String> {
+fn key_kind(shown: &Map<String, Value>) -> Result<KeyKind, Error> {
     let kind = text(shown, "PrivateKeyType")?;
     let bits = number(shown, "PrivateKeyBits", 0.0)? as u32;
     match (kind.as_str(), bits) {
         ("" | "ec", 0 | 256) => Ok(KeyKind::P256),
         ("" | "ec", 384) => Ok(KeyKind::P384),
-        ("" | "ec", 224 | 521) => Err(format!(
-            "this version supports EC keys of 256 or 384 bits, not of {bits}"
-        )),
-        ("" | "ec", _) => {
-            Err("EC key length must be one of (224, 256, 384, 521) bits".to_owned())
-        }
-        ("rsa", 0 | 2048 | 4096) => Err(
-            "this version cannot generate RSA keys: provide PrivateKey and RootCert, without PrivateKeyType"
-                .to_owned(),
-        ),
-        ("rsa", _) => Err("RSA key length must be 2048 or 4096 bits".to_owned()),
-        _ => Err("private key type must be either 'ec' or 'rsa'".to_owned()),
+        ("" | "ec", 224 | 521) => Err(Error::UnsupportedEcKeyBits(bits)),
+        ("" | "ec", _) => Err(Error::InvalidEcKeyBits),
+        ("rsa", 0 | 2048 | 4096) => Err(Error::CannotGenerateRsa),
+        ("rsa", _) => Err(Error::InvalidRsaKeyBits),
+        _ => Err(Error::InvalidKeyType),
     }
 }
 
 /// Reads `RootCert` and strips any private key from it, also in `shown`. A combined PEM file contains the key, and roots are
 /// readable without a token.
-fn root_cert(shown: &mut Map<String, Value>) -> Result<String, String> {
+fn root_cert(shown: &mut Map<String, Value>) -> Result<String, Error> {
     let given = normalize_pem(&text(shown, "RootCert")?);
     let mut public = String::new();
     let mut is_in_key = false;
@@ -240,7 +230,8 @@ fn root_cert(shown: &mut Map<String, Value>) -> Result<String, String> {
         }
     }
     if public != given {
-        pem::certificates(&public).map_err(|why| format!("RootCert: {why}"))?;
+        pem::certificates(&public)
+            .map_err(|why| Error::RootCert(RootCertError::InvalidPem(why)))?;
         shown.insert("RootCert".to_owned(), public.as_str().into());
     }
     Ok(public)
@@ -254,11 +245,15 @@ fn normalize_pem(pem: &str) -> String {
     }
 }
 
-fn type_error(name: &str, value: &Value, wanted: &str) -> String {
-    format!("error decoding config: {name} must be {wanted}, not {value}")
+fn type_error(name: &'static str, value: &Value, wanted: &'static str) -> Error {
+    Error::WrongType {
+        name,
+        wanted,
+        value: value.to_string(),
+    }
 }
 
-fn text(shown: &Map<String, Value>, name: &str) -> Result<String, String> {
+fn text(shown: &Map<String, Value>, name: &'static str) -> Result<String, Error> {
     match shown.get(name) {
         None => Ok(String::new()),
         Some(Value::String(text)) => Ok(text.clone()),
@@ -266,7 +261,7 @@ fn text(shown: &Map<String, Value>, name: &str) -> Result<String, String> {
     }
 }
 
-fn is_set(shown: &Map<String, Value>, name: &str) -> Result<bool, String> {
+fn is_set(shown: &Map<String, Value>, name: &'static str) -> Result<bool, Error> {
     match shown.get(name) {
         None => Ok(false),
         Some(Value::Bool(is)) => Ok(*is),
@@ -278,7 +273,7 @@ fn is_set(shown: &Map<String, Value>, name: &str) -> Result<bool, String> {
 }
 
 /// Reads a non-negative number, which may be given as a string.
-fn number(shown: &Map<String, Value>, name: &str, default: f64) -> Result<f64, String> {
+fn number(shown: &Map<String, Value>, name: &'static str, default: f64) -> Result<f64, Error> {
     let Some(value) = shown.get(name) else {
         return Ok(default);
     };
@@ -293,7 +288,11 @@ fn number(shown: &Map<String, Value>, name: &str, default: f64) -> Result<f64, S
 }
 
 /// Reads a Go duration or a number of nanoseconds. If the setting is missing, its default is added to `shown`.
-fn time(shown: &mut Map<String, Value>, name: &str, default: Duration) -> Result<Duration, String> {
+fn time(
+    shown: &mut Map<String, Value>,
+    name: &'static str,
+    default: Duration,
+) -> Result<Duration, Error> {
     let wanted = "a duration such as \"72h\"";
     let Some(value) = shown.get(name) else {
         let hours = default.as_secs() / HOUR.as_secs();
@@ -302,7 +301,7 @@ fn time(shown: &mut Map<String, Value>, name: &str, default: Duration) -> Result
     };
     match value {
         Value::String(text) => {
-            duration::parse(text).map_err(|error| format!("error decoding config: {name}: {error}"))
+            duration::parse(text).map_err(|error| Error::InvalidDuration { name, error })
         }
         Value::Number(number) => number
             .as_u64()
@@ -319,7 +318,7 @@ mod tests {
 
     use super::*;
 
-    fn parse(value: Value) -> Result<ParsedSettings, String> {
+    fn parse(value: Value) -> Result<ParsedSettings, Error> {
         let Value::Object(map) = value else {
             panic!("expected a JSON object")
         };
@@ -419,7 +418,11 @@ mod tests {
                 "RootCert needs the matching PrivateKey",
             ),
         ] {
-            assert_eq!(parse(value.clone()).unwrap_err(), wanted, "{value}");
+            assert_eq!(
+                parse(value.clone()).unwrap_err().to_string(),
+                wanted,
+                "{value}"
+            );
         }
         let short = json!({"LeafCertTTL": "5s", "SkipValidate": true});
         assert_eq!(

@@ -76,7 +76,7 @@ impl TestCa {
 }
 
 /// Verifies a certificate chain with rustls against the trusted `roots`.
-fn verify(chain: &str, roots: &[&str], at_ms: u64) -> Result<(), String> {
+fn verify(chain: &str, roots: &[&str], at_ms: u64) -> Result<(), webpki::Error> {
     let read = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let roots: Vec<_> = roots.iter().map(|pem| read(pem)).collect();
     let anchors: Vec<_> = roots
@@ -97,8 +97,7 @@ fn verify(chain: &str, roots: &[&str], at_ms: u64) -> Result<(), String> {
             usage,
             None,
             None,
-        )
-        .map_err(|error| error.to_string())?;
+        )?;
     }
     Ok(())
 }

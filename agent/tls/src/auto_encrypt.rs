@@ -41,7 +41,7 @@ impl OwnCertificate {
     /// Sets the certificate with its intermediates, and its private key, in PEM.
     pub(super) fn set(&self, chain: &str, key: &str) -> Result<(), Error> {
         let error = |why: String| Error::Setup(format!("the automatic certificate: {why}"));
-        let chain = pem::certificates(chain).map_err(error)?;
+        let chain = pem::certificates(chain).map_err(|why| error(why.to_string()))?;
         // The library's error is dropped: it may quote the key.
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
             .map_err(|_| error("there is no private key".to_owned()))?;
@@ -82,7 +82,7 @@ impl MeshRoots {
     /// Sets the roots, in PEM. Without any, no certificate of the mesh is accepted.
     pub(super) fn set(&self, roots: &str, trust_domain: &str) -> Result<(), Error> {
         let error = |why: String| Error::Setup(format!("the CA roots of the service mesh: {why}"));
-        let roots = pem::roots(roots).map_err(error)?;
+        let roots = pem::roots(roots).map_err(|why| error(why.to_string()))?;
         if roots.is_empty() {
             self.0.store(None);
             return Ok(());
