@@ -1,15 +1,14 @@
 //! `agent acl`: ACL tokens, policies, roles, auth methods and binding rules.
 
-use bytes::Bytes;
 use clap::{Args, Subcommand};
-use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::api::{ApiFlags, IgnoredServerFlags, ServerFlags};
 use super::help::Example as _;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_client::{Client, Response, escape_path, query};
+use agent_client::Client;
+use agent_client::api::{self, Request};
 
 mod auth_method;
 mod binding_rule;
@@ -407,40 +406,18 @@ impl<'a> Call<'a> {
         })
     }
 
-    async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-        failed: &str,
-    ) -> Result<Value, Failure> {
-        let path = format!("{path}{}", query(self.params.clone()));
-        let body = body.map(|body| Bytes::from(body.to_string()));
-        let sent = self
-            .client
-            .request(method, &path, body.unwrap_or_default())
-            .await;
-        let response = sent
-            .and_then(Response::success)
-            .map_err(Failure::because(failed))?;
+    /// Sends a request, and returns the JSON of the response, which is null for an empty body. `failed` is the prefix of errors.
+    async fn send(&self, request: Request<Value>, failed: &str) -> Result<Value, Failure> {
+        let request = request.params(self.params.iter().copied());
+        let response = self.client.execute(&request).await;
+        let response = response.map_err(Failure::because(failed))?;
         if response.body.is_empty() {
             Ok(Value::Null)
         } else {
-            serde_json::from_slice(&response.body).map_err(Failure::because(failed))
+            request
+                .parse(&response.body)
+                .map_err(Failure::because(failed))
         }
-    }
-
-    async fn get(&self, path: &str, failed: &str) -> Result<Value, Failure> {
-        self.send(Method::GET, path, None, failed).await
-    }
-
-    async fn put(&self, path: &str, body: &Value, failed: &str) -> Result<Value, Failure> {
-        self.send(Method::PUT, path, Some(body), failed).await
-    }
-
-    async fn delete(&self, path: &str, failed: &str) -> Result<(), Failure> {
-        self.send(Method::DELETE, path, None, failed).await?;
-        Ok(())
     }
 
     /// Resolves the full ID of a policy or role from its ID, an ID prefix, or its name.
@@ -451,10 +428,9 @@ impl<'a> Call<'a> {
                 kind.name()
             ))),
             ("", name) => {
-                let kind = kind.name();
-                let path = format!("/v1/acl/{kind}/name/{}", escape_path(name));
-                let failed = format!("Error determining {kind} ID");
-                let row = self.get(&path, &failed).await?;
+                let request = api::acl::read_by_name(kind.into(), name);
+                let failed = format!("Error determining {} ID", kind.name());
+                let row = self.send(request, &failed).await?;
                 Ok(text(&row, "ID").to_owned())
             }
             (id, _) => self.whole_id(kind, id).await,
@@ -510,9 +486,9 @@ async fn set_agent_token(
         "recovery" => "agent_recovery",
         kind => kind,
     };
-    let path = format!("/v1/agent/token/{}", escape_path(name));
+
     let failed = format!("Error setting the token {kind:?}");
-    call.put(&path, &json!({ "Token": secret.trim() }), &failed)
+    call.send(api::agent::set_token(name, secret.trim()), &failed)
         .await?;
     writeln!(io.out, "ACL token {kind:?} set successfully")?;
     Ok(0)

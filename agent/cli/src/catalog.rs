@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use hyper::HeaderMap;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::api::{ApiFlags, ServerFlags};
 use super::help::Example as _;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, escape, table};
-use agent_client::{Client, Response, escape_path, query};
+use agent_client::Client;
+use agent_client::api::catalog::Node;
+use agent_client::api::{self, Request, Slashes};
 
 #[derive(Subcommand)]
 #[command(defer = true)]
@@ -50,9 +51,9 @@ pub(crate) struct DatacentersFlags {
 
 async fn datacenters(flags: DatacentersFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
-    let path = format!("/v1/catalog/datacenters{}", query(flags.server.params()));
-    let names: Vec<String> = client
-        .get_json(&path)
+    let request = api::catalog::datacenters().params(flags.server.params());
+    let names = client
+        .send(&request)
         .await
         .map_err(Failure::because("Error listing datacenters"))?;
     for name in names {
@@ -83,22 +84,6 @@ pub(crate) struct NodesFlags {
     /// Only nodes that provide this service
     #[arg(long)]
     service: Option<String>,
-}
-
-/// A catalog node. The entries for service instances contain the same node fields.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Node {
-    #[serde(rename = "ID", default)]
-    id: String,
-    node: String,
-    address: String,
-    #[serde(default)]
-    datacenter: String,
-    #[serde(default)]
-    tagged_addresses: Option<BTreeMap<String, String>>,
-    #[serde(alias = "NodeMeta", default)]
-    meta: Option<BTreeMap<String, String>>,
 }
 
 async fn nodes(flags: NodesFlags, io: &mut Io<'_>) -> CommandResult {
@@ -153,13 +138,12 @@ async fn find_nodes(flags: &NodesFlags, client: &Client) -> Result<(Vec<Node>, b
             params.push((name, Some(value)));
         }
     }
-    let path = match flags.service.as_ref().filter(|name| !name.is_empty()) {
-        Some(service) => format!("/v1/catalog/service/{}", escape_path(service)),
-        None => "/v1/catalog/nodes".to_owned(),
+    let request = match flags.service.as_ref().filter(|name| !name.is_empty()) {
+        Some(service) => api::catalog::service(service, Slashes::Kept),
+        None => api::catalog::nodes(),
     };
-    let path = format!("{path}{}", query(params));
     let (mut nodes, may_be_filtered) =
-        list::<Vec<Node>>(client, &path, "Error listing nodes").await?;
+        list(client, &request.params(params), "Error listing nodes").await?;
     // A node with several instances of the service is listed once.
     nodes.dedup_by(|a, b| a.node == b.node);
     Ok((nodes, may_be_filtered))
@@ -168,12 +152,14 @@ async fn find_nodes(flags: &NodesFlags, client: &Client) -> Result<(Vec<Node>, b
 /// Fetches a list, and returns whether ACLs may have filtered it.
 async fn list<T: DeserializeOwned>(
     client: &Client,
-    path: &str,
+    request: &Request<T>,
     failed: &str,
 ) -> Result<(T, bool), Failure> {
-    let response = client.get(path).await.and_then(Response::success);
+    let response = client.execute(request).await;
     let response = response.map_err(Failure::because(failed))?;
-    let list = serde_json::from_slice(&response.body).map_err(Failure::because(failed))?;
+    let list = request
+        .parse(&response.body)
+        .map_err(Failure::because(failed))?;
     Ok((list, may_be_filtered(&response.headers)))
 }
 
@@ -250,24 +236,10 @@ async fn find_services(
     flags: &ServicesFlags,
     client: &Client,
 ) -> Result<(BTreeMap<String, Vec<String>>, bool), Failure> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct OnNode {
-        services: BTreeMap<String, Service>,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Service {
-        service: String,
-        #[serde(default)]
-        tags: Option<Vec<String>>,
-    }
-
     let failed = "Error listing services";
     if let Some(node) = flags.node.as_ref().filter(|name| !name.is_empty()) {
-        let params = query(flags.server.params());
-        let path = format!("/v1/catalog/node/{}{params}", escape_path(node));
-        let (found, may_be_filtered) = list::<Option<OnNode>>(client, &path, failed).await?;
+        let request = api::catalog::node(node, Slashes::Kept).params(flags.server.params());
+        let (found, may_be_filtered) = list(client, &request, failed).await?;
         let mut services: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for service in found.into_iter().flat_map(|on| on.services.into_values()) {
             let tags = services.entry(service.service).or_default();
@@ -285,6 +257,5 @@ async fn find_services(
         .collect();
     let mut params = flags.server.params();
     params.extend(metas.iter().map(|meta| ("node-meta", Some(meta.as_str()))));
-    let path = format!("/v1/catalog/services{}", query(params));
-    list(client, &path, failed).await
+    list(client, &api::catalog::services().params(params), failed).await
 }

@@ -1,6 +1,5 @@
 //! `agent config`: config entries.
 
-use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::Serialize as _;
 use serde_json::Value;
@@ -11,7 +10,8 @@ use super::document_file::DocumentFile;
 use super::help::Example as _;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, escape, flags, history};
-use agent_client::{Client, Response, escape_path, query};
+use agent_client::Client;
+use agent_client::api::{self, Request};
 
 /// Prefix of the error message for an entry that cannot be parsed.
 pub(super) const UNREADABLE: &str = "Failed to decode config entry input";
@@ -70,10 +70,10 @@ async fn read(flags: ReadFlags, io: &mut Io<'_>) -> CommandResult {
     require(&flags.kind, "Must specify the -kind parameter")?;
     require(&flags.name, "Must specify the -name parameter")?;
     let client = flags.api.client(io)?;
-    let path = path(&flags.kind, &flags.name, flags.server.params());
+    let request = api::config_entry::read(&flags.kind, &flags.name).params(flags.server.params());
     let prefix = format!("Error reading config entry {}/{}", flags.kind, flags.name);
-    let entry = client.get_json(&path).await;
-    let entry: Value = entry.map_err(Failure::because(&prefix))?;
+    let entry = client.send(&request).await;
+    let entry = entry.map_err(Failure::because(&prefix))?;
     let mut text = Vec::new();
     let formatter = PrettyFormatter::with_indent(b"    ");
     let mut serializer = serde_json::Serializer::with_formatter(&mut text, formatter);
@@ -107,10 +107,10 @@ async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
     if !flags.filter.is_empty() {
         params.push(("filter", Some(&flags.filter)));
     }
-    let path = format!("/v1/config/{}{}", escape_path(&flags.kind), query(params));
+    let request = api::config_entry::list(&flags.kind).params(params);
     let prefix = format!("Error listing config entries for kind {:?}", flags.kind);
-    let found = client.get_json(&path).await;
-    let found: Vec<Value> = found.map_err(Failure::because(&prefix))?;
+    let found = client.send(&request).await;
+    let found = found.map_err(Failure::because(&prefix))?;
     for entry in found {
         // The `mesh` entry has no `Name` field. It is a singleton that is named after its kind.
         let name = entry["Name"].as_str().unwrap_or(&flags.kind);
@@ -155,18 +155,19 @@ async fn write(flags: WriteFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandRe
     if let Some(index) = &index {
         params.push(("cas", Some(index)));
     }
-    let path = format!("/v1/config{}", query(params));
+    let request = api::config_entry::write(entry.to_string()).params(params);
 
-    let response = client.put(&path, Bytes::from(entry.to_string())).await;
-    let response = response.and_then(Response::success).map_err(|error| {
+    let response = client.execute(&request).await.map_err(|error| {
         let error = error.to_string();
         let place = document.place(&error);
         let text = format!("Error writing config entry {kind}/{name} from {place}: {error}");
         Failure::Message(text)
     })?;
-    let written: bool = serde_json::from_slice(&response.body).map_err(Failure::because(
-        &format!("Error writing config entry {kind}/{name}"),
-    ))?;
+    let written = request
+        .parse(&response.body)
+        .map_err(Failure::because(&format!(
+            "Error writing config entry {kind}/{name}"
+        )))?;
 
     io.warn_of(&response);
     if !written {
@@ -225,8 +226,10 @@ async fn delete(flags: DeleteFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
         params.push(("cas", Some(index)));
     }
     let prefix = format!("Error deleting config entry {kind}/{name}");
-    let deleted = client.delete_json(&path(&kind, &name, params)).await;
-    let deleted: Value = deleted.map_err(Failure::because(&prefix))?;
+    let request = api::config_entry::delete(&kind, &name).params(params);
+    // Without check-and-set, Consul responds with an empty object instead of a boolean.
+    let deleted = client.send(&request.returning::<Value>()).await;
+    let deleted = deleted.map_err(Failure::because(&prefix))?;
     if deleted == Value::Bool(false) {
         return Err(Failure::Message(format!(
             "Config entry not deleted: {kind}/{name}"
@@ -257,12 +260,6 @@ fn index(cas: bool, index: Option<u64>) -> Result<Option<String>, Failure> {
     }
 }
 
-fn path<'a>(kind: &str, name: &str, params: Vec<(&'a str, Option<&'a str>)>) -> String {
-    let kind = escape_path(kind);
-    let name = escape_path(name);
-    format!("/v1/config/{kind}/{name}{}", query(params))
-}
-
 /// Kind and name of an entry, whose keys may have any case.
 fn names(entry: &Value, document: &DocumentFile) -> Result<(String, String), Failure> {
     let field = |name: &str| {
@@ -290,21 +287,12 @@ fn names(entry: &Value, document: &DocumentFile) -> Result<(String, String), Fai
 }
 
 /// Reads an object that may not exist.
-pub(super) async fn find(
+pub(super) async fn find<T>(
     client: &Client,
-    path: &str,
+    request: Request<T>,
 ) -> Result<Option<Value>, agent_client::Error> {
-    match client
-        .get_json::<serde_json::Map<String, Value>>(path)
-        .await
-    {
-        Ok(fields) => Ok(Some(fields.into())),
-        Err(agent_client::Error::Status {
-            status: hyper::StatusCode::NOT_FOUND,
-            ..
-        }) => Ok(None),
-        Err(error) => Err(error),
-    }
+    let request = request.returning::<serde_json::Map<String, Value>>();
+    Ok(client.find(&request).await?.map(Value::Object))
 }
 
 /// Writes an entry from [`find`], or a new entry, with check-and-set. Returns false if the entry was changed or created
@@ -314,6 +302,6 @@ pub(super) async fn write_if_unchanged(
     entry: &Value,
 ) -> Result<bool, agent_client::Error> {
     let index = entry["ModifyIndex"].as_u64().unwrap_or(0);
-    let path = format!("/v1/config?cas={index}");
-    client.put_json(&path, entry.to_string().into()).await
+    let request = api::config_entry::write(entry.to_string()).cas(index);
+    client.send(&request).await
 }

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io};
+use agent_client::api::{self, Request};
 use agent_client::{Client, Error, Response};
 use agent_types::duration::{self, GoDuration};
 
@@ -80,7 +81,7 @@ enum CaptureError {
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let (duration, interval) = times(&flags)?;
     let client = flags.api.client(io)?;
-    let own: Value = client.get_json("/v1/agent/self").await.map_err(|error| {
+    let own = client.send(&api::agent::self_()).await.map_err(|error| {
         Failure::Message(format!(
             "Capture validation failed: error querying target agent: {error}. verify connectivity and agent address"
         ))
@@ -225,15 +226,15 @@ impl Plan {
 
     /// Writes a file for each target that does not change over time. If a target fails, prints a warning and continues.
     async fn capture_static(&self, io: &mut Io<'_>) -> Result<(), Failure> {
-        for (target, path) in [
-            ("host", "/v1/agent/host"),
-            ("agent", "/v1/agent/self"),
-            ("members", "/v1/agent/members"),
+        for (target, request) in [
+            ("host", api::agent::host()),
+            ("agent", api::agent::self_()),
+            ("members", api::agent::members().returning()),
         ] {
             if !self.wants(target) {
                 continue;
             }
-            match self.client.get_json::<Value>(path).await {
+            match self.client.send(&request).await {
                 Ok(value) => {
                     self.write(&format!("{target}.json"), format!("{value:#}\n").as_bytes())?
                 }
@@ -255,13 +256,8 @@ impl Plan {
         // Capture the log at DEBUG: TRACE would include every step of Raft, which is megabytes within seconds.
         let follow = async {
             let all = tokio::join!(
-                self.follow("metrics", "/v1/agent/metrics/stream", "metrics.json", end),
-                self.follow(
-                    "logs",
-                    "/v1/agent/monitor?loglevel=DEBUG",
-                    "consul.log",
-                    end
-                ),
+                self.follow("metrics", api::agent::metrics_stream(), "metrics.json", end),
+                self.follow("logs", api::agent::monitor("DEBUG"), "consul.log", end),
                 profiles::capture(self, end),
             );
             [all.0, all.1, all.2]
@@ -283,7 +279,7 @@ impl Plan {
     async fn follow(
         &self,
         target: &'static str,
-        path: &str,
+        request: Request,
         name: &str,
         end: Instant,
     ) -> Result<(), CaptureError> {
@@ -294,7 +290,7 @@ impl Plan {
         let request_failed = |source| CaptureError::Request { target, source };
         let file = self.folder.join(name);
         let mut file = std::fs::File::create(file).map_err(write_failed)?;
-        let stream = self.client.stream(path).await;
+        let stream = self.client.follow(&request).await;
         let mut stream = stream.map_err(request_failed)?;
         loop {
             let chunk = tokio::select! {

@@ -2,12 +2,11 @@
 
 use bytes::Bytes;
 use clap::Args;
-use serde::Deserialize;
 
 use super::api::{ApiFlags, ServerFlags};
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line};
-use agent_client::{escape_path, query};
+use agent_client::api;
 
 /// Fires a user event to all nodes, or to those that match the filters.
 #[derive(Args)]
@@ -62,20 +61,11 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
             params.push((name, Some(value)));
         }
     }
-    let path = format!(
-        "/v1/event/fire/{}{}",
-        escape_path(&flags.name),
-        query(params)
-    );
+    let request = api::event::fire(&flags.name, payload).params(params);
 
-    #[derive(Deserialize)]
-    struct Fired {
-        #[serde(rename = "ID")]
-        id: String,
-    }
     let client = flags.api.client(io)?;
-    let fired = client.put_json(&path, payload).await;
-    let fired: Fired = fired.map_err(Failure::because("Error firing event"))?;
+    let fired = client.send(&request).await;
+    let fired = fired.map_err(Failure::because("Error firing event"))?;
     writeln!(io.out, "Event ID: {}", fired.id)?;
     Ok(0)
 }

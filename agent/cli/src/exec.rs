@@ -6,10 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::Args;
-use hyper::Method;
-use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -17,7 +14,8 @@ use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::StopSignals;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_client::{Client, Error, KvPut, Response, escape_path, query};
+use agent_client::api::session::{Behavior, NewSession};
+use agent_client::{Client, Error, KvPut, api};
 use agent_types::duration::GoDuration;
 use agent_types::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
 
@@ -127,37 +125,29 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 
 /// The node name of a server whose checks pass.
 async fn healthy_server(client: &Client) -> Option<String> {
-    let found: serde_json::Value = client
-        .get_json("/v1/health/service/consul?passing")
-        .await
-        .ok()?;
+    let request = api::health::service("consul").flag("passing");
+    let found = client.send(&request).await.ok()?;
     found[0]["Node"]["Node"].as_str().map(str::to_owned)
 }
 
 /// Creates a session on `node`, or on the agent's node by default.
 async fn create_session(client: &Client, node: Option<&str>) -> Result<String, Failure> {
-    #[derive(Deserialize)]
-    struct Created {
-        #[serde(rename = "ID")]
-        id: String,
-    }
-    let body = json!({
-        "Name": "Remote Exec",
-        "Node": node, "TTL": agent_types::duration::print(SESSION_TTL), "Behavior": "delete", "Checks": [],
-    });
-    let created = client
-        .put_json("/v1/session/create", Bytes::from(body.to_string()))
-        .await;
-    let created: Created = created.map_err(Failure::because("Failed to create session"))?;
+    let session = NewSession::named("Remote Exec")
+        .node(node)
+        .ttl(&agent_types::duration::print(SESSION_TTL))
+        .behavior(Behavior::Delete)
+        .without_checks();
+    let created = client.send(&api::session::create(&session)).await;
+    let created = created.map_err(Failure::because("Failed to create session"))?;
     Ok(created.id)
 }
 
 /// Renews the session until it is cancelled. A failed renewal is retried before the session expires.
 async fn renew(client: Client, session: String) {
-    let path = format!("/v1/session/renew/{session}");
+    let request = api::session::renew(&session);
     loop {
         sleep(SESSION_TTL / 2).await;
-        if let Err(error) = client.put(&path, Bytes::new()).await {
+        if let Err(error) = client.response_to(&request).await {
             tracing::debug!("cannot renew session {session}: {error}");
         }
     }
@@ -197,11 +187,6 @@ impl Job<'_> {
     }
 
     async fn fire(&self) -> Result<String, Error> {
-        #[derive(Deserialize)]
-        struct Fired {
-            #[serde(rename = "ID")]
-            id: String,
-        }
         let prefix = self.flags.prefix.trim_matches('/');
         let payload = json!({"Prefix": prefix, "Session": self.session});
         let mut params = Vec::new();
@@ -214,12 +199,8 @@ impl Job<'_> {
                 params.push((name, Some(value.as_str())));
             }
         }
-        let path = format!("/v1/event/fire/{EVENT}{}", query(params));
-        let fired: Fired = self
-            .client
-            .put_json(&path, Bytes::from(payload.to_string()))
-            .await?;
-        Ok(fired.id)
+        let request = api::event::fire(EVENT, payload.to_string()).params(params);
+        Ok(self.client.send(&request).await?.id)
     }
 
     /// Prints the results of the nodes until no more arrive.
@@ -331,33 +312,18 @@ impl Job<'_> {
 
     /// A blocking query for the keys of the job. Returns them with their index.
     async fn keys(&self, index: u64) -> Result<(Vec<String>, u64), Error> {
-        let number = index.to_string();
-        let mut params = vec![("keys", None)];
+        let mut request = api::kv::keys(&self.folder());
         if index > 0 {
-            params.extend([("index", Some(number.as_str())), ("wait", Some("10s"))]);
+            request = request.blocking(index, "10s");
         }
-        let folder = self.folder();
-        let path = format!("/v1/kv/{}{}", escape_path(&folder), query(params));
-        let response = self
-            .client
-            .request(Method::GET, &path, Bytes::new())
-            .await?;
-        let next = response.index().unwrap_or(0);
-        if response.status.as_u16() == 404 {
-            return Ok((Vec::new(), next));
-        }
-        let response = Response::success(response)?;
-        let keys = serde_json::from_slice(&response.body)
-            .map_err(|source| Error::Decode { url: path, source })?;
-        Ok((keys, next))
+        crate::kv::read_with_index(&self.client, &request).await
     }
 
     /// Destroys the session and deletes the keys. Errors are ignored, because the keys expire with the session.
     async fn clean_up(&self) {
-        let path = format!("/v1/session/destroy/{}", self.session);
-        let _ = self.client.put(&path, Bytes::new()).await;
-        let path = format!("/v1/kv/{}?recurse", escape_path(&self.folder()));
-        let _ = self.client.delete(&path).await;
+        let destroy = api::session::destroy(&self.session);
+        let _ = self.client.execute(&destroy).await;
+        let _ = self.client.kv_delete_tree(&self.folder()).await;
     }
 }
 

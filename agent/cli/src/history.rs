@@ -14,7 +14,8 @@ use super::ignored::{self, Rule};
 use super::omissions::Omissions;
 use super::status::Format;
 use super::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_client::{Client, escape_path, query};
+use agent_client::Client;
+use agent_client::api::{self, Request};
 use difference::Difference;
 
 /// The key or prefix that a command operates on.
@@ -108,13 +109,14 @@ impl Target {
         }
     }
 
-    fn path(&self, endpoint: &str, params: &[(&str, String)]) -> String {
-        let params = params
-            .iter()
-            .map(|(name, value)| (*name, Some(value.as_str())));
-        let params = params.chain(self.is_prefix.then_some(("recurse", None)));
-        let name = escape_path(&self.name);
-        format!("/v1/{endpoint}/{}/{name}{}", self.table, query(params))
+    /// The request for the changes of the target, each parsed as `T`.
+    fn changes<T>(&self) -> Request<Vec<T>> {
+        self.with_recurse(api::history::changes(self.table, &self.name))
+    }
+
+    /// Adds the `recurse` parameter if the target is a prefix.
+    fn with_recurse<T>(&self, request: Request<T>) -> Request<T> {
+        request.params(self.is_prefix.then_some(("recurse", None)))
     }
 }
 
@@ -169,7 +171,6 @@ pub(super) async fn run<S: Selection>(
         .api
         .client(io)?
         .in_datacenter(flags.datacenter.as_deref());
-    let path = target.path("history", &[]);
     if flags::on(flags.purge) {
         return purge::run(&client, &target, io).await;
     }
@@ -177,7 +178,7 @@ pub(super) async fn run<S: Selection>(
     let failed = "Error reading the history";
     let mut omissions = Omissions::default();
     let mut edits: Vec<serde_json::Value> = omissions
-        .read_list(&client, &path)
+        .read_list(&client, &target.changes())
         .await
         .map_err(Failure::because(failed))?;
     omissions.warn(io);

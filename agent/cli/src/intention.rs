@@ -1,8 +1,5 @@
 //! `agent intention`: manages intentions, which control which services may connect to each other.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -13,7 +10,8 @@ use super::help::Example as _;
 use super::ignored::{self, Rule};
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, Line, config, escape, flags};
-use agent_client::{Client, Response, escape_path, query};
+use agent_client::api::intention::{Intention, Selector};
+use agent_client::{Client, api};
 
 #[derive(Subcommand)]
 #[command(defer = true)]
@@ -46,35 +44,17 @@ pub(super) const CHECK_FAILED: u8 = 2;
 /// Exit code of `list` when there are no intentions.
 const NEGATIVE: u8 = 2;
 
-/// The fields of an intention that are printed.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Intention {
-    #[serde(rename = "ID")]
-    id: String,
-    description: String,
-    source_name: String,
-    destination_name: String,
-    action: String,
-    permissions: Vec<Value>,
-    meta: BTreeMap<String, String>,
-    precedence: i64,
-    created_at: String,
-}
-
-impl Intention {
-    /// One line: `web => db (allow)`.
-    fn summary(&self) -> String {
-        let detail = match self.permissions.len() {
-            0 => self.action.clone(),
-            1 => "1 permission".to_owned(),
-            count => format!("{count} permissions"),
-        };
-        let source = &self.source_name;
-        let destination = &self.destination_name;
-        let line = format!("{source} => {destination} ({detail})");
-        escape::line(&line).into_owned()
-    }
+/// Describes an intention in one line: `web => db (allow)`.
+fn summary(intention: &Intention) -> String {
+    let detail = match intention.permissions.len() {
+        0 => intention.action.clone(),
+        1 => "1 permission".to_owned(),
+        count => format!("{count} permissions"),
+    };
+    let source = &intention.source_name;
+    let destination = &intention.destination_name;
+    let line = format!("{source} => {destination} ({detail})");
+    escape::line(&line).into_owned()
 }
 
 /// Runs the command.
@@ -107,21 +87,11 @@ async fn check(flags: CheckFlags, io: &mut Io<'_>) -> CommandResult {
         return Err(Failure::Usage(text.into()));
     };
 
-    #[derive(Deserialize)]
-    struct Checked {
-        #[serde(rename = "Allowed")]
-        allowed: bool,
-    }
     let client = flags.api.client(io)?;
-    let mut params = flags.server.params();
-    params.extend([
-        ("source", Some(source.as_str())),
-        ("destination", Some(destination)),
-        ("source-type", Some("consul")),
-    ]);
-    let path = format!("/v1/connect/intentions/check{}", query(params));
-    let checked = client.get_json(&path).await;
-    let checked: Checked = checked.map_err(Failure::because("Error checking the connection"))?;
+    let request = api::intention::check(source, destination, &flags.server.params())
+        .param("source-type", "consul");
+    let checked = client.send(&request).await;
+    let checked = checked.map_err(Failure::because("Error checking the connection"))?;
     writeln!(
         io.out,
         "{}",
@@ -174,7 +144,7 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
         strip_default_scope(&mut intention, io);
         let new = Intention::deserialize(&intention);
         let new = new.map_err(Failure::because("Error: invalid intention"))?;
-        let prefix = format!("Error creating intention {:?}", new.summary());
+        let prefix = format!("Error creating intention {:?}", summary(&new));
         let existing = if flags::on(flags.replace) {
             find(&client, &flags.server, &new).await
         } else {
@@ -182,34 +152,25 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
         };
         let existing = existing.map_err(Failure::because(&prefix))?;
 
-        let body = Bytes::from(intention.to_string());
         let params = flags.server.params();
-        let (method, path) = match &existing {
+        let request = match &existing {
             // An intention of a service-intentions config entry has no ID. It is found by source and destination.
             Some(existing) if existing.id.is_empty() => {
-                let path = exact(&flags.server, &new.source_name, &new.destination_name);
-                (hyper::Method::PUT, path)
+                api::intention::write(exact(&new), &intention, &params)
             }
             Some(existing) => {
-                let path = format!("/v1/connect/intentions/{}{}", existing.id, query(params));
-                (hyper::Method::PUT, path)
+                api::intention::write(Selector::Id(&existing.id), &intention, &params)
             }
-            None => {
-                let path = format!("/v1/connect/intentions{}", query(params));
-                (hyper::Method::POST, path)
-            }
+            None => api::intention::create(&intention).params(params),
         };
 
-        let done = client
-            .request(method, &path, body)
-            .await
-            .and_then(Response::success);
+        let done = client.execute(&request).await;
         done.map_err(Failure::because(&prefix))?;
         let action = match existing {
             Some(_) => "Replaced",
             None => "Created",
         };
-        writeln!(io.out, "{action}: {}", new.summary())?;
+        writeln!(io.out, "{action}: {}", summary(&new))?;
     }
     Ok(0)
 }
@@ -286,11 +247,12 @@ fn from_file(file: &str, flags: &CreateFlags, io: &mut Io<'_>) -> Result<Value, 
     Ok(intention)
 }
 
-/// The path of the intention between two services.
-fn exact(server: &ServerFlags, source: &str, destination: &str) -> String {
-    let mut params = server.params();
-    params.extend([("source", Some(source)), ("destination", Some(destination))]);
-    format!("/v1/connect/intentions/exact{}", query(params))
+/// Selects an intention by its source and destination.
+fn exact(intention: &Intention) -> Selector<'_> {
+    Selector::Exact {
+        source: &intention.source_name,
+        destination: &intention.destination_name,
+    }
 }
 
 /// The existing intention with the source and destination of `new`.
@@ -299,12 +261,12 @@ async fn find(
     server: &ServerFlags,
     new: &Intention,
 ) -> Result<Option<Intention>, agent_client::Error> {
-    let path = exact(server, &new.source_name, &new.destination_name);
-    let response = client.get(&path).await?;
+    let request = api::intention::read(exact(new), &server.params());
+    let response = client.response_to(&request).await?;
     if response.status == hyper::StatusCode::NOT_FOUND {
         return Ok(None);
     }
-    client.get_json(&path).await.map(Some)
+    client.send(&request).await.map(Some)
 }
 
 /// Prints an intention, selected by its source and destination or by its ID.
@@ -333,14 +295,13 @@ struct SelectFlags {
 }
 
 impl SelectFlags {
-    fn path(&self) -> Result<String, Failure> {
+    fn selector(&self) -> Result<Selector<'_>, Failure> {
         match &self.selector[..] {
-            [id] => Ok(format!(
-                "/v1/connect/intentions/{}{}",
-                escape_path(id),
-                query(self.server.params())
-            )),
-            [source, destination] => Ok(exact(&self.server, source, destination)),
+            [id] => Ok(Selector::Id(id)),
+            [source, destination] => Ok(Selector::Exact {
+                source,
+                destination,
+            }),
             _ => {
                 let text = "Error: command requires exactly 1 or 2 arguments";
                 Err(Failure::Usage(text.into()))
@@ -351,10 +312,10 @@ impl SelectFlags {
 
 async fn get(flags: GetFlags, io: &mut Io<'_>) -> CommandResult {
     let flags = flags.selection;
-    let path = flags.path()?;
+    let request = api::intention::read(flags.selector()?, &flags.server.params());
     let client = flags.api.client(io)?;
-    let found = client.get_json(&path).await;
-    let found: Intention = found.map_err(Failure::because("Error reading the intention"))?;
+    let found = client.send(&request).await;
+    let found = found.map_err(Failure::because("Error reading the intention"))?;
     let mut rows = vec![
         row(["Source:", &found.source_name]),
         row(["Destination:", &found.destination_name]),
@@ -381,10 +342,10 @@ async fn get(flags: GetFlags, io: &mut Io<'_>) -> CommandResult {
 async fn delete(flags: DeleteFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let flags = flags.selection;
-    let path = flags.path()?;
+    let request = api::intention::delete(flags.selector()?, &flags.server.params());
     let client = flags.api.client(io)?;
-    let deleted = client.delete_json(&path).await;
-    let _: bool = deleted.map_err(Failure::because("Error deleting the intention"))?;
+    let deleted = client.send(&request.returning::<bool>()).await;
+    deleted.map_err(Failure::because("Error deleting the intention"))?;
     writeln!(io.out, "Intention deleted.")?;
     Ok(0)
 }
@@ -400,10 +361,10 @@ pub(crate) struct ListFlags {
 
 async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
-    let path = format!("/v1/connect/intentions{}", query(flags.server.params()));
-    let found = client.get_json(&path).await;
+    let request = api::intention::list().params(flags.server.params());
+    let found = client.send(&request).await;
     let prefix = "Failed to retrieve the intentions list";
-    let found: Vec<Intention> = found.map_err(Failure::because(prefix))?;
+    let found = found.map_err(Failure::because(prefix))?;
     if found.is_empty() {
         io.fail("There are no intentions.");
         return Ok(NEGATIVE);
@@ -455,14 +416,11 @@ async fn matching(flags: MatchFlags, io: &mut Io<'_>) -> CommandResult {
         "destination"
     };
     let client = flags.api.client(io)?;
-    let mut params = flags.server.params();
-    params.extend([("by", Some(by)), ("name", Some(service.as_str()))]);
-    let path = format!("/v1/connect/intentions/match{}", query(params));
-    let found = client.get_json(&path).await;
-    let found: BTreeMap<String, Vec<Intention>> =
-        found.map_err(Failure::because("Error matching the connection"))?;
+    let request = api::intention::matching(by, service, &flags.server.params());
+    let found = client.send(&request).await;
+    let found = found.map_err(Failure::because("Error matching the connection"))?;
     for intention in found.values().flatten() {
-        writeln!(io.out, "{}", intention.summary())?;
+        writeln!(io.out, "{}", summary(intention))?;
     }
     Ok(0)
 }

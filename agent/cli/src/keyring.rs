@@ -1,17 +1,11 @@
 //! `agent keyring`: the gossip encryption keys of a cluster.
 
-use bytes::Bytes;
 use clap::Args;
-use hyper::Method;
-use serde::Deserialize;
-use serde_json::json;
-
-use std::collections::BTreeMap;
 
 use super::api::ApiFlags;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_client::{Response, query};
+use agent_client::api;
 
 /// Manages the gossip encryption keys of a cluster. To rotate a key: -install the new one, -use it, -remove the old one.
 #[derive(Args)]
@@ -41,18 +35,6 @@ pub(crate) struct Flags {
     local_only: Option<bool>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Pool {
-    #[serde(rename = "WAN")]
-    wan: bool,
-    datacenter: String,
-    keys: BTreeMap<String, usize>,
-    #[serde(default)]
-    primary_keys: BTreeMap<String, usize>,
-    num_nodes: usize,
-}
-
 /// Runs the command.
 pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     let rules = [
@@ -66,17 +48,17 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let changes = [
         (
             &flags.install,
-            Method::POST,
+            api::keyring::install(flags.install.trim()),
             "Installing new gossip encryption key...",
         ),
         (
             &flags.used,
-            Method::PUT,
+            api::keyring::use_key(flags.used.trim()),
             "Changing primary gossip encryption key...",
         ),
         (
             &flags.remove,
-            Method::DELETE,
+            api::keyring::remove(flags.remove.trim()),
             "Removing gossip encryption key...",
         ),
     ];
@@ -99,11 +81,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 
     let client = flags.api.client(io)?;
-    if let Some((key, method, said)) = wanted.pop() {
+    if let Some((_, request, said)) = wanted.pop() {
         writeln!(io.out, "==> {said}")?;
-        let body = Bytes::from(json!({ "Key": key.trim() }).to_string());
-        let sent = client.request(method.clone(), "/v1/operator/keyring", body);
-        let sent = sent.await.and_then(Response::success);
+        let sent = client.execute(request).await;
         let response = sent.map_err(Failure::because("error"))?;
         if let Some(warning) = response.headers.get("X-Consul-Keyring-Warning") {
             io.warn(String::from_utf8_lossy(warning.as_bytes()));
@@ -112,10 +92,13 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 
     writeln!(io.out, "==> Gathering installed encryption keys...")?;
-    let params = flags::on(flags.local_only).then_some(("local-only", Some("true")));
-    let path = format!("/v1/operator/keyring{}", query(params));
-    let pools: Vec<Pool> = client
-        .get_json(&path)
+    let request = if flags::on(flags.local_only) {
+        api::keyring::list_local()
+    } else {
+        api::keyring::list()
+    };
+    let pools = client
+        .send(&request)
         .await
         .map_err(Failure::because("error"))?;
     for pool in pools {

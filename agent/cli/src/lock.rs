@@ -4,11 +4,8 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::Args;
 use rustix::process::{Signal, getpid, set_child_subreaper};
-use serde::Deserialize;
-use serde_json::json;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::api::{ApiFlags, IgnoredStale};
@@ -16,8 +13,8 @@ use super::child_process::{self, RunningCommand, StopSignals};
 use super::help::CONNECTION;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, flags};
-use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path};
-use agent_state::Behavior;
+use agent_client::api::session::{Behavior, NewSession};
+use agent_client::{Client, Error, KvPair, KvPut, api};
 use agent_types::duration::GoDuration;
 
 mod leadership;
@@ -217,16 +214,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 }
 
 async fn create_session(client: &Client, name: &str, behavior: Behavior) -> Result<String, Error> {
-    #[derive(Deserialize)]
-    struct Created {
-        #[serde(rename = "ID")]
-        id: String,
-    }
-    let body = json!({"Name": name, "Behavior": behavior, "TTL": agent_types::duration::print(SESSION_TTL)});
-    let created = client
-        .put_json("/v1/session/create", Bytes::from(body.to_string()))
-        .await;
-    created.map(|created: Created| created.id)
+    let session = NewSession::named(name)
+        .behavior(behavior)
+        .ttl(&agent_types::duration::print(SESSION_TTL));
+    Ok(client.send(&api::session::create(&session)).await?.id)
 }
 
 /// Acquires the lock, and runs the command until it exits, the lock is lost, or a stop signal arrives.
@@ -407,19 +398,11 @@ impl Lock {
 
     /// Runs a blocking query for the lock key. Returns the entry, if any, and the response's index.
     async fn fetch(&self, index: u64) -> Result<(Option<KvPair>, u64), Error> {
-        let wait = match index {
-            0 => String::new(),
-            index => format!("&index={index}&wait={WAIT}"),
-        };
-        let path = format!("/v1/kv/{}?consistent{wait}", escape_path(&self.key));
-        let response = self.client.get(&path).await?;
-        let next = response.index().unwrap_or(0);
-        if response.status.as_u16() == 404 {
-            return Ok((None, next));
+        let mut request = api::kv::get(&self.key).consistent();
+        if index > 0 {
+            request = request.blocking(index, WAIT);
         }
-        let response = Response::success(response)?;
-        let pairs: Vec<KvPair> = serde_json::from_slice(&response.body)
-            .map_err(|source| Error::Decode { url: path, source })?;
+        let (pairs, next) = crate::kv::read_with_index(&self.client, &request).await?;
         Ok((pairs.into_iter().next(), next))
     }
 
@@ -440,7 +423,7 @@ impl Lock {
                 .kv_delete(&self.key, Some(pair.modify_index))
                 .await;
         }
-        let path = format!("/v1/session/destroy/{}", self.session);
-        let _ = self.client.put(&path, Bytes::new()).await;
+        let destroy = api::session::destroy(&self.session);
+        let _ = self.client.execute(&destroy).await;
     }
 }

@@ -1,14 +1,10 @@
 //! `agent maint`: maintenance mode of a node or a service, which hides it from DNS and health queries.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use clap::Args;
-use serde::Deserialize;
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io, escape};
-use agent_client::{Client, escape_path, query};
+use agent_client::{Client, api};
 
 const NODE_CHECK: &str = "_node_maintenance";
 const SERVICE_CHECK_PREFIX: &str = "_service_maintenance:";
@@ -32,21 +28,6 @@ pub(crate) struct Flags {
     service: String,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Check {
-    #[serde(rename = "CheckID")]
-    check_id: String,
-    #[serde(default)]
-    node: String,
-    #[serde(default)]
-    notes: String,
-    #[serde(rename = "ServiceID", default)]
-    service_id: String,
-    #[serde(default)]
-    service_name: String,
-}
-
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let on = |flag: Option<bool>| flag == Some(true);
@@ -64,9 +45,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
 }
 
 async fn list(client: &Client, io: &mut Io<'_>) -> CommandResult {
-    let checks = client.get_json("/v1/agent/checks").await;
-    let checks: BTreeMap<String, Check> =
-        checks.map_err(Failure::because("Error getting checks"))?;
+    let checks = client.send(&api::service::checks()).await;
+    let checks = checks.map_err(Failure::because("Error getting checks"))?;
     for check in checks.values() {
         let is_service = check.check_id.starts_with(SERVICE_CHECK_PREFIX);
         if check.check_id == NODE_CHECK {
@@ -85,29 +65,18 @@ async fn list(client: &Client, io: &mut Io<'_>) -> CommandResult {
 }
 
 async fn change(flags: &Flags, enable: bool, client: &Client, io: &mut Io<'_>) -> CommandResult {
-    let word = if enable { "true" } else { "false" };
-    let mut params = vec![("enable", Some(word))];
-    if !flags.reason.is_empty() {
-        params.push(("reason", Some(&flags.reason)));
-    }
-    let (path, what, verb) = match flags.service.as_str() {
-        "" => ("/v1/agent/maintenance".to_owned(), "node", "Node"),
-        id => (
-            format!("/v1/agent/service/maintenance/{}", escape_path(id)),
-            "service",
-            "Service",
-        ),
-    };
+    let service = Some(flags.service.as_str()).filter(|id| !id.is_empty());
+    let request = api::service::maintenance(service, enable, &flags.reason);
+    let subject = if service.is_some() { "service" } else { "node" };
     let word = if enable { "enabling" } else { "disabling" };
-    let failed = format!("Error {word} {what} maintenance");
-    let path = format!("{path}{}", query(params));
-    let response = client.put(&path, Bytes::new()).await;
-    let response = response.and_then(agent_client::Response::success);
+    let failed = format!("Error {word} {subject} maintenance");
+    let response = client.execute(&request).await;
     response.map_err(Failure::because(&failed))?;
+
     let now = if enable { "enabled" } else { "disabled" };
-    match flags.service.as_str() {
-        "" => writeln!(io.out, "{verb} maintenance is now {now}")?,
-        id => writeln!(io.out, "{verb} maintenance is now {now} for {id:?}")?,
+    match service {
+        None => writeln!(io.out, "Node maintenance is now {now}")?,
+        Some(id) => writeln!(io.out, "Service maintenance is now {now} for {id:?}")?,
     }
     Ok(0)
 }

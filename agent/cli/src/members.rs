@@ -6,7 +6,7 @@ use regex_lite::Regex;
 use super::api::ApiFlags;
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, flags};
-use agent_client::{Address, AgentMember, query};
+use agent_client::{Address, AgentMember, api};
 
 /// Exit code when no member matches.
 const NOTHING_MATCHED: u8 = 2;
@@ -52,9 +52,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let params = wan
         .into_iter()
         .chain(filter.map(|filter| ("filter", Some(filter))));
-    let path = format!("/v1/agent/members{}", query(params));
-    let members = client.get_json(&path);
-    let mut members: Vec<AgentMember> = members
+    let mut members = client
+        .send(&api::agent::members().params(params))
         .await
         .map_err(Failure::because("Error retrieving members"))?;
 

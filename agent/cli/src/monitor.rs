@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io};
-use agent_client::query;
+use agent_client::api;
 
 /// Streams the log of an agent until the agent stops or Ctrl-C is pressed.
 #[derive(Args)]
@@ -22,14 +22,10 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
-    let level = ("loglevel", Some(flags.log_level.as_str()));
     let json = (flags.log_json == Some(true)).then_some(("logjson", Some("true")));
-    let path = format!(
-        "/v1/agent/monitor{}",
-        query([level].into_iter().chain(json))
-    );
+    let request = api::agent::monitor(&flags.log_level).params(json);
     let mut stream = client
-        .stream(&path)
+        .follow(&request)
         .await
         .map_err(Failure::because("Error starting monitor"))?;
     let interrupted = tokio::signal::ctrl_c();

@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 
 use super::{CommandResult, Io, escape};
+use agent_client::api::Request;
 use agent_client::{Client, Error};
 
 /// Exit code of a command that completed only partially.
@@ -66,9 +67,9 @@ impl Omissions {
     pub(super) async fn read_list<T: DeserializeOwned>(
         &mut self,
         client: &Client,
-        path: &str,
+        request: &Request<Vec<T>>,
     ) -> Result<Vec<T>, Error> {
-        let response = client.get(path).await?;
+        let response = client.response_to(request).await?;
         if response
             .headers
             .contains_key("X-Consul-Results-Filtered-By-Acls")
@@ -78,8 +79,9 @@ impl Omissions {
         if response.status == StatusCode::NOT_FOUND && response.body.is_empty() {
             return Ok(Vec::new());
         }
-        let url = path.to_owned();
-        serde_json::from_slice(&response.success()?.body)
+        let url = request.path.clone();
+        request
+            .parse(&response.success()?.body)
             .map_err(|source| Error::Decode { url, source })
     }
 

@@ -1,14 +1,12 @@
 //! `agent peering`: peerings with other clusters. This project's agents do not support peering; Consul's do.
 
-use bytes::Bytes;
 use clap::{Args, Subcommand};
-use hyper::Method;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::api::ApiFlags;
 use super::verb::{self, Uses as _};
 use super::{CommandResult, Failure, Io, Line, escape, table};
-use agent_client::{Client, Error, Response, escape_path};
+use agent_client::{Client, Error, Response, api};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -81,10 +79,6 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
-    fn path(&self) -> String {
-        format!("/v1/peering/{}", escape_path(&self.name))
-    }
-
     fn meta(&self) -> Value {
         let pairs = self.meta.iter().map(|pair| {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -95,8 +89,8 @@ impl Flags {
 }
 
 async fn list(flags: &Flags, client: &Client, io: &mut Io<'_>) -> CommandResult {
-    let found = client.get_json("/v1/peerings").await;
-    let found: Vec<Value> = found.map_err(Failure::because("Error listing peerings"))?;
+    let found = client.send(&api::peering::list()).await;
+    let found = found.map_err(Failure::because("Error listing peerings"))?;
     if flags.format == "json" {
         return print_json(&Value::Array(found), io);
     }
@@ -130,7 +124,7 @@ fn meta_of(peering: &Value) -> Vec<String> {
 }
 
 async fn read(flags: &Flags, client: &Client, io: &mut Io<'_>) -> CommandResult {
-    let response = client.get(&flags.path()).await;
+    let response = client.response_to(&api::peering::read(&flags.name)).await;
     let response = response.map_err(Failure::because("Error reading peering"))?;
     if response.status.as_u16() == 404 {
         let text = format!("No peering with name {} found.", flags.name);
@@ -153,9 +147,8 @@ async fn read(flags: &Flags, client: &Client, io: &mut Io<'_>) -> CommandResult 
 
 async fn delete(flags: &Flags, client: &Client, io: &mut Io<'_>) -> CommandResult {
     let failed = format!("Error deleting peering for {}", flags.name);
-    let sent = client.delete(&flags.path()).await;
-    sent.and_then(Response::success)
-        .map_err(Failure::because(&failed))?;
+    let sent = client.execute(&api::peering::delete(&flags.name)).await;
+    sent.map_err(Failure::because(&failed))?;
     let name = &flags.name;
     writeln!(
         io.out,
@@ -169,11 +162,10 @@ async fn establish(flags: &Flags, client: &Client, io: &mut Io<'_>) -> CommandRe
         let text = "Missing the required -peering-token flag";
         return Err(Failure::Message(text.into()));
     }
-    let body = json!({
-        "PeerName": flags.name, "PeeringToken": flags.peering_token, "Meta": flags.meta(),
-    });
+    let request = api::peering::establish(&flags.name, &flags.peering_token, &flags.meta());
     let failed = format!("Error establishing peering for {}", flags.name);
-    post(client, "/v1/peering/establish", &body, &failed).await?;
+    let sent = client.execute(&request).await;
+    sent.map_err(Failure::because(&failed))?;
     let name = &flags.name;
     writeln!(
         io.out,
@@ -185,11 +177,12 @@ async fn establish(flags: &Flags, client: &Client, io: &mut Io<'_>) -> CommandRe
 async fn generate_token(flags: &Flags, client: &Client, io: &mut Io<'_>) -> CommandResult {
     let addresses = flags.server_external_addresses.split(',');
     let addresses: Vec<_> = addresses.filter(|address| !address.is_empty()).collect();
-    let body = json!({
-        "PeerName": flags.name, "Meta": flags.meta(), "ServerExternalAddresses": addresses,
-    });
+    let request = api::peering::generate_token(&flags.name, &flags.meta(), &addresses);
     let failed = format!("Error generating peering token for {}", flags.name);
-    let made = post(client, "/v1/peering/token", &body, &failed).await?;
+    let made = client
+        .execute(&request)
+        .await
+        .map_err(Failure::because(&failed))?;
     let made = value(&failed, made)?;
     if flags.format == "json" {
         return print_json(&made, io);
@@ -200,18 +193,6 @@ async fn generate_token(flags: &Flags, client: &Client, io: &mut Io<'_>) -> Comm
         made["PeeringToken"].as_str().unwrap_or_default()
     )?;
     Ok(0)
-}
-
-async fn post(
-    client: &Client,
-    path: &str,
-    body: &Value,
-    failed: &str,
-) -> Result<Response, Failure> {
-    let body = Bytes::from(body.to_string());
-    let sent = client.request(Method::POST, path, body).await;
-    sent.and_then(Response::success)
-        .map_err(Failure::because(failed))
 }
 
 fn value(failed: &str, response: Response) -> Result<Value, Failure> {

@@ -1,11 +1,10 @@
 //! `agent reload`: triggers an agent to reload its configuration.
 
-use bytes::Bytes;
 use clap::Args;
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io};
-use agent_client::Response;
+use agent_client::api;
 
 /// Triggers an agent to reload its configuration files, like SIGHUP.
 #[derive(Args)]
@@ -17,10 +16,8 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
-    let response = client.put("/v1/agent/reload", Bytes::new()).await;
-    let response = response
-        .and_then(Response::success)
-        .map_err(Failure::because("Error reloading"))?;
+    let response = client.execute(&api::agent::reload()).await;
+    let response = response.map_err(Failure::because("Error reloading"))?;
     io.warn_of(&response);
     writeln!(io.out, "Configuration reload triggered")?;
     Ok(0)

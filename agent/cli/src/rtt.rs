@@ -1,12 +1,11 @@
 //! `agent rtt`: estimates the round-trip time between two nodes.
 
 use clap::Args;
-use serde::Deserialize;
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io, flags};
-use agent_client::Client;
-use agent_types::coordinate::Coordinate;
+use agent_client::api::coordinate::NodeCoordinate;
+use agent_client::{Client, api};
 
 /// Estimates the round-trip time between two nodes from their network coordinates. The second node is the agent's by
 /// default.
@@ -20,20 +19,6 @@ pub(crate) struct Flags {
     /// Names of one or two nodes
     #[arg(value_name = "NODE [NODE]")]
     nodes: Vec<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct NodeCoordinate {
-    node: String,
-    coord: Coordinate,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Datacenter {
-    datacenter: String,
-    coordinates: Vec<NodeCoordinate>,
 }
 
 /// Runs the command.
@@ -90,11 +75,11 @@ async fn own_name(client: &Client, wan: bool) -> Result<String, Failure> {
 async fn coordinates(client: &Client, wan: bool) -> Result<Vec<NodeCoordinate>, Failure> {
     let failed = || Failure::because("Error getting coordinates");
     if !wan {
-        let coordinates = client.get_json("/v1/coordinate/nodes").await;
+        let coordinates = client.send(&api::coordinate::nodes()).await;
         return coordinates.map_err(failed());
     }
-    let found = client.get_json("/v1/coordinate/datacenters").await;
-    let found: Vec<Datacenter> = found.map_err(failed())?;
+    let found = client.send(&api::coordinate::datacenters()).await;
+    let found = found.map_err(failed())?;
     let coordinates = found.into_iter().flat_map(|dc| {
         let name = dc.datacenter;
         let entries = dc.coordinates.into_iter();

@@ -1,6 +1,5 @@
 //! `agent services`: registers, deregisters and exports services.
 
-use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
@@ -9,7 +8,7 @@ use super::connect::host_port;
 use super::help::Example as _;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line};
-use agent_client::{Response, escape_path};
+use agent_client::api;
 
 mod export;
 mod files;
@@ -107,10 +106,8 @@ async fn register(flags: RegisterFlags, line: &Line<'_>, io: &mut Io<'_>) -> Com
     for service in services {
         let name = text_of(&service, "name");
         let failed = format!("Error registering service {name:?}");
-        let body = Bytes::from(service.to_string());
-        let sent = client.put("/v1/agent/service/register", body).await;
-        sent.and_then(Response::success)
-            .map_err(Failure::because(&failed))?;
+        let sent = client.execute(&api::service::register(&service)).await;
+        sent.map_err(Failure::because(&failed))?;
         writeln!(io.out, "Registered service: {name}")?;
     }
     Ok(0)
@@ -171,11 +168,9 @@ async fn deregister(flags: DeregisterFlags, line: &Line<'_>, io: &mut Io<'_>) ->
     };
     let client = flags.api.client(io)?;
     for id in ids {
-        let path = format!("/v1/agent/service/deregister/{}", escape_path(&id));
-        let sent = client.put(&path, Bytes::new()).await;
+        let sent = client.execute(&api::service::deregister(&id)).await;
         let failed = format!("Error deregistering service {id:?}");
-        sent.and_then(Response::success)
-            .map_err(Failure::because(&failed))?;
+        sent.map_err(Failure::because(&failed))?;
         writeln!(io.out, "Deregistered service: {id}")?;
     }
     Ok(0)

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::api::ApiFlags;
 use super::help::CONNECTION;
 use super::{CommandResult, Failure, Io};
-use agent_client::{Client, Error, query};
+use agent_client::{Client, Error, api};
 use agent_raft::recovery::LostServer;
 use agent_rpc::StateUsage;
 use agent_types::colour::{Palette, Tone};
@@ -176,13 +176,13 @@ pub(super) async fn fetch(
 ) -> Result<(Diagnosis, Value), Failure> {
     const FAILED: &str = "Error querying the status";
     let params = datacenter.map(|name| ("dc", Some(name)));
-    let path = format!("{}{}", diagnosis::PATH, query(params));
+    let request = api::agent::diagnosis::<Value>().params(params);
     // A client that inherits the servers' ACL policy returns a 500 for a token that it cannot resolve.
     let may_be_unresolved = |status: StatusCode| {
         status == StatusCode::FORBIDDEN
             || (status == StatusCode::INTERNAL_SERVER_ERROR && datacenter.is_none())
     };
-    let json: Value = client.get_json(&path).await.map_err(|error| match &error {
+    let json = client.send(&request).await.map_err(|error| match &error {
         Error::Status { status, .. } if may_be_unresolved(*status) => {
             Failure::Message(format!("{FAILED}: {error}\n{WITHOUT_SERVERS}"))
         }

@@ -12,7 +12,7 @@ use super::ignored::{self, Rule};
 use super::status::Format;
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_client::query;
+use agent_client::api;
 use agent_rpc::{TrafficCounts, TrafficReport, TrafficRow};
 use agent_types::size;
 
@@ -62,13 +62,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let client = flags.api.client(io)?;
     let datacenter = flags.datacenter.as_deref().map(|name| ("dc", Some(name)));
     let local = flags::on(flags.local).then_some(("local", None));
-    let path = format!(
-        "/v1/operator/top{}",
-        query(datacenter.into_iter().chain(local))
-    );
+    let request = api::operator::top().params(datacenter).params(local);
 
     let failed = "Error querying the requests";
-    let report = client.get_json(&path).await;
+    let report = client.send(&request).await;
     let report: TrafficReport = report.map_err(Failure::because(failed))?;
     if matches!(flags.format, Format::Json) {
         writeln!(io.out, "{:#}", serde_json::json!(report))?;
@@ -80,7 +77,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         write!(io.out, "{CLEAR}{text}")?;
         io.out.flush()?;
         tokio::time::sleep(INTERVAL).await;
-        text = match client.get_json(&path).await {
+        text = match client.send(&request).await {
             Ok(report) => print(report, &flags),
             Err(error) => format!("{failed}: {}\n", escape::line(&error.to_string())),
         };

@@ -7,14 +7,13 @@ use std::net::IpAddr;
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use serde::Deserialize;
 
 use super::api::{ApiFlags, IgnoredServerFlags, ServerFlags, flag_or_variable};
 use super::help::Example as _;
 use super::ignored::{self, Rule};
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, Line, escape};
-use agent_client::{Client, query};
+use agent_client::{Client, api};
 use agent_types::spiffe::ServiceId;
 use envoy::Envoy;
 use path::{Decision, Outcome, Upstream};
@@ -208,43 +207,26 @@ async fn decide(
     source: &ServiceId,
     destination: &ServiceId,
 ) -> Result<Decision, agent_client::Error> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Checked {
-        allowed: bool,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Intention {
-        source_name: String,
-        permissions: Option<Vec<serde::de::IgnoredAny>>,
-    }
-
-    let path = |verb: &str, more: [(&'static str, &str); 2]| {
-        let mut params = server.params();
-        params.extend(more.map(|(name, value)| (name, Some(value))));
-        if server.datacenter().is_none() {
-            params.push(("dc", Some(&destination.datacenter)));
-        }
-        format!("/v1/connect/intentions/{verb}{}", query(params))
+    let options = server.params();
+    let datacenter = match server.datacenter() {
+        Some(_) => None,
+        None => Some(("dc", Some(destination.datacenter.as_str()))),
     };
     let from = source.service.as_str();
     let to = destination.service.as_str();
-    let checked: Checked = client
-        .get_json(&path("check", [("source", from), ("destination", to)]))
-        .await?;
-    if checked.allowed {
+
+    let check = api::intention::check(from, to, &options).params(datacenter);
+    if client.send(&check).await?.allowed {
         return Ok(Decision::Allowed);
     }
 
-    let matching = path("match", [("by", "destination"), ("name", to)]);
-    let matching: std::collections::BTreeMap<String, Vec<Intention>> =
-        client.get_json(&matching).await?;
+    let matching = api::intention::matching("destination", to, &options).params(datacenter);
+    let matching = client.send(&matching).await?;
     let mut by_precedence = matching.into_values().flatten();
     let deciding = by_precedence
         .find(|intention| intention.source_name == from || intention.source_name == "*");
     Ok(
-        match deciding.map(|intention| intention.permissions.unwrap_or_default().len()) {
+        match deciding.map(|intention| intention.permissions.len()) {
             None => Decision::DeniedByDefault,
             Some(0) => Decision::Denied,
             Some(_) => Decision::ByRequest,

@@ -8,10 +8,11 @@ use super::super::verb::{self, Uses as _};
 use super::super::{CommandResult, Failure, Io, Line, escape, flags};
 use super::resource::{CommonFlags, Resource};
 use super::{Lines, content, indented, text};
+use agent_client::api;
 
 const METHOD: Resource = Resource {
     name: "auth method",
-    path: "/v1/acl/auth-method",
+    kind: api::acl::Kind::AuthMethod,
     pretty,
 };
 
@@ -177,15 +178,7 @@ async fn delete(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
 
 async fn list(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let call = flags.common.call(io)?;
-    METHOD
-        .list(
-            "/v1/acl/auth-methods",
-            listed,
-            &call,
-            &flags.common.format,
-            io,
-        )
-        .await
+    METHOD.list(listed, &call, &flags.common.format, io).await
 }
 
 async fn read(flags: &Flags, io: &mut Io<'_>) -> CommandResult {

@@ -9,10 +9,11 @@ use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
 use super::resource::{CommonFlags, Resource};
 use super::{Call, Lines, text, variable};
+use agent_client::api;
 
 const RULE: Resource = Resource {
     name: "binding rule",
-    path: "/v1/acl/binding-rule",
+    kind: api::acl::Kind::BindingRule,
     pretty,
 };
 
@@ -143,14 +144,7 @@ async fn list(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     if !flags.method.is_empty() {
         call.params.push(("authmethod", Some(&flags.method)));
     }
-    RULE.list(
-        "/v1/acl/binding-rules",
-        pretty,
-        &call,
-        &flags.common.format,
-        io,
-    )
-    .await
+    RULE.list(pretty, &call, &flags.common.format, io).await
 }
 
 async fn read(flags: &Flags, io: &mut Io<'_>) -> CommandResult {

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::{Call, text};
 use crate::Failure;
+use agent_client::api;
 use agent_state::{ANONYMOUS_ACCESSOR, AclPolicy};
 
 /// Length of a full ID, which is a UUID.
@@ -33,6 +34,17 @@ enum PrefixError {
     },
 }
 
+impl From<Kind> for api::acl::Kind {
+    fn from(kind: Kind) -> Self {
+        match kind {
+            Kind::Token => Self::Token,
+            Kind::Policy => Self::Policy,
+            Kind::Role => Self::Role,
+            Kind::BindingRule => Self::BindingRule,
+        }
+    }
+}
+
 impl Kind {
     /// The name in messages.
     pub(super) fn name(self) -> &'static str {
@@ -41,16 +53,6 @@ impl Kind {
             Kind::Policy => "policy",
             Kind::Role => "role",
             Kind::BindingRule => "rule",
-        }
-    }
-
-    /// The API path that lists all resources of this kind.
-    fn list(self) -> &'static str {
-        match self {
-            Kind::Token => "/v1/acl/tokens",
-            Kind::Policy => "/v1/acl/policies",
-            Kind::Role => "/v1/acl/roles",
-            Kind::BindingRule => "/v1/acl/binding-rules",
         }
     }
 
@@ -93,10 +95,6 @@ impl Kind {
                 first: first.to_owned(),
                 second: second.to_owned(),
             }),
-            (Some(first), Some(second)) => Err(format!(
-                "Partial {} ID is not unique: {prefix} can be {first} or {second}",
-                self.name()
-            )),
         }
     }
 }
@@ -109,7 +107,7 @@ impl Call<'_> {
             return Ok(id);
         }
         let failed = format!("Error determining {} ID", kind.name());
-        let rows = self.get(kind.list(), &failed).await?;
+        let rows = self.send(api::acl::list(kind.into()), &failed).await?;
         kind.find(given, &rows).map_err(Failure::because(&failed))
     }
 }

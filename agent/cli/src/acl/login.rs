@@ -1,13 +1,13 @@
 //! `agent login` and `agent logout`: ACL tokens from auth methods.
 
 use clap::Args;
-use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
 use super::super::ignored::{self, Rule};
 use super::super::{CommandResult, Failure, Io, Line};
 use super::{Call, oidc_login, text};
+use agent_client::api;
 
 /// Exchanges a bearer token for an ACL token, using an auth method. With -type=oidc, the login
 /// takes place in a browser instead.
@@ -93,17 +93,8 @@ async fn exchange(
         let text = format!("No bearer token found in {}", flags.bearer_token_file);
         return Err(Failure::Message(text));
     }
-    let mut body = json!({ "AuthMethod": flags.method, "BearerToken": bearer });
-    if !meta.is_empty() {
-        body["Meta"] = Value::Object(meta);
-    }
-    let sent = call.send(
-        Method::POST,
-        "/v1/acl/login",
-        Some(&body),
-        "Error logging in",
-    );
-    sent.await
+    let request = api::acl::login(&flags.method, bearer, meta);
+    call.send(request, "Error logging in").await
 }
 
 /// Writes a file that only its owner can read.
@@ -144,8 +135,7 @@ pub(crate) struct LogoutFlags {
 pub(crate) async fn logout(flags: LogoutFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let call = Call::new(&flags.api, &flags.server, io)?;
-    let failed = "Error destroying token";
-    call.send(Method::POST, "/v1/acl/logout", None, failed)
+    call.send(api::acl::logout(), "Error destroying token")
         .await?;
     Ok(0)
 }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use hyper::Method;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use url::Url;
 
 use super::super::{Failure, Io};
 use super::{Call, text};
+use agent_client::api;
 use agent_env::{OsRandom, Random as _};
 
 /// Path of the callback to which the provider redirects the browser.
@@ -59,15 +59,9 @@ pub(super) async fn login(
     let redirect_uri = format!("http://{host}:{}{PATH}", port.port());
 
     let nonce = OsRandom.uuid().to_string();
-    let mut start =
-        json!({ "AuthMethod": method, "RedirectURI": redirect_uri, "ClientNonce": nonce });
-    if !meta.is_empty() {
-        start["Meta"] = Value::Object(meta);
-    }
+    let start = api::acl::oidc_auth_url(method, &redirect_uri, &nonce, meta);
     let failed = "Error starting the login";
-    let started = call
-        .send(Method::POST, "/v1/acl/oidc/auth-url", Some(&start), failed)
-        .await?;
+    let started = call.send(start, failed).await?;
     let page = text(&started, "AuthURL");
     let state = state_of(page)
         .ok_or_else(|| Failure::Message(format!("{failed}: {page:?} has no state")))?;
@@ -90,12 +84,8 @@ pub(super) async fn login(
     let token = match authorization {
         Authorization::Refused(why) => Err(Failure::Message(format!("Error logging in: {why}"))),
         Authorization::Code(code) => {
-            let body = json!({
-                "AuthMethod": method, "State": state, "Code": code, "ClientNonce": nonce,
-            });
-            let path = "/v1/acl/oidc/callback";
-            call.send(Method::POST, path, Some(&body), "Error logging in")
-                .await
+            let request = api::acl::oidc_callback(method, &state, &code, &nonce);
+            call.send(request, "Error logging in").await
         }
     };
 

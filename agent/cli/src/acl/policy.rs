@@ -9,10 +9,11 @@ use super::super::{CommandResult, Failure, Io, Line, escape, flags};
 use super::id::Kind;
 use super::resource::{CommonFlags, Resource};
 use super::{Call, Lines, content, datacenters, text};
+use agent_client::api;
 
 const POLICY: Resource = Resource {
     name: "policy",
-    path: "/v1/acl/policy",
+    kind: api::acl::Kind::Policy,
     pretty,
 };
 
@@ -123,9 +124,7 @@ async fn delete(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
 
 async fn list(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let call = flags.common.call(io)?;
-    POLICY
-        .list("/v1/acl/policies", listed, &call, &flags.common.format, io)
-        .await
+    POLICY.list(listed, &call, &flags.common.format, io).await
 }
 
 async fn read(flags: &Flags, io: &mut Io<'_>) -> CommandResult {

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use super::super::api::{ApiFlags, ServerFlags};
 use super::super::{CommandResult, Failure, Io};
 use super::{Call, FormatFlags};
-use agent_client::escape_path;
+use agent_client::api;
 
 /// Formats a resource; the second argument is whether to include indexes and hashes.
 pub(super) type Formatter = fn(&Value, bool) -> String;
@@ -26,8 +26,7 @@ pub(super) struct CommonFlags {
 pub(super) struct Resource {
     /// Name in messages: `binding rule`.
     pub(super) name: &'static str,
-    /// API path for creating a resource, such as `/v1/acl/binding-rule`. The path of an existing resource appends its ID.
-    pub(super) path: &'static str,
+    pub(super) kind: api::acl::Kind,
     /// Formats one resource.
     pub(super) pretty: Formatter,
 }
@@ -41,10 +40,6 @@ impl CommonFlags {
 }
 
 impl Resource {
-    fn path_of(&self, id: &str) -> String {
-        format!("{}/{}", self.path, escape_path(id))
-    }
-
     pub(super) async fn create(
         &self,
         row: Map<String, Value>,
@@ -53,22 +48,23 @@ impl Resource {
         io: &mut Io<'_>,
     ) -> CommandResult {
         let failed = format!("Failed to create new {}", self.name);
-        let row = call.put(self.path, &Value::Object(row), &failed).await?;
+        let row = call
+            .send(api::acl::create(self.kind, &row), &failed)
+            .await?;
         warn_of_ignored_rules(&row, io);
         format.print(&row, io, self.pretty)
     }
 
-    /// Prints the list at `path`, each resource formatted with `pretty`.
+    /// Prints all resources, each formatted with `pretty`.
     pub(super) async fn list(
         &self,
-        path: &str,
         pretty: Formatter,
         call: &Call<'_>,
         format: &FormatFlags,
         io: &mut Io<'_>,
     ) -> CommandResult {
         let failed = format!("Failed to retrieve the {} list", self.name);
-        let rows = call.get(path, &failed).await?;
+        let rows = call.send(api::acl::list(self.kind), &failed).await?;
         format.print(&rows, io, pretty)
     }
 
@@ -80,13 +76,13 @@ impl Resource {
         io: &mut Io<'_>,
     ) -> CommandResult {
         let failed = format!("Error reading {} {id:?}", self.name);
-        let row = call.get(&self.path_of(id), &failed).await?;
+        let row = call.send(api::acl::read(self.kind, id), &failed).await?;
         format.print(&row, io, self.pretty)
     }
 
     pub(super) async fn delete(&self, id: &str, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult {
         let failed = format!("Error deleting {} {id:?}", self.name);
-        call.delete(&self.path_of(id), &failed).await?;
+        call.send(api::acl::delete(self.kind, id), &failed).await?;
         let (first, rest) = self.name.split_at(1);
         let first = first.to_uppercase();
         writeln!(io.out, "{first}{rest} {id:?} deleted successfully")?;
@@ -100,7 +96,7 @@ impl Resource {
         call: &Call<'_>,
     ) -> Result<Map<String, Value>, Failure> {
         let failed = format!("Error when retrieving current {}", self.name);
-        match call.get(&self.path_of(id), &failed).await? {
+        match call.send(api::acl::read(self.kind, id), &failed).await? {
             Value::Object(row) => Ok(row),
             _ => Err(Failure::Message(failed)),
         }
@@ -116,8 +112,9 @@ impl Resource {
         io: &mut Io<'_>,
     ) -> CommandResult {
         let failed = format!("Error updating {} {id:?}", self.name);
-        let row = Value::Object(row);
-        let row = call.put(&self.path_of(id), &row, &failed).await?;
+        let row = call
+            .send(api::acl::update(self.kind, id, &row), &failed)
+            .await?;
         warn_of_ignored_rules(&row, io);
         format.print(&row, io, self.pretty)
     }

@@ -9,10 +9,11 @@ use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
 use super::resource::{CommonFlags, Resource};
 use super::{Call, GrantFlags, Lines, text};
+use agent_client::api;
 
 const ROLE: Resource = Resource {
     name: "role",
-    path: "/v1/acl/role",
+    kind: api::acl::Kind::Role,
     pretty,
 };
 
@@ -127,8 +128,7 @@ async fn delete(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
 
 async fn list(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let call = flags.common.call(io)?;
-    ROLE.list("/v1/acl/roles", pretty, &call, &flags.common.format, io)
-        .await
+    ROLE.list(pretty, &call, &flags.common.format, io).await
 }
 
 async fn read(flags: &Flags, io: &mut Io<'_>) -> CommandResult {

@@ -1,7 +1,6 @@
 //! `agent acl templated-policy`.
 
 use clap::{Args, Subcommand};
-use hyper::Method;
 use serde_json::{Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
@@ -10,7 +9,7 @@ use super::super::help::Example as _;
 use super::super::verb::{self, Uses as _};
 use super::super::{CommandResult, Failure, Io, Line};
 use super::{Call, FormatFlags, GrantFlags, Lines, text};
-use agent_client::escape_path;
+use agent_client::api;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -63,7 +62,7 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
     match command {
         Command::List(_) => {
             let failed = "Failed to retrieve the templated policies list";
-            let found = call.get("/v1/acl/templated-policies", failed).await?;
+            let found = call.send(api::acl::templated_policies(), failed).await?;
             if flags.format.format == "json" {
                 return flags.format.print(&found, io, |_, _| String::new());
             }
@@ -82,9 +81,11 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
             if flags.name.is_empty() {
                 return Err(Failure::Usage("Must specify the -name parameter".into()));
             }
-            let path = format!("/v1/acl/templated-policy/name/{}", escape_path(&flags.name));
+
             let failed = format!("Error reading templated policy with name {:?}", flags.name);
-            let found = call.get(&path, &failed).await?;
+            let found = call
+                .send(api::acl::templated_policy(&flags.name), &failed)
+                .await?;
             flags.format.print(&found, io, pretty)
         }
     }
@@ -103,13 +104,14 @@ async fn preview(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResu
         ));
     };
     let name = text(&policy, "TemplateName");
-    let path = format!("/v1/acl/templated-policy/preview/{}", escape_path(name));
-    let body = match &policy["TemplateVariables"] {
+
+    let variables = match &policy["TemplateVariables"] {
         Value::Null => json!({}),
         variables => variables.clone(),
     };
     let failed = format!("Failed to generate the templated policy preview of {name:?}");
-    let row = call.send(Method::POST, &path, Some(&body), &failed).await?;
+    let request = api::acl::preview_templated_policy(name, &variables);
+    let row = call.send(request, &failed).await?;
     flags.format.print(&row, io, |row, _| {
         let mut lines = Lines::new(14);
         lines.line("Name", text(row, "Name"));

@@ -10,7 +10,9 @@ use super::super::verb::{self, Uses as _};
 use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
 use super::{Call, FormatFlags, GrantFlags, Lines, append, content, datacenters, text};
-use agent_client::escape_path;
+use agent_client::api;
+
+const TOKEN: api::acl::Kind = api::acl::Kind::Token;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -196,11 +198,6 @@ impl Flags {
     }
 }
 
-/// The path of the token with this accessor ID.
-fn path(accessor: &str) -> String {
-    format!("/v1/acl/token/{}", escape_path(accessor))
-}
-
 /// Runs the command.
 pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     let refused = match command {
@@ -227,27 +224,26 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
     let call = Call::new(&flags.api, &flags.server, io)?;
     match command {
         Command::Clone(_) => {
-            let path = format!("{}/clone", path(&flags.accessor(&call).await?));
+            let accessor = flags.accessor(&call).await?;
             let mut body = Map::new();
             flags.describe(&mut body);
             flags.set_immutable(&mut body);
-            let row = call
-                .put(&path, &Value::Object(body), "Error cloning token")
-                .await?;
+            let request = api::acl::clone_token(&accessor, &body);
+            let row = call.send(request, "Error cloning token").await?;
             flags.format.print(&row, io, pretty)
         }
         Command::Create(_) => create(flags, &call, io).await,
         Command::Delete(_) => {
             let accessor = flags.accessor(&call).await?;
             let failed = format!("Error deleting token {accessor:?}");
-            call.delete(&path(&accessor), &failed).await?;
+            call.send(api::acl::delete(TOKEN, &accessor), &failed)
+                .await?;
             writeln!(io.out, "Token {accessor:?} deleted successfully")?;
             Ok(0)
         }
         Command::List(_) => {
-            let rows = call
-                .get("/v1/acl/tokens", "Failed to retrieve the token list")
-                .await?;
+            let failed = "Failed to retrieve the token list";
+            let rows = call.send(api::acl::list(TOKEN), failed).await?;
             flags.format.print(&rows, io, pretty)
         }
         Command::Read(_) => read(flags, &call, io).await,
@@ -275,18 +271,16 @@ async fn create(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResul
         }
     }
     flags.set_immutable(&mut body);
-    let body = Value::Object(body);
-    let row = call
-        .put("/v1/acl/token", &body, "Failed to create new token")
-        .await?;
+    let request = api::acl::create(TOKEN, &body);
+    let row = call.send(request, "Failed to create new token").await?;
     flags.format.print(&row, io, pretty)
 }
 
 async fn read(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult {
-    let path = if flags::on(flags.own) {
-        "/v1/acl/token/self".to_owned()
+    let request = if flags::on(flags.own) {
+        api::acl::token_self()
     } else {
-        path(&flags.accessor(call).await?)
+        api::acl::read(TOKEN, &flags.accessor(call).await?)
     };
     let mut params = call.params.clone();
     if flags::on(flags.expanded) {
@@ -296,16 +290,15 @@ async fn read(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult 
         client: call.client.clone(),
         params,
     };
-    let row = call.get(&path, "Error reading token").await?;
+    let row = call.send(request, "Error reading token").await?;
     flags.format.print(&row, io, pretty)
 }
 
 /// Updates a token. Each kind of grant that is given replaces the existing ones, unless its -merge flag is set.
 async fn update(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult {
     let accessor = flags.accessor(call).await?;
-    let path = path(&accessor);
     let failed = format!("Error when retrieving current token {accessor:?}");
-    let Value::Object(mut row) = call.get(&path, &failed).await? else {
+    let Value::Object(mut row) = call.send(api::acl::read(TOKEN, &accessor), &failed).await? else {
         return Err(Failure::Message(failed));
     };
 
@@ -346,7 +339,8 @@ async fn update(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResul
 
     flags.grant(&mut row, call, io).await?;
     let failed = format!("Failed to update token {accessor:?}");
-    let row = call.put(&path, &Value::Object(row), &failed).await?;
+    let request = api::acl::update(TOKEN, &accessor, &row);
+    let row = call.send(request, &failed).await?;
     flags.format.print(&row, io, pretty)
 }
 
@@ -413,13 +407,10 @@ pub(super) async fn bootstrap(
         Some("-") => content("-", io)?,
         Some(file) => content(&format!("@{file}"), io)?,
     };
-    let body = match secret.trim() {
-        "" => json!({}),
-        secret => json!({ "BootstrapSecret": secret }),
-    };
+    let secret = Some(secret.trim()).filter(|secret| !secret.is_empty());
     let call = Call::new(&flags.api, &flags.server, io)?;
     let row = call
-        .put("/v1/acl/bootstrap", &body, "Failed ACL bootstrapping")
+        .send(api::acl::bootstrap(secret), "Failed ACL bootstrapping")
         .await?;
     flags.format.print(&row, io, pretty)
 }

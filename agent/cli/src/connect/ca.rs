@@ -9,7 +9,7 @@ use crate::api::{ApiFlags, ServerFlags};
 use crate::help::Example as _;
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, flags};
-use agent_client::{Response, query};
+use agent_client::api;
 
 #[derive(Subcommand)]
 #[command(defer = true)]
@@ -24,8 +24,6 @@ pub(crate) enum Command {
     #[command(example = "connect ca set-config -config-file=ca.json")]
     SetConfig(SetFlags),
 }
-
-const PATH: &str = "/v1/connect/ca/configuration";
 
 /// Runs the command.
 pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
@@ -47,10 +45,10 @@ pub(crate) struct GetFlags {
 
 async fn get_config(flags: GetFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
-    let path = format!("{PATH}{}", query(flags.server.params()));
+    let request = api::connect::ca_configuration().params(flags.server.params());
     let prefix = "Error querying CA configuration";
-    let config: Value = client
-        .get_json(&path)
+    let config = client
+        .send(&request)
         .await
         .map_err(Failure::because(prefix))?;
     let mut text = Vec::new();
@@ -105,13 +103,9 @@ async fn set_config(flags: SetFlags, line: &Line<'_>, io: &mut Io<'_>) -> Comman
     });
     fields.insert("ForceWithoutCrossSigning".to_owned(), forced.into());
 
-    let path = format!("{PATH}{}", query(flags.server.params()));
-    let prefix = "Error setting CA configuration";
-    let response = client
-        .put(&path, config.to_string())
-        .await
-        .map_err(Failure::because(prefix))?;
-    io.warn_of(&response.success().map_err(Failure::because(prefix))?);
+    let request = api::connect::set_ca_configuration(&config).params(flags.server.params());
+    let response = client.execute(&request).await;
+    io.warn_of(&response.map_err(Failure::because("Error setting CA configuration"))?);
     writeln!(io.out, "Configuration updated!")?;
     Ok(0)
 }
@@ -130,7 +124,7 @@ pub(crate) struct RotateFlags {
 
 async fn rotate(flags: RotateFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
-    let current = client.get_json::<Value>(PATH).await;
+    let current = client.send(&api::connect::ca_configuration()).await;
     let current = current.map_err(Failure::because("Error querying CA configuration"))?;
     let mut settings = current["Config"].as_object().cloned().unwrap_or_default();
     let supplied = settings.remove("RootCert").filter(|root| root != "");
@@ -158,9 +152,9 @@ async fn rotate(flags: RotateFlags, io: &mut Io<'_>) -> CommandResult {
         "Config": settings,
         "ForceWithoutCrossSigning": flags::on(flags.force),
     });
-    let path = format!("{PATH}?cas={}", current["ModifyIndex"]);
-    let response = client.put(&path, body.to_string()).await;
-    let response = response.and_then(Response::success);
+    let request =
+        api::connect::set_ca_configuration(&body).param("cas", &current["ModifyIndex"].to_string());
+    let response = client.execute(&request).await;
     let response = response.map_err(Failure::because("Error setting CA configuration"))?;
     if response.body.trim_ascii() == b"false" {
         let text = "The CA configuration was changed at the same time: run the command again";

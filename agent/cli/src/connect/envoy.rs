@@ -15,11 +15,11 @@ use serde_json::Value;
 
 use super::host_port;
 use super::proxy_config::ProxyConfig;
-use super::registration::{self, Registration};
+use super::registration::{self, source_service};
 use crate::flags::on;
 use crate::{CommandResult, Failure, Io, Line};
-use agent_client::Client;
 use agent_client::tls::files;
+use agent_client::{Client, api};
 use bootstrap::{Certificates, Prometheus, PrometheusTls, Settings};
 pub(super) use flags::Flags;
 
@@ -59,8 +59,8 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         io.warn("No ACL token was provided to Envoy, and ACLs are enabled: pass one with service:write as -token-file or CONSUL_HTTP_TOKEN.");
     }
 
-    let proxy = Registration::read(&client, &id, flags.node_name.as_deref()).await?;
-    flags.log(io, &format!("service: {}", proxy.source_service()));
+    let proxy = registration::read(&client, &id, flags.node_name.as_deref()).await?;
+    flags.log(io, &format!("service: {}", source_service(&proxy)));
     if let Some(kind) = flags.gateway
         && !on(flags.register)
     {
@@ -87,7 +87,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 
     let settings = Settings {
         proxy_id: id,
-        service: proxy.source_service().to_owned(),
+        service: source_service(&proxy).to_owned(),
         datacenter: proxy.datacenter.clone(),
         node_name: flags.node_name.clone(),
         token,
@@ -148,7 +148,7 @@ async fn proxy_id(flags: &Flags, client: &Client) -> Result<String, Failure> {
 
 /// Whether the agent has ACLs enabled. An agent without ACLs answers this request with 401.
 async fn has_acls(client: &Client) -> bool {
-    let response = client.get("/v1/acl/token/self").await;
+    let response = client.response_to(&api::acl::token_self()).await;
     response.is_ok_and(|response| matches!(response.status, StatusCode::OK | StatusCode::FORBIDDEN))
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::config::{find, write_if_unchanged};
 use crate::{CommandResult, Failure, Io};
-use agent_client::{Client, Response, escape_path, query};
+use agent_client::{Client, api};
 
 /// Exposes a service of the mesh on a port of an ingress gateway: updates the gateway's config entry, and creates an
 /// intention that allows the gateway to connect.
@@ -45,13 +45,9 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.server.datacenter());
     let stale = flags.server.stale().then_some(("stale", None));
-    let path = format!(
-        "/v1/config/ingress-gateway/{}{}",
-        escape_path(gateway),
-        query(stale)
-    );
+    let request = api::config_entry::read("ingress-gateway", gateway).params(stale);
     let failed = Failure::because("Error fetching existing ingress gateway configuration");
-    let entry = find(&client, &path).await.map_err(failed)?;
+    let entry = find(&client, request).await.map_err(failed)?;
     let mut entry = entry.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
 
     add_service(&mut entry, service, &flags)?;
@@ -110,10 +106,13 @@ fn find_or_add<'a>(list: &'a mut Value, key: &str, new: Value) -> &'a mut Value 
 }
 
 async fn allow(client: &Client, gateway: &str, service: &str, io: &mut Io<'_>) -> CommandResult {
-    let pair = query([("source", Some(gateway)), ("destination", Some(service))]);
-    let path = format!("/v1/connect/intentions/exact{pair}");
+    let pair = api::intention::Selector::Exact {
+        source: gateway,
+        destination: service,
+    };
     let failed = Failure::because("Error looking up existing intention");
-    let existing = find(client, &path).await.map_err(failed)?;
+    let existing = find(client, api::intention::read(pair, &[])).await;
+    let existing = existing.map_err(failed)?;
     // Also keep an intention with L7 permissions: replacing it with "allow" would drop its restrictions.
     if existing.is_some_and(|intention| intention["Action"] != "deny") {
         writeln!(
@@ -123,8 +122,8 @@ async fn allow(client: &Client, gateway: &str, service: &str, io: &mut Io<'_>) -
         return Ok(0);
     }
     let intention = json!({"SourceType": "consul", "Action": "allow"});
-    let response = client.put(&path, intention.to_string()).await;
-    let response = response.and_then(Response::success);
+    let request = api::intention::write(pair, &intention, &[]);
+    let response = client.execute(&request).await;
     response.map_err(Failure::because("Error upserting intention"))?;
     writeln!(
         io.out,

@@ -10,7 +10,7 @@ use crate::help::CONNECTION;
 use crate::status::Format;
 use crate::table::{self, row};
 use crate::{CommandResult, Failure, Io, escape};
-use agent_client::query;
+use agent_client::api;
 use agent_rpc::{ProxyState, ProxyStatus};
 
 /// Lists the proxies and gateways of a datacenter, the worst first: the agent that serves each, its version of Envoy,
@@ -37,8 +37,8 @@ pub(crate) struct Flags {
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let params = flags.datacenter.as_deref().map(|name| ("dc", Some(name)));
-    let path = format!("/v1/connect/proxy-status{}", query(params));
-    let proxies = client.get_json(&path).await;
+    let request = api::connect::proxy_status().params(params);
+    let proxies = client.send(&request).await;
     let mut proxies: Vec<ProxyStatus> =
         proxies.map_err(Failure::because("Error querying the status of proxies"))?;
     let matches = |wanted: &Option<String>, name: &str| {

@@ -12,10 +12,11 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::proxy_config::ProxyConfig;
-use super::registration::Registration;
+use super::registration;
 use crate::api::ApiFlags;
 use crate::{CommandResult, Failure, Io, flags};
-use agent_client::Client;
+use agent_client::api::service::Registration;
+use agent_client::{Client, api};
 use rules::{Family, Ports, Redirection, User};
 
 /// The port of a transparent proxy's outbound listener, unless it is configured. Source: Consul.
@@ -74,7 +75,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     if !flags.proxy_id.is_empty() {
         let client = flags.api.client(io)?;
         let node = Some(flags.node_name.as_str()).filter(|name| !name.is_empty());
-        let proxy = Registration::read(&client, &flags.proxy_id, node).await?;
+        let proxy = registration::read(&client, &flags.proxy_id, node).await?;
         add_ports(&mut redirection, &proxy)?;
         if proxy.proxy["Expose"]["Checks"] == true && node.is_none() {
             let ports = exposed_check_ports(&client, &proxy, io).await?;
@@ -173,7 +174,7 @@ async fn exposed_check_ports(
     proxy: &Registration,
     io: &mut Io<'_>,
 ) -> Result<Vec<Ports>, Failure> {
-    let checks = client.get_json("/v1/agent/checks").await;
+    let checks = client.send(&api::service::checks().returning()).await;
     let mut checks: BTreeMap<String, Value> =
         checks.map_err(Failure::because("Error listing the checks of the agent"))?;
     checks.retain(|_, check| {

@@ -1,77 +1,60 @@
 //! Finds the registration of a proxy or gateway.
 
-use std::collections::BTreeMap;
-
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::Failure;
-use agent_client::{Client, escape_path, query};
+use agent_client::api::service::Registration;
+use agent_client::{Client, api};
 
-/// A service registration as the API returns it.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct Registration {
-    #[serde(rename = "ID")]
-    pub(super) id: String,
-    pub(super) service: String,
-    /// `connect-proxy`, the kind of a gateway, or empty.
-    pub(super) kind: String,
-    pub(super) port: u16,
-    pub(super) datacenter: String,
-    pub(super) proxy: Value,
+/// Reads a proxy's registration, merged with the central configuration. It comes from the catalog if `node` is given, and
+/// otherwise from the agent.
+pub(super) async fn read(
+    client: &Client,
+    id: &str,
+    node: Option<&str>,
+) -> Result<Registration, Failure> {
+    let found = match node {
+        Some(node) => in_catalog(client, id, node).await?,
+        None => {
+            let failed = Failure::because("failed fetch proxy config from local agent");
+            client.send(&api::service::read(id)).await.map_err(failed)?
+        }
+    };
+    if found.kind.is_empty() {
+        Err(Failure::Message(format!(
+            "Service {id:?} is not a Connect proxy or gateway: pass the ID of its sidecar as -proxy-id"
+        )))
+    } else {
+        Ok(found)
+    }
 }
 
-impl Registration {
-    /// Reads a proxy's registration, merged with the central configuration. It comes from the catalog if `node` is given, and
-    /// otherwise from the agent.
-    pub(super) async fn read(
-        client: &Client,
-        id: &str,
-        node: Option<&str>,
-    ) -> Result<Self, Failure> {
-        let found = match node {
-            Some(node) => Self::in_catalog(client, id, node).await?,
-            None => {
-                let path = format!("/v1/agent/service/{}", escape_path(id));
-                let failed = Failure::because("failed fetch proxy config from local agent");
-                client.get_json(&path).await.map_err(failed)?
-            }
-        };
-        if found.kind.is_empty() {
-            Err(Failure::Message(format!(
-                "Service {id:?} is not a Connect proxy or gateway: pass the ID of its sidecar as -proxy-id"
-            )))
-        } else {
-            Ok(found)
-        }
-    }
+/// The service that a sidecar proxies, or the name of a gateway.
+pub(super) fn source_service(proxy: &Registration) -> &str {
+    let destination = proxy.proxy["DestinationServiceName"].as_str();
+    let destination = destination.filter(|name| !name.is_empty());
+    destination.unwrap_or(&proxy.service)
+}
 
-    /// The service that a sidecar proxies, or the name of a gateway.
-    pub(super) fn source_service(&self) -> &str {
-        let destination = self.proxy["DestinationServiceName"].as_str();
-        let destination = destination.filter(|name| !name.is_empty());
-        destination.unwrap_or(&self.service)
-    }
-
-    async fn in_catalog(client: &Client, id: &str, node: &str) -> Result<Self, Failure> {
-        let filter = format!("ID == {}", Value::from(id));
-        let params = query([("filter", Some(&*filter)), ("merge-central-config", None)]);
-        let path = format!("/v1/catalog/node-services/{}{params}", escape_path(node));
-        let failed = format!("failed to fetch proxy config from catalog for node {node:?}");
-        let list = client.get_json::<Value>(&path).await;
-        let list = list.map_err(Failure::because(&failed))?;
-        let Some(service) = list["Services"].get(0) else {
-            return Err(Failure::Message(format!(
-                "Proxy service with ID {id:?} not found on node {node:?}: register it, and check that the token may read the node and the service"
-            )));
-        };
-        let datacenter = list["Node"]["Datacenter"].as_str().unwrap_or_default();
-        Ok(Self {
-            datacenter: datacenter.to_owned(),
-            ..Self::deserialize(service).map_err(Failure::because(&failed))?
-        })
-    }
+async fn in_catalog(client: &Client, id: &str, node: &str) -> Result<Registration, Failure> {
+    let filter = format!("ID == {}", Value::from(id));
+    let request = api::catalog::node_services(node)
+        .filter(&filter)
+        .flag("merge-central-config");
+    let failed = format!("failed to fetch proxy config from catalog for node {node:?}");
+    let list = client.send(&request).await;
+    let list = list.map_err(Failure::because(&failed))?;
+    let Some(service) = list["Services"].get(0) else {
+        return Err(Failure::Message(format!(
+            "Proxy service with ID {id:?} not found on node {node:?}: register it, and check that the token may read the node and the service"
+        )));
+    };
+    let datacenter = list["Node"]["Datacenter"].as_str().unwrap_or_default();
+    Ok(Registration {
+        datacenter: datacenter.to_owned(),
+        ..Registration::deserialize(service).map_err(Failure::because(&failed))?
+    })
 }
 
 /// The ID of the agent's only sidecar for a service instance.
@@ -106,9 +89,8 @@ pub(super) async fn gateway_id(
 }
 
 async fn of_kind(client: &Client, kind: &str) -> Result<Vec<Registration>, Failure> {
-    let all = client.get_json("/v1/agent/services").await;
-    let all: BTreeMap<String, Registration> =
-        all.map_err(Failure::because("Error listing the services of the agent"))?;
+    let all = client.send(&api::service::list()).await;
+    let all = all.map_err(Failure::because("Error listing the services of the agent"))?;
     Ok(all
         .into_values()
         .filter(|service| service.kind == kind)

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use similar::{ChangeTag, TextDiff};
 
 use crate::{Failure, Io, escape};
-use agent_client::{Client, Error, KvPut, escape_path};
+use agent_client::{Client, Error, KvPut, api};
 use agent_state::KvEntry;
 
 /// Exit code if the user has not confirmed a change.
@@ -116,22 +116,18 @@ impl Difference {
                     .await
             }
             (_, Some(entry)) => {
-                client
-                    .put_json(&format!("/v1/config?cas={cas}"), entry.text().into())
-                    .await
+                let request = api::config_entry::write(entry.text()).cas(cas);
+                client.send(&request).await
             }
             (Some(Version::Entry(fields)), None) => {
-                let field = |name: &str| {
-                    escape_path(fields.get(name).and_then(Value::as_str).unwrap_or_default())
-                };
+                let field =
+                    |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
                 // Use the entry's own name, because the history lowercases names and permissions apply to the original spelling.
-                let path = match field("Name").as_str() {
-                    "" => escape_path(&self.name),
-                    name => format!("{}/{name}", field("Kind")),
+                let request = match field("Name") {
+                    "" => api::config_entry::delete_by_key(&self.name),
+                    name => api::config_entry::delete(field("Kind"), name),
                 };
-                client
-                    .delete_json(&format!("/v1/config/{path}?cas={cas}"))
-                    .await
+                client.send(&request.cas(cas)).await
             }
             (_, None) => client.kv_delete(&self.name, Some(cas)).await,
         }
@@ -267,8 +263,10 @@ async fn write_batch<'a>(
         .map(|difference| difference.operation())
         .collect();
     if let Some(operations) = operations
-        && let Ok(response) = client.put("/v1/txn", operations.to_string()).await
-        && response.status.is_success()
+        && client
+            .execute(&api::kv::transaction(operations.to_string()))
+            .await
+            .is_ok()
     {
         return Vec::new();
     }

@@ -6,24 +6,21 @@ use serde::de::IgnoredAny;
 use super::{Entries, Selection as _, Target};
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, escape};
-use agent_client::{Client, Error};
+use agent_client::{Client, Error, api};
 
 /// Purges the history, and tells the user where related old values are still readable.
 pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> CommandResult {
     let failed = "Error purging the history";
     let name = &target.name;
     let was_there = may_have_history(client, target).await;
-    let purged = client
-        .delete_json::<bool>(&target.path("history", &[]))
-        .await;
+    let request = target.with_recurse(api::history::purge(target.table, name));
+    let purged = client.send(&request).await;
     purged.map_err(Failure::because(failed))?;
 
     let mut omissions = Omissions::default();
     if target.table == Entries::TABLE {
         // Entries are replicated, and each datacenter records their changes itself.
-        let all = client
-            .get_json::<Vec<String>>("/v1/catalog/datacenters")
-            .await;
+        let all = client.send(&api::catalog::datacenters()).await;
         let mut left = Vec::new();
         for datacenter in all.map_err(Failure::because(
             "Purged here, but cannot list the other datacenters",
@@ -67,7 +64,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
 async fn may_have_history(client: &Client, target: &Target) -> bool {
     let mut hidden = Omissions::default();
     match hidden
-        .read_list::<IgnoredAny>(client, &target.path("history", &[]))
+        .read_list::<IgnoredAny>(client, &target.changes())
         .await
     {
         Ok(edits) => !(edits.is_empty() && hidden.is_empty()),

@@ -6,12 +6,13 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::Selection;
 use super::difference::{self, Difference};
+use super::{Selection, Target};
 use crate::api::ApiFlags;
 use crate::help::CONNECTION;
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, escape, flags};
+use agent_client::{Client, api};
 
 /// Timeout of a request. It is long because an undo of many keys is a single request.
 const TIME_MAX: Duration = Duration::from_secs(60);
@@ -61,17 +62,16 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     let target = flags.selection.target()?;
     let to = match (flags.index, &flags.time) {
         (Some(_), Some(_)) => return Err(Failure::Usage("Give -index or -time, not both".into())),
-        (Some(index), None) => vec![("to", index.to_string())],
-        (None, Some(text)) => vec![("time", parse_time(text)?.to_string())],
-        (None, None) => Vec::new(),
+        (Some(index), None) => Some(("to", index.to_string())),
+        (None, Some(text)) => Some(("time", parse_time(text)?.to_string())),
+        (None, None) => None,
     };
 
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     let client = client.in_datacenter(flags.datacenter.as_deref());
-    let plan = client.get_json(&target.path("undo", &to)).await;
-    let plan: Plan = plan.map_err(Failure::because("Error reading the history"))?;
+    let plan = read_plan(&client, &target, to.as_ref()).await?;
     let hint = target.recurse_hint();
-    if to.is_empty() && plan.index == plan.read_at {
+    if to.is_none() && plan.index == plan.read_at {
         let name = escape::line(&target.name);
         return Err(Failure::Message(format!(
             "The history has no changes for \"{name}\", or they have expired.{hint} {}",
@@ -122,24 +122,16 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     }
 
     if S::TABLE == "kv" {
-        let params = [
-            ("to", plan.index),
-            ("read-at", read_at),
-            ("count", plan.count as u64),
-        ];
-        let path = target.path(
-            "undo",
-            &params.map(|(name, number)| (name, number.to_string())),
-        );
-        let done = client.put_json::<bool>(&path, bytes::Bytes::new()).await;
+        let request = api::history::undo(target.table, &target.name)
+            .param("to", &plan.index.to_string())
+            .param("read-at", &read_at.to_string())
+            .param("count", &plan.count.to_string());
+        let done = client.send(&target.with_recurse(request)).await;
         if !done.map_err(Failure::because("Error undoing"))? {
             return Err(difference::written_meanwhile());
         }
     } else {
-        let now = client
-            .get_json(&target.path("undo", &[("to", plan.index.to_string())]))
-            .await;
-        let now: Plan = now.map_err(Failure::because("Error reading the history"))?;
+        let now = read_plan(&client, &target, Some(&("to", plan.index.to_string()))).await?;
         if now.differences != plan.differences
             || plan
                 .differences
@@ -157,6 +149,18 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
             plan.count, plan.index
         ),
     )
+}
+
+/// Asks the servers what an undo would write. `to` is the query parameter that selects an index or a time.
+async fn read_plan(
+    client: &Client,
+    target: &Target,
+    to: Option<&(&str, String)>,
+) -> Result<Plan, Failure> {
+    let to = to.map(|(name, value)| (*name, Some(value.as_str())));
+    let request = api::history::undo_plan(target.table, &target.name).params(to);
+    let plan = client.send(&target.with_recurse(request)).await;
+    plan.map_err(Failure::because("Error reading the history"))
 }
 
 fn parse_time(text: &str) -> Result<Timestamp, Failure> {

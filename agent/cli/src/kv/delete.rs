@@ -6,7 +6,7 @@ use super::one_key;
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line};
-use agent_client::{escape_path, query};
+use agent_client::api;
 
 /// Deletes a key, or with -recurse all keys with a prefix.
 #[derive(Args)]
@@ -51,16 +51,14 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 
     let client = flags.api.client(io)?;
-    let index = flags.modify_index.to_string();
-    let mut params = flags.server.params();
+    let mut request = api::kv::delete(key).params(flags.server.params());
     if cas {
-        params.push(("cas", Some(index.as_str())));
+        request = request.cas(flags.modify_index);
     }
     if recurse {
-        params.push(("recurse", None));
+        request = request.flag("recurse");
     }
-    let path = format!("/v1/kv/{}{}", escape_path(key), query(params));
-    let deleted = client.delete_json(&path).await;
+    let deleted = client.send(&request).await;
     let prefix = if recurse {
         format!("Error! Did not delete prefix {key}")
     } else {

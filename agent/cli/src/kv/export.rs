@@ -10,7 +10,7 @@ use super::one_key;
 use crate::api::{ApiFlags, ServerFlags};
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io};
-use agent_client::{KvPair, escape_path, query};
+use agent_client::api;
 
 /// Exports all keys with a prefix as JSON, which `kv import` reads.
 #[derive(Args)]
@@ -36,10 +36,9 @@ struct Entry {
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let prefix = one_key(&flags.prefix)?;
     let client = flags.api.client(io)?;
-    let params = [("recurse", None)].into_iter().chain(flags.server.params());
-    let path = format!("/v1/kv/{}{}", escape_path(prefix), query(params));
+    let request = api::kv::list(prefix).params(flags.server.params());
     let mut omissions = Omissions::default();
-    let pairs = omissions.read_list::<KvPair>(&client, &path).await;
+    let pairs = omissions.read_list(&client, &request).await;
     let pairs = pairs.map_err(Failure::because("Error querying Consul agent"))?;
     let held = pairs.iter().filter(|pair| pair.session.is_some());
     omissions.add_copied_locks(held.map(|pair| &pair.key));

@@ -9,7 +9,7 @@ use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_client::{KvPair, escape_path, query};
+use agent_client::{KvPair, api};
 
 /// Prints the value of a key, or with -recurse or -keys all keys with a prefix.
 #[derive(Args)]
@@ -56,21 +56,16 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let params = flags.server.params();
     let failed = "Error querying Consul agent";
     let mut omissions = Omissions::default();
-    let list = |more: &[(&str, Option<&str>)]| {
-        format!(
-            "/v1/kv/{}{}",
-            escape_path(key),
-            query([more, &params[..]].concat())
-        )
-    };
     let default = if on(flags.recurse) { "" } else { "/" };
     let separator = flags.separator.as_deref().unwrap_or(default);
     if on(flags.keys) && !(on(flags.recurse) && on(flags.detailed) && separator.is_empty()) {
         if on(flags.detailed) {
             io.warn("Warning: -detailed has no effect on 'kv get' with -keys: use -recurse without -separator");
         }
-        let path = list(&[("keys", None), ("separator", Some(separator))]);
-        let keys = omissions.read_list::<String>(&client, &path).await;
+        let request = api::kv::keys(key)
+            .param("separator", separator)
+            .params(params);
+        let keys = omissions.read_list(&client, &request).await;
         omissions.warn(io);
         for key in keys.map_err(Failure::because(failed))? {
             writeln!(io.out, "{}", escape::line(&key))?;
@@ -79,9 +74,8 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 
     if on(flags.recurse) {
-        let pairs = omissions
-            .read_list::<KvPair>(&client, &list(&[("recurse", None)]))
-            .await;
+        let request = api::kv::list(key).params(params);
+        let pairs = omissions.read_list(&client, &request).await;
         let pairs = pairs.map_err(Failure::because(failed))?;
         omissions.warn(io);
         for (i, pair) in pairs.iter().enumerate() {

@@ -3,8 +3,8 @@
 use tokio::time::Instant;
 
 use super::{AcquireError, Lock, Renewal, create_session};
+use agent_client::api::session::Behavior;
 use agent_client::{Client, Error};
-use agent_state::Behavior;
 
 /// Number of consecutive failed queries after which the lock counts as lost.
 const MONITOR_RETRIES: u32 = 3;

@@ -5,13 +5,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::SESSION_TTL;
-use agent_client::Client;
+use agent_client::{Client, api};
 
 /// Timeout of one attempt, so that several fit into a TTL.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
@@ -29,14 +28,11 @@ pub(super) struct Renewal {
 impl Renewal {
     /// Starts to renew a session whose creation was requested at `created`.
     pub(super) fn start(client: Client, session: &str, created: Instant) -> Self {
-        let path = format!("/v1/session/renew/{session}");
+        let request = api::session::renew(session);
         Self::with(created, move || {
             let client = client.clone();
-            let path = path.clone();
-            async move {
-                let response = client.put(&path, Bytes::new()).await;
-                response.is_ok_and(|response| response.status.is_success())
-            }
+            let request = request.clone();
+            async move { client.execute(&request).await.is_ok() }
         })
     }
 

@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::{AcquireError, MONITOR_PAUSE, WAIT, until};
-use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path, query};
+use agent_client::{Client, Error, KvPair, KvPut, api};
 
 /// The `Flags` value of semaphore keys, which must match Consul's client.
 pub(super) const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
@@ -109,21 +108,11 @@ impl Semaphore {
 
     /// Runs a blocking query for all keys under the prefix. Returns the entries and the response's index.
     async fn fetch(&self, index: u64) -> Result<(Vec<KvPair>, u64), Error> {
-        let number = index.to_string();
-        let mut params = vec![("recurse", None), ("consistent", None)];
+        let mut request = api::kv::list(&format!("{}/", self.prefix)).consistent();
         if index > 0 {
-            params.extend([("index", Some(number.as_str())), ("wait", Some(WAIT))]);
+            request = request.blocking(index, WAIT);
         }
-        let path = format!("/v1/kv/{}/{}", escape_path(&self.prefix), query(params));
-        let response = self.client.get(&path).await?;
-        let next = response.index().unwrap_or(0);
-        if response.status.as_u16() == 404 {
-            return Ok((Vec::new(), next));
-        }
-        let response = Response::success(response)?;
-        let pairs = serde_json::from_slice(&response.body)
-            .map_err(|source| Error::Decode { url: path, source })?;
-        Ok((pairs, next))
+        crate::kv::read_with_index(&self.client, &request).await
     }
 
     /// The holders with a live session, and the ModifyIndex for a check-and-set.
@@ -180,8 +169,8 @@ impl Semaphore {
         {
             let _ = self.client.kv_delete(&self.key(), Some(modified)).await;
         }
-        let path = format!("/v1/session/destroy/{}", self.session);
-        let _ = self.client.put(&path, Bytes::new()).await;
+        let destroy = api::session::destroy(&self.session);
+        let _ = self.client.execute(&destroy).await;
     }
 }
 
@@ -193,6 +182,8 @@ fn is_contender(pairs: &[KvPair], session: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     fn pair(key: &str, value: &str, session: Option<&str>) -> KvPair {

@@ -1,36 +1,17 @@
 //! `agent operator autopilot`: the configuration of autopilot and the health of the servers.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::api::{ApiFlags, IgnoredStale, ServerFlags};
 use crate::help::CONNECTION;
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape};
-use agent_client::query;
+use agent_client::api;
+use agent_client::api::autopilot::{Configuration, State, StateServer};
 use agent_types::duration;
-
-const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
-
-/// The autopilot configuration in the API's JSON.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Configuration {
-    cleanup_dead_servers: bool,
-    last_contact_threshold: String,
-    max_trailing_logs: u64,
-    min_quorum: u64,
-    server_stabilization_time: String,
-    redundancy_zone_tag: String,
-    disable_upgrade_migration: bool,
-    upgrade_version_tag: String,
-    create_index: u64,
-    modify_index: u64,
-}
 
 /// Prints the autopilot configuration.
 #[derive(Args)]
@@ -44,9 +25,9 @@ pub(crate) struct GetFlags {
 /// Runs `get-config`.
 pub(super) async fn get(flags: GetFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
-    let path = format!("{CONFIGURATION}{}", query(flags.server.params()));
-    let found: Configuration = client
-        .get_json(&path)
+    let request = api::autopilot::configuration().params(flags.server.params());
+    let found = client
+        .send(&request)
         .await
         .map_err(Failure::because("Error querying Autopilot configuration"))?;
     write!(
@@ -153,17 +134,16 @@ pub(super) async fn set(flags: SetFlags, line: &Line<'_>, io: &mut Io<'_>) -> Co
     ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.datacenter.as_deref());
-    let mut settings: Configuration = client
-        .get_json(CONFIGURATION)
+    let mut settings = client
+        .send(&api::autopilot::configuration())
         .await
         .map_err(Failure::because("Error querying Autopilot configuration"))?;
     flags.change(&mut settings)?;
     let failed = "Error setting Autopilot configuration";
-    let body = serde_json::to_vec(&settings).map_err(Failure::because(failed))?;
     // Check-and-set, so that a concurrent change is not lost.
-    let path = format!("{CONFIGURATION}?cas={}", settings.modify_index);
-    let set: bool = client
-        .put_json(&path, body.into())
+    let request = api::autopilot::set_configuration(&settings).cas(settings.modify_index);
+    let set = client
+        .send(&request)
         .await
         .map_err(Failure::because(failed))?;
     if !set {
@@ -187,45 +167,13 @@ pub(crate) struct StateFlags {
     format: String,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct State {
-    healthy: bool,
-    failure_tolerance: u64,
-    #[serde(default)]
-    optimistic_failure_tolerance: u64,
-    leader: String,
-    voters: Vec<String>,
-    servers: BTreeMap<String, StateServer>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct StateServer {
-    name: String,
-    address: String,
-    version: String,
-    status: String,
-    node_type: String,
-    node_status: String,
-    healthy: bool,
-    last_contact: String,
-    last_term: u64,
-    last_index: u64,
-    #[serde(default)]
-    meta: Option<BTreeMap<String, String>>,
-}
-
 /// Runs `state`.
 pub(super) async fn state(flags: StateFlags, io: &mut Io<'_>) -> CommandResult {
     let failed = "Error reading autopilot state";
     let client = flags.api.client(io)?;
-    let path = format!(
-        "/v1/operator/autopilot/state{}",
-        query(flags.server.params())
-    );
-    let found: Value = client
-        .get_json(&path)
+    let request = api::autopilot::state().params(flags.server.params());
+    let found = client
+        .send(&request.returning::<Value>())
         .await
         .map_err(Failure::because(failed))?;
     match flags.format.as_str() {

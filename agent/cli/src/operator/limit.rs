@@ -3,14 +3,14 @@
 use std::net::IpAddr;
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::api::ApiFlags;
 use crate::config::{find, write_if_unchanged};
 use crate::help::CONNECTION;
 use crate::{CommandResult, Failure, Io, flags, table};
-use agent_client::Client;
+use agent_client::{Client, api};
 use agent_state::entries::rate_limit::{KIND, NAME};
 
 /// Limits the requests that each server accepts from one token or address, or lists such limits. 'agent top' shows who
@@ -57,7 +57,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         refuse_secret(&client, id).await?;
     }
 
-    let entry = find(&client, &format!("/v1/config/{KIND}/{NAME}")).await;
+    let entry = find(&client, api::config_entry::read(KIND, NAME)).await;
     let entry = entry.map_err(Failure::because("Error reading the rate-limit entry"))?;
     let mut entry = entry.unwrap_or_else(|| json!({"Kind": KIND, "Name": NAME, "config": {}}));
     let mut clients = entry["config"]["Clients"]
@@ -109,7 +109,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
 async fn refuse_secret(client: &Client, id: Uuid) -> Result<(), Failure> {
     let client = client.with_token(&id.to_string());
     let client = client.map_err(Failure::because("Invalid -accessor-id"))?;
-    match client.get_json::<Value>("/v1/acl/token/self").await {
+    match client.send(&api::acl::token_self()).await {
         Ok(token) if token["SecretID"] == id.to_string() => Err(Failure::Usage(format!(
             "That is the secret ID of a token: give -accessor-id={}",
             token["AccessorID"].as_str().unwrap_or_default()

@@ -5,7 +5,7 @@ use clap::Args;
 use crate::api::{ApiFlags, ServerFlags};
 use crate::table::{self, row};
 use crate::{CommandResult, Failure, Io};
-use agent_client::{RaftConfiguration, query};
+use agent_client::{RaftConfiguration, api};
 
 /// Lists the Raft peers.
 #[derive(Args)]
@@ -19,11 +19,8 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
-    let path = format!(
-        "/v1/operator/raft/configuration{}",
-        query(flags.server.params())
-    );
-    let configuration = client.get_json(&path).await.map_err(Failure::because(
+    let request = api::raft::configuration().params(flags.server.params());
+    let configuration = client.send(&request).await.map_err(Failure::because(
         "Error getting peers: Failed to retrieve raft configuration",
     ))?;
     io.out

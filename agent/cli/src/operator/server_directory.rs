@@ -2,10 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
-
 use crate::Failure;
-use agent_client::Client;
+use agent_client::{Client, api};
 
 /// A running server, and its data directory on this machine.
 pub(super) struct ServerDirectory {
@@ -21,7 +19,7 @@ pub(super) async fn find(
     client: &Client,
     given: Option<&Path>,
 ) -> Result<ServerDirectory, Failure> {
-    let own = client.get_json::<Value>("/v1/agent/self").await;
+    let own = client.send(&api::agent::self_()).await;
     let own = own.map_err(Failure::because("Error querying the agent"))?;
     let text = |block: &str, key: &str| own[block][key].as_str().unwrap_or_default();
     let node = text("Config", "NodeName").to_owned();

@@ -7,6 +7,7 @@ use crate::help::CONNECTION;
 use crate::status::Format;
 use crate::table::{self, row};
 use crate::{CommandResult, Failure, Io};
+use agent_client::api;
 use agent_rpc::StateUsage;
 use agent_types::size;
 
@@ -30,7 +31,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         .api
         .client(io)?
         .in_datacenter(flags.datacenter.as_deref());
-    let usage = client.get_json("/v1/operator/usage/state").await;
+    let usage = client.send(&api::operator::state_usage()).await;
     let usage: StateUsage =
         usage.map_err(Failure::because("Error querying the size of the state"))?;
     match flags.format {

@@ -6,7 +6,7 @@ use crate::api::{ApiFlags, IgnoredStale};
 use crate::help::CONNECTION;
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape};
-use agent_client::RaftConfiguration;
+use agent_client::{RaftConfiguration, api};
 
 /// Transfers Raft leadership to the server with -id, or else to the most up-to-date follower.
 #[derive(Args)]
@@ -35,7 +35,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         .map_err(Failure::because("Error transferring leadership"))?;
     writeln!(io.out, "Success")?;
     // Print the new leader to stderr, because scripts expect Consul's exact output on stdout.
-    let configuration = client.get_json("/v1/operator/raft/configuration").await;
+    let configuration = client.send(&api::raft::configuration()).await;
     if let Ok(RaftConfiguration { servers, .. }) = configuration
         && let Some(leader) = servers.iter().find(|server| server.leader)
     {

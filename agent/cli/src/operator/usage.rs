@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use serde::Deserialize;
 
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, flags, table};
-use agent_client::{Response, query};
+use agent_client::api;
+use agent_client::api::operator::{Counts, Usage};
 
 /// Number of spaces between columns, as in Consul's output of this command.
 const GAP: usize = 6;
@@ -30,22 +30,6 @@ pub(crate) struct Flags {
     connect: Option<bool>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Usage {
-    usage: BTreeMap<String, Counts>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Counts {
-    #[serde(default)]
-    nodes: u64,
-    services: u64,
-    billable_service_instances: u64,
-    connect_service_instances: BTreeMap<String, u64>,
-}
-
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let billable = flags::on(flags.billable);
@@ -61,13 +45,14 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         params.push(("global", None));
     }
     let client = flags.api.client(io)?;
-    let path = format!("/v1/operator/usage{}", query(params));
+    let request = api::operator::usage().params(params);
     let failed = "Error fetching usage information";
-    let response = client.get(&path).await.and_then(Response::success);
+    let response = client.execute(&request).await;
     let response = response.map_err(Failure::because(failed))?;
     io.warn_of(&response);
-    let Usage { usage } =
-        serde_json::from_slice(&response.body).map_err(Failure::because(failed))?;
+    let Usage { usage } = request
+        .parse(&response.body)
+        .map_err(Failure::because(failed))?;
     if !connect {
         write!(io.out, "{}", of_billable(&usage, all))?;
     }

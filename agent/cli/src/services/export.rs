@@ -2,17 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use clap::Args;
 use serde_json::{Value, json};
 
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, table};
-use agent_client::{Response, query};
+use agent_client::api;
 
 const UNREADABLE: &str = "Error reading config entry exported-services/default";
-
-const ENTRY: &str = "/v1/config/exported-services/default";
 
 /// Exports a service to peered clusters. Existing exports stay.
 #[derive(Args)]
@@ -51,21 +48,22 @@ pub(super) async fn export(flags: ExportFlags, io: &mut Io<'_>) -> CommandResult
 
     let client = flags.api.client(io)?;
     let failed = || Failure::because(UNREADABLE);
-    let response = client.get(ENTRY).await.map_err(failed())?;
+    let read = api::config_entry::read("exported-services", "default");
+    let response = client.response_to(&read).await.map_err(failed())?;
     let present = match response.status.as_u16() {
         404 => Value::Null,
         _ => {
             let response = response.success().map_err(failed())?;
-            serde_json::from_slice(&response.body).map_err(Failure::because(UNREADABLE))?
+            read.parse(&response.body)
+                .map_err(Failure::because(UNREADABLE))?
         }
     };
 
     // Check-and-set, so that a concurrent change is not lost; 0 means that there is no entry yet.
-    let index = present["ModifyIndex"].as_u64().unwrap_or(0).to_string();
+    let index = present["ModifyIndex"].as_u64().unwrap_or(0);
     let entry = with_export(present, &flags.name, &peers);
-    let path = format!("/v1/config{}", query([("cas", Some(index.as_str()))]));
-    let sent = client.put(&path, Bytes::from(entry.to_string())).await;
-    let sent = sent.and_then(Response::success);
+    let write = api::config_entry::write(entry.to_string()).cas(index);
+    let sent = client.execute(&write).await;
     let failed = "Error writing config entry exported-services/default";
     let sent = sent.map_err(Failure::because(failed))?;
     if sent.body.trim_ascii() == b"false" {
@@ -137,9 +135,9 @@ pub(super) async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
         return Err(Failure::Message(text));
     }
     let client = flags.api.client(io)?;
-    let path = format!("/v1/exported-services{}", query(flags.server.params()));
-    let found = client.get_json(&path).await;
-    let found: Vec<Value> = found.map_err(Failure::because("Error listing exported services"))?;
+    let request = api::peering::exported_services().params(flags.server.params());
+    let found = client.send(&request).await;
+    let found = found.map_err(Failure::because("Error listing exported services"))?;
     if flags.format == "json" {
         writeln!(io.out, "{:#}", Value::Array(found))?;
         return Ok(0);

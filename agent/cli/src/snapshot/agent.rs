@@ -7,7 +7,6 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use jiff::Timestamp;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -16,7 +15,8 @@ use crate::api::flag_or_variable;
 use crate::child_process::StopSignals;
 use crate::lock::{AcquireError, Leadership};
 use crate::{CommandResult, Failure, Io, Line};
-use agent_client::{Client, Error, escape_path, query};
+use agent_client::api::{self, Request};
+use agent_client::{Client, Error};
 use agent_env::bounded_file::snapshot_bytes_max;
 use agent_types::duration::print;
 pub(super) use settings::Settings;
@@ -110,8 +110,7 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
         if let Some(leadership) = &mut leadership {
             leadership.release(agent.lock_client()).await;
         }
-        let path = format!("/v1/agent/service/deregister/{}", escape_path(&agent.id));
-        agent.put(&path, None).await
+        agent.send(&api::service::deregister(&agent.id)).await
     };
     // Cleanup is best effort: the session and the checks expire by themselves.
     let _ = timeout(STOP_TIME_MAX, stop).await;
@@ -209,32 +208,18 @@ impl SnapshotAgent {
             .client()
             .with_timeout(DOWNLOAD_TIME_MAX)
             .with_answer_bytes_max(snapshot_bytes_max());
-        let path = format!("/v1/snapshot{}", query(self.settings.server.params()));
-        let response = client
-            .get(&path)
-            .await
-            .and_then(agent_client::Response::success);
-        storage
-            .save(
-                response
-                    .map_err(|error| SaveError::NotStored(error.into()))?
-                    .body,
-            )
-            .await
+        let request = api::snapshot::save().params(self.settings.server.params());
+        let response = client.execute(&request).await;
+        let response = response.map_err(|error| SaveError::NotStored(error.into()))?;
+        storage.save(response.body).await
     }
 
     /// Keeps the liveness check passing. Never returns. If an update fails for too long, the check turns critical.
     async fn stay_registered(&self) {
         loop {
             sleep(ALIVE_TTL / 3).await;
-            if self
-                .put(
-                    &format!("/v1/agent/check/pass/{}", self.check("alive")),
-                    None,
-                )
-                .await
-                .is_err()
-            {
+            let pass = api::service::pass_check(&self.check_id("alive"));
+            if self.send(&pass).await.is_err() {
                 // The local agent may have lost the registration, so register again.
                 let _ = self.register().await;
             }
@@ -243,7 +228,7 @@ impl SnapshotAgent {
 
     async fn register(&self) -> Result<(), Error> {
         let mut alive = json!({
-            "CheckID": format!("{}:alive", self.id),
+            "CheckID": self.check_id("alive"),
             "Name": "Consul Snapshot Agent Alive",
             "TTL": print(ALIVE_TTL),
             "Status": "passing",
@@ -253,7 +238,7 @@ impl SnapshotAgent {
                 json!(print(self.settings.deregister_after.0));
         }
         let service = json!({"ID": self.id, "Name": self.settings.service, "Check": alive});
-        self.put("/v1/agent/service/register", Some(service)).await
+        self.send(&api::service::register(&service)).await
     }
 
     /// Logs a result, and reports it in the "saving" check.
@@ -265,32 +250,31 @@ impl SnapshotAgent {
     }
 
     async fn update_check(&self, status: &str, output: &str) -> Result<(), Error> {
-        let path = format!("/v1/agent/check/update/{}", self.check("saving"));
-        let update = || self.put(&path, Some(json!({"Status": status, "Output": output})));
-        if update().await.is_ok() {
+        let update = api::service::update_check(&self.check_id("saving"), status, output);
+        if self.send(&update).await.is_ok() {
             return Ok(());
         }
         // Register the check as passing, then update it: a new output reaches the catalog immediately only if the status changes.
         let check = json!({
-            "ID": format!("{}:saving", self.id),
+            "ID": self.check_id("saving"),
             "ServiceID": self.id,
             "Name": "Consul Snapshot Agent Saving Snapshots",
             "TTL": print(self.settings.interval.0.saturating_mul(2).saturating_add(DOWNLOAD_TIME_MAX)),
             "Status": "passing",
         });
-        self.put("/v1/agent/check/register", Some(check)).await?;
-        update().await
+        self.send(&api::service::register_check(&check)).await?;
+        self.send(&update).await
     }
 
     /// Deregisters the "saving" check, if it exists.
     async fn withdraw_report(&self) {
-        let path = format!("/v1/agent/check/deregister/{}", self.check("saving"));
-        let _ = self.put(&path, None).await;
+        let request = api::service::deregister_check(&self.check_id("saving"));
+        let _ = self.send(&request).await;
     }
 
-    /// The ID of one of this process's checks, escaped for a URL path.
-    fn check(&self, name: &str) -> String {
-        escape_path(&format!("{}:{name}", self.id))
+    /// The ID of one of this process's checks.
+    fn check_id(&self, name: &str) -> String {
+        format!("{}:{name}", self.id)
     }
 
     fn client(&self) -> Client {
@@ -302,9 +286,8 @@ impl SnapshotAgent {
             .in_datacenter(self.settings.server.datacenter())
     }
 
-    async fn put(&self, path: &str, body: Option<serde_json::Value>) -> Result<(), Error> {
-        let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        self.client().put(path, body).await?.success().map(drop)
+    async fn send(&self, request: &Request) -> Result<(), Error> {
+        self.client().execute(request).await.map(drop)
     }
 }
 

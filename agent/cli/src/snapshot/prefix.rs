@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::history::difference::{self, Difference, Version};
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io};
-use agent_client::Client;
+use agent_client::{Client, api};
 use agent_env::bounded_file::snapshot_bytes_max;
 use agent_state::{KvEntry, Store};
 
@@ -81,13 +81,12 @@ async fn compare(
     prefix: &str,
 ) -> Result<(Vec<Difference>, Omissions), Failure> {
     let failed = "Error reading the current keys";
-    let path = format!(
-        "/v1/kv/{}?recurse&consistent",
-        agent_client::escape_path(prefix)
-    );
+    let request = api::kv::list(prefix)
+        .consistent()
+        .returning::<Vec<KvEntry>>();
     let mut omissions = Omissions::default();
     let current = omissions
-        .read_list::<KvEntry>(client, &path)
+        .read_list(client, &request)
         .await
         .map_err(Failure::because(failed))?;
 

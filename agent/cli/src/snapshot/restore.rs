@@ -11,7 +11,7 @@ use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file, retry, sha256};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_client::query;
+use agent_client::api;
 use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
 use agent_data_dir::consul_snapshot::RestoreReport;
 
@@ -98,8 +98,8 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         agent_consul_snapshot::unwrap_own(&bytes, agent_env::bounded_file::snapshot_bytes_max())
             .map_err(Failure::because(failed))?;
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
-    let path = format!("/v1/snapshot{}", query(flags.server.params()));
-    let send = || client.put(&path, bytes.clone());
+    let request = api::snapshot::restore(bytes).params(flags.server.params());
+    let send = || client.response_to(&request);
     let response = retry::send_until_accepted(flags.report.is_some(), send)
         .await
         .map_err(Failure::because(failed))?;

@@ -10,8 +10,7 @@ use super::report::{self, Report};
 use super::{EncryptionFlags, Error, S3_HELP, S3Flags, one_file, retry};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, flags};
-use agent_client::archive;
-use agent_client::query;
+use agent_client::{api, archive};
 use agent_data_dir::consul_snapshot;
 use agent_env::bounded_file::snapshot_bytes_max;
 
@@ -99,10 +98,11 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let client = client
         .with_timeout(TIME_MAX)
         .with_answer_bytes_max(snapshot_bytes_max());
-    let path = format!("/v1/snapshot{}", query(flags.server.params()));
-    let response = retry::send_until_accepted(flags.report.is_some(), || client.get(&path))
-        .await
-        .map_err(Failure::because(failed))?;
+    let request = api::snapshot::save().params(flags.server.params());
+    let response =
+        retry::send_until_accepted(flags.report.is_some(), || client.response_to(&request))
+            .await
+            .map_err(Failure::because(failed))?;
     let response = response.success().map_err(Failure::because(failed))?;
     // A Consul snapshot is verified later, by converting it after it has been written.
     if !consul_snapshot::is_archive(&response.body) {

@@ -8,6 +8,8 @@ use uuid::Uuid;
 
 use super::decide::Report;
 use crate::Failure;
+use agent_client::api::session::{NewSession, Session};
+use agent_client::api::{self, Slashes};
 use agent_client::{Client, KvPut};
 use agent_data_dir::takeover::plan::{Plan, Server};
 
@@ -58,11 +60,9 @@ impl Board<'_> {
 
         if missing.iter().any(|name| name == node) {
             // Use Consul's minimum TTL, so that the announcement of an interrupted command expires quickly.
-            let session = json!({"Name": session_name(plan), "TTL": "10s"}).to_string();
-            let created = self
-                .0
-                .put_json::<Value>("/v1/session/create", session.into());
-            created.await.map_err(failed)?;
+            let session = NewSession::named(&session_name(plan)).ttl("10s");
+            let created = self.0.send(&api::session::create(&session)).await;
+            created.map_err(failed)?;
             missing.retain(|name| name != node);
         }
         Ok(missing)
@@ -71,9 +71,8 @@ impl Board<'_> {
     /// Withdraws the announcement of [`Self::meet`].
     pub(super) async fn leave(&self, node: &str, plan: &Plan) -> Result<(), Failure> {
         for session in self.sessions(node, plan).await? {
-            let id = session["ID"].as_str().unwrap_or_default();
-            let path = format!("/v1/session/destroy/{id}");
-            self.0.put(&path, "").await.map_err(failed)?;
+            let destroy = api::session::destroy(&session.id);
+            self.0.response_to(&destroy).await.map_err(failed)?;
         }
         Ok(())
     }
@@ -170,11 +169,11 @@ impl Board<'_> {
             .map_err(failed)
     }
 
-    async fn sessions(&self, node: &str, plan: &Plan) -> Result<Vec<Value>, Failure> {
+    async fn sessions(&self, node: &str, plan: &Plan) -> Result<Vec<Session>, Failure> {
         // Use a stale read, because Consul loses its quorum as soon as the first followers have seen all sessions.
-        let path = format!("/v1/session/node/{}?stale", agent_client::escape_path(node));
-        let mut sessions: Vec<Value> = self.0.get_json(&path).await.map_err(failed)?;
-        sessions.retain(|session| session["Name"] == session_name(plan));
+        let request = api::session::on_node(node, Slashes::Kept).stale();
+        let mut sessions = self.0.send(&request).await.map_err(failed)?;
+        sessions.retain(|session| session.name == session_name(plan));
         Ok(sessions)
     }
 

@@ -14,8 +14,9 @@ use uuid::Uuid;
 
 use super::manual::raft_of;
 use crate::Failure;
+use agent_client::api::{self, Request};
 use agent_client::archive::ARCHIVE_BYTES_MAX;
-use agent_client::{Client, MemberStatus, Response};
+use agent_client::{Client, MemberStatus};
 use agent_data_dir::consul_snapshot::{self, ConsulSnapshot};
 use agent_data_dir::takeover::plan::{Plan, Server};
 use agent_data_dir::takeover::{self, FORMER};
@@ -80,7 +81,7 @@ pub(super) struct Outsiders {
 impl Consul {
     /// Queries the agent's identity. `given` overrides the data directory that the agent reports.
     pub(super) async fn find(client: Client, given: Option<&Path>) -> Result<Self, Failure> {
-        let own: Value = get(&client, "/v1/agent/self").await?;
+        let own = send(&client, api::agent::self_()).await?;
         let text = |block: &str, key: &str| own[block][key].as_str().unwrap_or_default();
         let node = text("Config", "NodeName");
         let id = text("Config", "NodeID");
@@ -192,7 +193,7 @@ impl Consul {
         &self,
         datacenter: &str,
     ) -> Result<(BTreeMap<String, SocketAddr>, Outsiders), Failure> {
-        let lan: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
+        let lan: Vec<Member> = send(&self.client, api::agent::members().returning()).await?;
         let mut alive = BTreeMap::new();
         let mut clients = BTreeMap::new();
         for member in lan
@@ -209,7 +210,8 @@ impl Consul {
         }
 
         // The response is null if the WAN port is disabled.
-        let wan: Option<Vec<Member>> = get(&self.client, "/v1/agent/members?wan=1").await?;
+        let wan: Option<Vec<Member>> =
+            send(&self.client, api::agent::members_wan().returning()).await?;
         let mut datacenters: BTreeMap<String, Vec<IpAddr>> = BTreeMap::new();
         let servers = wan.iter().flatten();
         for server in servers.filter(|server| server.status != MemberStatus::Left) {
@@ -234,7 +236,8 @@ impl Consul {
     }
 
     async fn living_members(&self) -> Result<Vec<Member>, Failure> {
-        let mut members: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
+        let mut members: Vec<Member> =
+            send(&self.client, api::agent::members().returning()).await?;
         members.retain(|member| member.status == MemberStatus::Alive);
         Ok(members)
     }
@@ -245,12 +248,14 @@ impl Consul {
         struct Configuration {
             servers: Vec<Peer>,
         }
-        let path = "/v1/operator/raft/configuration?stale";
-        Ok(get::<Configuration>(&self.client, path).await?.servers)
+        let request = api::raft::configuration()
+            .stale()
+            .returning::<Configuration>();
+        Ok(send(&self.client, request).await?.servers)
     }
 
     pub(super) async fn raft(&self) -> Result<RaftState, Failure> {
-        let own: Value = get(&self.client, "/v1/agent/self").await?;
+        let own = send(&self.client, api::agent::self_()).await?;
         let raft = &own["Stats"]["raft"];
         let number = |name: &str| {
             let number = raft[name]
@@ -278,7 +283,7 @@ impl Consul {
 
 /// The name of the local node, if it runs this agent instead of Consul.
 pub(super) async fn swapped_node(client: &Client) -> Result<Option<String>, Failure> {
-    let own: Value = get(client, "/v1/agent/self").await?;
+    let own = send(client, api::agent::self_()).await?;
     let node = own["Config"]["NodeName"].as_str().unwrap_or_default();
     Ok(is_this_agent(client).await.then(|| node.to_owned()))
 }
@@ -286,7 +291,7 @@ pub(super) async fn swapped_node(client: &Client) -> Result<Option<String>, Fail
 /// Whether the local agent is this product, detected by an endpoint that Consul lacks. The agent must already have responded to
 /// `/v1/agent/self`.
 async fn is_this_agent(client: &Client) -> bool {
-    let ready = client.get("/v1/agent/ready").await;
+    let ready = client.response_to(&api::agent::ready()).await;
     ready.is_ok_and(|response| response.status != StatusCode::NOT_FOUND)
 }
 
@@ -300,10 +305,7 @@ pub(super) async fn download_snapshot(client: &Client) -> Result<Bytes, Failure>
     let client = client
         .with_timeout(SNAPSHOT_TIME_MAX)
         .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
-    let response = client
-        .get("/v1/snapshot?stale")
-        .await
-        .and_then(Response::success);
+    let response = client.execute(&api::snapshot::save().stale()).await;
     Ok(response
         .map_err(Failure::because("Error taking a snapshot of Consul"))?
         .body)
@@ -316,7 +318,7 @@ fn electing() -> Failure {
     )
 }
 
-async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Failure> {
-    let found = client.get_json(path).await;
+async fn send<T: DeserializeOwned>(client: &Client, request: Request<T>) -> Result<T, Failure> {
+    let found = client.send(&request).await;
     found.map_err(Failure::because("Error querying Consul"))
 }

@@ -14,7 +14,7 @@ use super::scratch::Scratch;
 use super::{Step, ensure, names, with_next};
 use crate::{Failure, Io, migrate};
 use agent_client::archive::ARCHIVE_BYTES_MAX;
-use agent_client::{Client, MemberStatus};
+use agent_client::{Client, MemberStatus, api};
 use agent_data_dir::takeover::plan::{self, Plan};
 use agent_data_dir::takeover::progress::Seen;
 use agent_env::bounded_file;
@@ -86,7 +86,7 @@ pub(super) async fn complete(
         // leader does now. Consul then panics at its next start, unless a snapshot covers that segment.
         let _ = client
             .with_timeout(host.wait)
-            .stream("/v1/snapshot?stale")
+            .follow(&api::snapshot::save().stale())
             .await;
     }
 
@@ -224,9 +224,7 @@ async fn copy(
     if token.is_some() {
         // Consul before 1.11 starts with its legacy ACL system, which has no policies.
         retry(host.wait, async || {
-            let policies = consul
-                .get_json::<serde_json::Value>("/v1/acl/policies")
-                .await;
+            let policies = consul.send(&api::acl::list(api::acl::Kind::Policy)).await;
             policies.map_err(Failure::because("Error querying Consul"))
         })
         .await?;

@@ -8,12 +8,12 @@ use std::process::Command;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::host::{Host, Record, SOCKET};
 use super::{Step, ensure};
 use crate::Failure;
+use agent_client::api;
 use agent_data_dir::takeover::consul_raft::ConsulRaft;
 use agent_data_dir::takeover::{self, FORMER};
 use agent_types::version::PRODUCT;
@@ -141,8 +141,8 @@ async fn is_known_to_consul(baseline: &Baseline, step: &Step) -> bool {
     if token_digest(step) == baseline.token_digest {
         return true;
     }
-    let token = step.client.get_json("/v1/acl/token/self?stale").await;
-    let token: Value = token.unwrap_or_default();
+    let token = step.client.send(&api::acl::token_self().stale()).await;
+    let token = token.unwrap_or_default();
     let created = token["CreateTime"]
         .as_str()
         .unwrap_or_default()

@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::Failure;
-use agent_client::{Client, Response};
+use agent_client::{Client, api};
 use agent_config::Machine;
 use agent_env::{OsRandom, Random as _};
 use agent_types::GossipKey;
@@ -61,12 +61,10 @@ impl Scratch {
         ))?;
 
         let client = scratch.client.with_timeout(RESTORE_TIME_MAX);
-        let restored = client.put("/v1/snapshot", archive).await;
-        restored
-            .and_then(Response::success)
-            .map_err(Failure::because(
-                "Cannot restore the snapshot into a temporary server",
-            ))?;
+        let restored = client.execute(&api::snapshot::restore(archive)).await;
+        restored.map_err(Failure::because(
+            "Cannot restore the snapshot into a temporary server",
+        ))?;
 
         // Wait again, because the leader has to add the management token if the snapshot lacks it.
         let ready = scratch.wait_until_ready().await;
@@ -120,8 +118,8 @@ impl Scratch {
                 let reason = reason.transpose()?.unwrap_or_default();
                 return Err(io::Error::other(format!("{status} {}", reason.trim())));
             }
-            let nodes = self.client.get_json("/v1/catalog/nodes").await;
-            if nodes.is_ok_and(|nodes: Vec<serde_json::Value>| !nodes.is_empty()) {
+            let nodes = self.client.send(&api::catalog::nodes()).await;
+            if nodes.is_ok_and(|nodes| !nodes.is_empty()) {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use jiff::Timestamp;
 
 use super::envoy::{Chain, Cluster, Envoy, Listener, Next};
-use agent_types::cidr::Cidr;
+use agent_types::cidr;
 use agent_types::diagnosis::quote;
 use agent_types::spiffe::ServiceId;
 
@@ -280,7 +280,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
 }
 
 fn contains(range: &str, ip: IpAddr) -> bool {
-    range.parse() == Ok(ip) || range.parse::<Cidr>().is_ok_and(|range| range.contains(ip))
+    range.parse() == Ok(ip) || cidr::parse(range).is_some_and(|range| cidr::contains(&range, ip))
 }
 
 fn clusters<'a>(

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::flags::Flags;
 use crate::Failure;
 use crate::connect::host_port;
-use agent_client::{Client, Response};
+use agent_client::{Client, api};
 use agent_config::sockaddr::{self, Network};
 
 /// Default port of a gateway. Source: Consul.
@@ -120,8 +120,7 @@ pub(super) async fn register<'a>(
 ) -> Result<&'a str, Failure> {
     let name = flags.gateway_name(kind);
     let service = definition(flags, kind, id, &Network::detect())?;
-    let response = client.put("/v1/agent/service/register", service.to_string());
-    let response = response.await.and_then(Response::success);
+    let response = client.execute(&api::service::register(&service)).await;
     let failed = format!("Error registering service {name:?}");
     response.map_err(Failure::because(&failed))?;
     Ok(name)

@@ -13,7 +13,7 @@ use super::read_ca;
 use crate::api::flag_or_variable;
 use crate::connect::host_port;
 use crate::{Failure, Io};
-use agent_client::{Address, Client};
+use agent_client::{Address, Client, api};
 
 /// The conventional port of gRPC without TLS.
 const DEFAULT_PORT: u16 = 8502;
@@ -96,7 +96,7 @@ async fn discover(client: &Client, io: &mut Io<'_>) -> Result<String, Failure> {
         Address::Tcp { host, .. } | Address::Tls { host, .. } => host.as_str(),
         Address::Unix(_) => "localhost",
     };
-    match client.get_json::<Value>("/v1/agent/self").await {
+    match client.send(&api::agent::self_()).await {
         Ok(agent) => reported_url(&agent, host).ok_or_else(|| {
             let text = "Error looking up xDS port: agent has grpc disabled. Set ports.grpc or ports.grpc_tls in its configuration.";
             Failure::Message(text.to_owned())
