@@ -1,5 +1,6 @@
 //! Decodes JSON bodies as leniently as Consul.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use serde::de::{DeserializeOwned, Error as _};
@@ -18,6 +19,22 @@ const DATA: [&str; 4] = ["meta", "nodemeta", "servicemeta", "taggedaddresses"];
 
 /// Index fields that clients send back with an object that they have read.
 const INDEXES: [&str; 2] = ["createindex", "modifyindex"];
+
+/// Why a body cannot be decoded. The texts are Go's where Go has one.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DecodeError {
+    #[error(transparent)]
+    NotText(#[from] text_file::NotText),
+    #[error("EOF")]
+    Empty,
+    #[error("unexpected EOF")]
+    Truncated,
+    /// Invalid syntax, or a value of the wrong type.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("json: unknown field {0:?}")]
+    UnknownField(String),
+}
 
 /// Decodes an object with case-insensitive keys. `T` must have lower-case field names. Also returns the unknown fields that have
 /// a value. `ignored` lists fields that Consul accepts but that have no effect.
@@ -59,22 +76,27 @@ pub(super) fn decode_refusing<T: DeserializeOwned>(
 }
 
 /// The error for a body that cannot be decoded for this reason.
-pub(super) fn undecodable(reason: String) -> Error {
+pub(super) fn undecodable(reason: impl Display) -> Error {
     Error::bad_request(format!("Request decode failed: {reason}"))
+}
+
+/// Like [`undecodable`], in the wording of Consul's endpoints for config entries and discovery chains.
+pub(super) fn decoding_failed(reason: impl Display) -> Error {
+    Error::bad_request(format!("Request decoding failed: {reason}"))
 }
 
 /// As [`decode_with_unknown`], but the error is only the reason.
 pub(super) fn parse_with_unknown<T: DeserializeOwned>(
     body: &[u8],
     ignored: &[&str],
-) -> Result<(T, UnknownFields), String> {
+) -> Result<(T, UnknownFields), DecodeError> {
     parse_with(body, |key| !ignored.contains(&key))
 }
 
 fn parse_with<T: DeserializeOwned>(
     body: &[u8],
     is_reported: impl Fn(&str) -> bool,
-) -> Result<(T, UnknownFields), String> {
+) -> Result<(T, UnknownFields), DecodeError> {
     let value = folded(body)?;
     let mut unknown = Vec::new();
     let decoded = serde_ignored::deserialize(&value, |path| {
@@ -86,7 +108,7 @@ fn parse_with<T: DeserializeOwned>(
             unknown.push(key.clone());
         }
     });
-    let decoded = decoded.map_err(|error| error.to_string())?;
+    let decoded = decoded?;
     // Recovering a key's original spelling scans the whole body, so do it only for the keys that are kept.
     let unknown: UnknownFields = unknown.into_iter().collect();
     Ok((decoded, unknown.map(|key| as_sent(body, key))))
@@ -149,26 +171,26 @@ impl<'de> Deserialize<'de> for JsonDuration {
 /// Parses JSON without changing keys.
 ///
 /// # Errors
-/// The reason, with Go's text where it has one.
-pub(super) fn value(body: &[u8]) -> Result<Value, String> {
+/// The body is not JSON.
+pub(super) fn value(body: &[u8]) -> Result<Value, DecodeError> {
     // Clients send files as they are. Some editors begin one with a byte-order mark, and PowerShell writes UTF-16.
     let decoded;
     let body = match body {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-            decoded = text_file::decode(body.to_vec()).map_err(|error| error.to_string())?;
+            decoded = text_file::decode(body.to_vec())?;
             decoded.as_bytes()
         }
         _ => body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body),
     };
     if body.trim_ascii().is_empty() {
-        return Err("EOF".to_owned());
+        return Err(DecodeError::Empty);
     }
     let parsed = serde_json::from_slice(body).or_else(|error| repaired(body).ok_or(error));
     parsed.map_err(|error| {
         if error.is_eof() {
-            "unexpected EOF".to_owned()
+            DecodeError::Truncated
         } else {
-            error.to_string()
+            DecodeError::Json(error)
         }
     })
 }
@@ -201,7 +223,7 @@ fn repaired(body: &[u8]) -> Option<Value> {
 }
 
 /// Parses JSON, with its keys in lower case. As in Go, `null` sets no field.
-fn folded(body: &[u8]) -> Result<Value, String> {
+fn folded(body: &[u8]) -> Result<Value, DecodeError> {
     let mut value = match value(body)? {
         Value::Null => Map::new().into(),
         value => value,
@@ -348,6 +370,7 @@ mod tests {
         let seconds = |body: &str| {
             parse_with_unknown::<JsonDuration>(body.as_bytes(), &[])
                 .map(|(parsed, _)| parsed.0.as_secs())
+                .map_err(|error| error.to_string())
         };
         for body in ["\"1h\"", "3600000000000", "3.6e12"] {
             assert_eq!(seconds(body), Ok(3600), "{body}");

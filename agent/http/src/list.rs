@@ -4,10 +4,11 @@
 //! share its encoded pieces.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use flate2::Crc;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -211,7 +212,7 @@ impl List {
     /// The piece that begins at a row. Takes about a millisecond, or much longer if a filter leaves out most rows.
     pub(super) fn piece(self: &Arc<Self>, first: usize, compressed: bool) -> Piece {
         // Held while the piece is encoded, so that no other reader does the same.
-        let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pieces = self.pieces.lock();
         let known = |compressed| {
             pieces
                 .get(&(first, compressed))

@@ -8,7 +8,8 @@ use uuid::Uuid;
 
 use agent_acl::DefaultPolicy;
 use agent_config::discovery;
-use agent_config::{Bootstrap, Cidr, Config, HttpAddress, UiConfig};
+use agent_config::{Bootstrap, Config, HttpAddress, UiConfig};
+use agent_types::cidr::IpNet;
 use agent_types::duration;
 
 /// The part of the agent's configuration that the API uses.
@@ -68,7 +69,7 @@ pub struct Settings {
     /// Domains of DNS names, each with a final dot.
     pub dns_domains: Vec<String>,
     /// Networks from which writes are allowed; empty for all.
-    pub allow_write_http_from: Vec<Cidr>,
+    pub allow_write_http_from: Vec<IpNet>,
     /// Path prefixes that are refused with 403.
     pub block_endpoints: Vec<String>,
     /// Maximum size of a request's head, in bytes. Default 65536.

@@ -4,9 +4,10 @@
 //! the [`Version`] that it has found.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 
 use super::list::List;
@@ -90,7 +91,7 @@ impl Questions {
     /// Returns the `Question` with this key, creating it if needed. The key must cover everything that the body depends on,
     /// except the [`Version`].
     pub(super) fn join(&self, key: &[u8]) -> Arc<Question> {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         if let Some(question) = all.get(key).and_then(Weak::upgrade) {
             return question;
         }
@@ -108,7 +109,7 @@ impl Question {
     /// Locks the slot for a version's body, waiting while another request is building it.
     pub(super) async fn lock(&self, version: Version) -> OwnedMutexGuard<Option<SharedBody>> {
         let place = {
-            let mut versions = lock(&self.versions);
+            let mut versions = self.versions.lock();
             let known = versions.iter().find(|(known, _)| *known == version);
             known.map(|(_, place)| place.clone()).unwrap_or_else(|| {
                 versions.retain(|(known, _)| known.is_as_recent_as(&version));
@@ -126,7 +127,7 @@ impl Question {
 
 impl Drop for Question {
     fn drop(&mut self) {
-        let mut all = lock(&self.all.0);
+        let mut all = self.all.0.lock();
         // Another request may have replaced the entry already.
         if all
             .get(&self.key)
@@ -161,11 +162,6 @@ impl SharedBody {
     }
 }
 
-fn lock<T>(what: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is harmless, because no operation under the lock can leave a partial update.
-    what.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use futures::FutureExt as _;
@@ -188,7 +184,7 @@ mod tests {
         assert!(other.lock(version(8)).await.is_none());
         assert_eq!(memory.kept.available_permits(), KEPT_BYTES_MAX);
         drop(other);
-        assert!(lock(&questions.0).is_empty());
+        assert!(questions.0.lock().is_empty());
     }
 
     #[tokio::test]

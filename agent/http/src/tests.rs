@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{BoxStream as Stream, StreamExt as _};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::mpsc;
@@ -192,7 +193,7 @@ impl FakeNode {
     }
 
     fn apply(&self, command: Command) -> Outcome {
-        let mut store = self.store.lock().unwrap();
+        let mut store = self.store.lock();
         let index = store.last_index() + 1;
         let stamped = Stamped {
             unix_ms: 0,
@@ -204,7 +205,7 @@ impl FakeNode {
     }
 
     fn call(&self, call: String) -> Result<(), NodeError> {
-        self.calls.lock().unwrap().push(call);
+        self.calls.lock().push(call);
         self.led()
     }
 
@@ -399,7 +400,7 @@ impl TestServer {
     }
 
     fn calls(&self) -> Vec<String> {
-        std::mem::take(&mut *self.fake.calls.lock().unwrap())
+        std::mem::take(&mut *self.fake.calls.lock())
     }
 
     /// Registers a node with a passing `serfHealth` check.

@@ -4,8 +4,10 @@
 //! [`super::json::decode_strict`].
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
+
+use super::json::DecodeError;
 use super::response::{Response, Value};
 
 /// The response header that names the ignored fields.
@@ -50,10 +52,10 @@ impl UnknownFields {
     /// Fails on the first unknown field. Used for requests in which ignoring a field could do harm.
     ///
     /// # Errors
-    /// The reason, with Go's text.
-    pub(super) fn refuse(&self) -> Result<(), String> {
+    /// [`DecodeError::UnknownField`].
+    pub(super) fn refuse(&self) -> Result<(), DecodeError> {
         match self.0.first() {
-            Some(name) => Err(format!("json: unknown field {name:?}")),
+            Some(name) => Err(DecodeError::UnknownField(name.clone())),
             None => Ok(()),
         }
     }
@@ -89,8 +91,7 @@ impl UnknownFields {
 
 impl LoggedWarnings {
     fn is_new(&self, endpoint: &'static str, text: &str) -> bool {
-        // Poisoning is harmless, because no operation under the lock can leave a partial update.
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         if logged.len() >= LOGGED_MAX {
             logged.clear();
         }

@@ -1,6 +1,7 @@
 //! `/v1/operator/autopilot/`
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use hyper::StatusCode;
@@ -86,8 +87,18 @@ struct ConfigurationBody {
     upgrade_version_tag: String,
 }
 
+/// A value that is not a duration. The texts are Go's.
+#[derive(Debug, thiserror::Error)]
+enum InvalidDuration {
+    #[error("time: invalid duration {0:?}")]
+    Text(String),
+    /// A negative or fractional number, or a value of another JSON type.
+    #[error("time: invalid duration {0}")]
+    Value(Value),
+}
+
 impl ConfigurationBody {
-    fn into_settings(self) -> Result<Autopilot, String> {
+    fn into_settings(self) -> Result<Autopilot, InvalidDuration> {
         let default = Autopilot::default();
         Ok(Autopilot {
             cleanup_dead_servers: self
@@ -112,18 +123,22 @@ impl ConfigurationBody {
 }
 
 /// Parses a Go duration, or a number of nanoseconds.
-fn time(sent: Option<Value>, default: Duration) -> Result<Duration, String> {
+fn time(sent: Option<Value>, default: Duration) -> Result<Duration, InvalidDuration> {
     match sent {
         None => Ok(default),
         Some(Value::String(text)) => {
-            duration::parse(&text).map_err(|_| format!("time: invalid duration {text:?}"))
+            duration::parse(&text).map_err(|_| InvalidDuration::Text(text))
         }
         Some(Value::Number(number)) => number
             .as_u64()
             .map(|nanoseconds| Duration::from_nanos(nanoseconds.min(json::NANOSECONDS_MAX)))
-            .ok_or_else(|| format!("time: invalid duration {number}")),
-        Some(other) => Err(format!("time: invalid duration {other}")),
+            .ok_or(InvalidDuration::Value(Value::Number(number))),
+        Some(other) => Err(InvalidDuration::Value(other)),
     }
+}
+
+fn malformed(reason: impl Display) -> Error {
+    Error::bad_request(format!("Error parsing autopilot config: {reason}"))
 }
 
 /// `/v1/operator/autopilot/configuration`: reads or writes the configuration. With `?cas=`, writes only if it was last modified
@@ -152,11 +167,9 @@ pub(crate) async fn configuration<A: Api>(
     };
 
     let body = request.json_body(server.settings()).await?;
-    let malformed =
-        |why: &str| Error::bad_request(format!("Error parsing autopilot config: {why}"));
     let (sent, unknown) =
-        json::parse_with_unknown::<ConfigurationBody>(&body, &[]).map_err(|why| malformed(&why))?;
-    let config = sent.into_settings().map_err(|why| malformed(&why))?;
+        json::parse_with_unknown::<ConfigurationBody>(&body, &[]).map_err(malformed)?;
+    let config = sent.into_settings().map_err(malformed)?;
 
     let command = Command::SetAutopilot {
         config: Box::new(config),

@@ -31,11 +31,10 @@ pub(crate) async fn apply<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let undecodable = |text| Error::bad_request(format!("Request decoding failed: {text}"));
-    let raw = json::value(&body).map_err(undecodable)?;
+    let raw = json::value(&body).map_err(json::decoding_failed)?;
     let entry = entries::read(raw).map_err(|error| match error {
-        entries::Error::Malformed(text) => undecodable(text),
-        entries::Error::Invalid(text) => Error::internal(text),
+        entries::Error::Malformed(error) => json::decoding_failed(error),
+        entries::Error::Invalid(error) => Error::internal(error.to_string()),
     })?;
     server.admit_entry(&request, &entry.kind)?;
 

@@ -66,7 +66,7 @@ pub(crate) async fn fire<A: Api>(
         service: text("service"),
         tag: text("tag"),
     };
-    events::check(&event).map_err(Error::internal)?;
+    events::check(&event).map_err(|error| Error::internal(error.to_string()))?;
     server.api().fire(event.clone()).await?;
     Ok(server.json(&request.params, &EventView::of(&event)))
 }

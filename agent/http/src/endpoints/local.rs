@@ -19,7 +19,7 @@ use crate::request::{Params, Request};
 use crate::response::{Response, Value, empty, text};
 use crate::result_filter::ResultFilter;
 use crate::{Api, Server};
-use agent_config::service_definition::{self, RawDefinition};
+use agent_config::service_definition::RawDefinition;
 use agent_local::{self as local, InstanceHealth};
 use agent_state::CheckStatus;
 use agent_state::filter::schema;
@@ -379,8 +379,5 @@ fn health_response<A: Api>(
 /// Reads the body, which must be JSON.
 async fn read_json<A: Api>(server: &Server<A>, request: &mut Request) -> Result<Json, Error> {
     let body = request.json_body(server.settings()).await?;
-    json::value(&body).map_err(|why| {
-        let error = service_definition::Error::Decode(why);
-        Error::bad_request(error.to_string())
-    })
+    json::value(&body).map_err(json::undecodable)
 }

@@ -88,9 +88,8 @@ struct Gateway {
 }
 
 fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<UnknownFields, Error> {
-    let undecodable = |why| Error::bad_request(format!("Request decoding failed: {why}"));
     let (body, unknown): (Overrides, _) =
-        json::parse_with_unknown(body, &[]).map_err(undecodable)?;
+        json::parse_with_unknown(body, &[]).map_err(json::decoding_failed)?;
     let mode = body.overridemeshgateway.mode;
     if !matches!(mode.as_str(), "" | "none" | "local" | "remote") {
         return Err(Error::bad_request(
@@ -105,7 +104,7 @@ fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<UnknownFields, Er
         _ => None,
     };
     wanted.connect_timeout = time.ok_or_else(|| {
-        undecodable("OverrideConnectTimeout must be a duration, such as \"5s\"".to_owned())
+        json::decoding_failed("OverrideConnectTimeout must be a duration, such as \"5s\"")
     })?;
     wanted.mesh_gateway = mode;
     wanted.protocol = body.overrideprotocol.to_lowercase();

@@ -38,6 +38,17 @@ const NEVER: Duration = Duration::from_nanos(i64::MAX as u64);
 /// The remedy for a snapshot larger than [`current_snapshot_bytes_max`], a limit that is not configurable.
 const TOO_LARGE_REMEDY: &str = "Use an agent with four times as much memory as the snapshot, copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.";
 
+/// Why an archive cannot be restored.
+#[derive(Debug, thiserror::Error)]
+enum CheckError {
+    #[error(transparent)]
+    ConsulArchive(#[from] agent_consul_snapshot::Error),
+    #[error(transparent)]
+    Archive(#[from] archive::Error),
+    #[error("the state in the snapshot cannot be read: {0}")]
+    State(agent_state::DecodeError),
+}
+
 /// A validated snapshot that is ready to be restored.
 struct Checked {
     /// The encoded state.
@@ -172,7 +183,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         features,
         position,
         report,
-    } = checked.map_err(Error::bad_request)?;
+    } = checked.map_err(|error| Error::bad_request(error.to_string()))?;
 
     // An older server would reject the restore entry that the others apply, and its state would diverge.
     if let Some(tag) = features
@@ -240,14 +251,14 @@ fn check(
     token: &str,
     acl: bool,
     initial_token: Option<AclToken>,
-) -> Result<Checked, String> {
+) -> Result<Checked, CheckError> {
     let features = |store: &Store| {
         let used = used_features(store).map(Feature::tag);
         used.collect::<Vec<_>>()
     };
-    let archive = &unwrap_own(archive, bytes_max).map_err(|error| error.to_string())?;
+    let archive = &unwrap_own(archive, bytes_max)?;
     if consul_snapshot::is_archive(archive) {
-        let mut snapshot = consul_snapshot::read(archive).map_err(|error| error.to_string())?;
+        let mut snapshot = consul_snapshot::read(archive)?;
         let report = snapshot.report(token, acl);
         if let Some(token) = initial_token {
             snapshot.add_initial_token(token);
@@ -261,9 +272,8 @@ fn check(
         });
     }
 
-    let (about, mut state) = archive::read(archive).map_err(|error| error.to_string())?;
-    let mut store = Store::decode(&state)
-        .map_err(|error| format!("the state in the snapshot cannot be read: {error}"))?;
+    let (about, mut state) = archive::read(archive)?;
+    let mut store = Store::decode(&state).map_err(CheckError::State)?;
     let position = Position::of(&about, &store);
 
     let is_missing =

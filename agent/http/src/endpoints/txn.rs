@@ -1,5 +1,7 @@
 //! `/v1/txn`
 
+mod op_error;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -26,6 +28,7 @@ use agent_state::{
     TxnError, TxnOp, TxnResult,
 };
 use agent_types::go_base64;
+use op_error::OpError;
 
 /// Maximum number of operations in one transaction.
 const OPS_MAX: usize = 128;
@@ -63,7 +66,7 @@ pub(crate) async fn handle<A: Api>(
     Ok(server.with_warning("/v1/txn", unknown, response))
 }
 
-fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
+fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), json::DecodeError> {
     // Go encodes a nil slice as `null`.
     let body = if body.trim_ascii() == b"null" {
         b"[]".as_slice()
@@ -85,7 +88,7 @@ fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
 async fn run<A: Api>(
     server: &Server<A>,
     request: &Request,
-    ops: Vec<Result<TxnOp, String>>,
+    ops: Vec<Result<TxnOp, OpError>>,
 ) -> Result<Response, Error> {
     if ops.iter().any(Result::is_err) {
         return invalid(server, request, ops).await;
@@ -107,7 +110,7 @@ async fn run<A: Api>(
 async fn invalid<A: Api>(
     server: &Server<A>,
     request: &Request,
-    ops: Vec<Result<TxnOp, String>>,
+    ops: Vec<Result<TxnOp, OpError>>,
 ) -> Result<Response, Error> {
     let mut valid = Vec::new();
     let mut positions = Vec::new();
@@ -118,7 +121,10 @@ async fn invalid<A: Api>(
                 valid.push(op);
                 positions.push(op_index);
             }
-            Err(what) => errors.push(TxnError { op_index, what }),
+            Err(error) => errors.push(TxnError {
+                op_index,
+                what: error.to_string(),
+            }),
         }
     }
 
@@ -254,13 +260,13 @@ fn check_ops(
     bodies: Vec<OpBody>,
     datacenter: &str,
     settings: &Settings,
-) -> Vec<Result<TxnOp, String>> {
+) -> Vec<Result<TxnOp, OpError>> {
     let ops = bodies.into_iter().map(|body| {
         let op = body.into_op(datacenter)?;
         if let TxnOp::Kv(command) = &op
             && is_write(&command.op)
         {
-            key_names::check(settings, &command.key).map_err(text)?;
+            key_names::check(settings, &command.key).map_err(OpError::Refused)?;
         }
         Ok(op)
     });
@@ -358,7 +364,7 @@ impl OpBody {
         surplus.chain(self.check.iter().flat_map(|op| op.check.unknown_fields()))
     }
 
-    fn into_op(self, datacenter: &str) -> Result<TxnOp, String> {
+    fn into_op(self, datacenter: &str) -> Result<TxnOp, OpError> {
         let Self {
             kv,
             node,
@@ -380,15 +386,13 @@ impl OpBody {
         }
         match session {
             Some(session) => session.into_op(),
-            None => {
-                Err("the operation must have one of KV, Node, Service, Check, Session".to_owned())
-            }
+            None => Err(OpError::Empty),
         }
     }
 }
 
 impl KvBody {
-    fn into_op(self) -> Result<TxnOp, String> {
+    fn into_op(self) -> Result<TxnOp, OpError> {
         let Self {
             verb,
             key,
@@ -398,17 +402,19 @@ impl KvBody {
             session,
         } = self;
         if key.is_empty() && verb != "delete-tree" {
-            return Err("Must provide key".to_owned());
+            return Err(OpError::NoKey);
         }
-        let value = go_base64::decode(value.as_bytes())
-            .map_err(|error| format!("the value of key {key:?} is not base64: {error}"))?;
+        let value = go_base64::decode(value.as_bytes()).map_err(|error| OpError::InvalidValue {
+            key: key.clone(),
+            error,
+        })?;
         let write = KvWrite {
             value: Bytes::from(value),
             flags,
         };
         let holder = || match session.as_str() {
-            "" => Err("missing session".to_owned()),
-            text => parse_id(text).ok_or_else(|| format!("invalid session {text:?}")),
+            "" => Err(OpError::NoSession),
+            text => parse_id(text).ok_or_else(|| OpError::InvalidSession(text.to_owned())),
         };
         let op = match verb.as_str() {
             "set" => KvOp::Set(write),
@@ -432,7 +438,7 @@ impl KvBody {
                     "check-index" => KvRead::CheckIndex(index),
                     "check-session" => KvRead::CheckSession(session),
                     "check-not-exists" => KvRead::CheckNotExists,
-                    other => return Err(format!("unknown KV verb {other:?}")),
+                    other => return Err(OpError::unknown_verb("KV", other)),
                 };
                 return Ok(TxnOp::KvRead { key, read });
             }
@@ -441,36 +447,36 @@ impl KvBody {
     }
 }
 
-fn modify_index(sent: Option<&Json>) -> Result<u64, String> {
+fn modify_index(sent: Option<&Json>) -> Result<u64, OpError> {
     sent.map_or(Some(0), Json::as_u64)
-        .ok_or_else(|| "ModifyIndex must be an unsigned integer".to_owned())
+        .ok_or(OpError::InvalidModifyIndex)
 }
 
-fn row_verb(verb: &str, index: u64, what: &str) -> Result<CatalogVerb, String> {
+fn row_verb(verb: &str, index: u64, kind: &'static str) -> Result<CatalogVerb, OpError> {
     match verb {
         "get" => Ok(CatalogVerb::Get),
         "set" => Ok(CatalogVerb::Set),
         "cas" => Ok(CatalogVerb::Cas(index)),
         "delete" => Ok(CatalogVerb::Delete),
         "delete-cas" => Ok(CatalogVerb::DeleteCas(index)),
-        other => Err(format!("unknown {what} verb {other:?}")),
+        other => Err(OpError::unknown_verb(kind, other)),
     }
 }
 
 impl NodeOpBody {
-    fn into_op(self, datacenter: &str) -> Result<TxnOp, String> {
+    fn into_op(self, datacenter: &str) -> Result<TxnOp, OpError> {
         let Self { verb, node } = self;
         let verb = row_verb(&verb, node.modifyindex, "Node")?;
         if node.node.is_empty() {
-            return Err("Must provide node".to_owned());
+            return Err(OpError::NoNode);
         }
         let writes = matches!(verb, CatalogVerb::Set | CatalogVerb::Cas(_));
         if writes {
-            agent_types::name::check("node name", &node.node).map_err(|error| error.to_string())?;
+            agent_types::name::check("node name", &node.node)?;
         }
         let id = match node.id.as_str() {
             "" => None,
-            text => Some(Uuid::try_parse(text).map_err(|error| format!("Bad node ID: {error}"))?),
+            text => Some(Uuid::try_parse(text).map_err(OpError::InvalidNodeId)?),
         };
         let node = Box::new(Node {
             id,
@@ -487,7 +493,7 @@ impl NodeOpBody {
 }
 
 impl ServiceOpBody {
-    fn into_op(self) -> Result<TxnOp, String> {
+    fn into_op(self) -> Result<TxnOp, OpError> {
         let Self {
             verb,
             node,
@@ -499,12 +505,14 @@ impl ServiceOpBody {
             "Service",
         )?;
         if node.is_empty() {
-            return Err("Must provide node".to_owned());
+            return Err(OpError::NoNode);
         }
         let service = match verb {
-            CatalogVerb::Set | CatalogVerb::Cas(_) => service.into_row().map_err(text)?,
+            CatalogVerb::Set | CatalogVerb::Cas(_) => {
+                service.into_row().map_err(OpError::Refused)?
+            }
             // Other verbs need only the service's ID, which defaults to its name.
-            _ => service.into_id().map_err(text)?,
+            _ => service.into_id().map_err(OpError::Refused)?,
         };
         Ok(TxnOp::Service {
             verb,
@@ -515,30 +523,26 @@ impl ServiceOpBody {
 }
 
 impl CheckOpBody {
-    fn into_op(self) -> Result<TxnOp, String> {
+    fn into_op(self) -> Result<TxnOp, OpError> {
         let Self { verb, check } = self;
         let verb = row_verb(&verb, modify_index(check.modifyindex.as_ref())?, "Check")?;
         let node = check.node.clone();
         if node.is_empty() {
-            return Err("Must provide node".to_owned());
+            return Err(OpError::NoNode);
         }
-        let check = Box::new(check.into_row(&node).map_err(text)?);
+        let check = Box::new(check.into_row(&node).map_err(OpError::Refused)?);
         Ok(TxnOp::Check { verb, check })
     }
 }
 
 impl SessionOpBody {
-    fn into_op(self) -> Result<TxnOp, String> {
+    fn into_op(self) -> Result<TxnOp, OpError> {
         if self.verb != "delete" {
-            return Err(format!("unknown Session verb {:?}", self.verb));
+            return Err(OpError::unknown_verb("Session", &self.verb));
         }
         match parse_id(&self.session.id) {
             Some(id) => Ok(TxnOp::SessionDelete { id }),
-            None => Err(format!("invalid session {:?}", self.session.id)),
+            None => Err(OpError::InvalidSession(self.session.id)),
         }
     }
-}
-
-fn text(error: Error) -> String {
-    error.text.into_owned()
 }

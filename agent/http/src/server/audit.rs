@@ -3,11 +3,12 @@
 //! Bodies and the texts of errors are never recorded. `redact` decides about paths and parameters.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::{Method, StatusCode};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -133,7 +134,7 @@ impl<A: Api> Server<A> {
                 }
             }
             let response = self.respond_unaudited(head, http1, from).await;
-            operation.progress().response = Some((self.unix_ms(), response.status));
+            operation.progress.lock().response = Some((self.unix_ms(), response.status));
             response
         })
     }
@@ -176,7 +177,7 @@ impl Operation {
     /// Resolves the token, and writes the first record.
     async fn identify<A: Api>(self: Arc<Self>, api: A) {
         let description = self.start(self.auditor.identities.of(&api).await);
-        self.progress().description = Some(description);
+        self.progress.lock().description = Some(description);
     }
 
     /// Writes the first record.
@@ -184,11 +185,6 @@ impl Operation {
         let description = self.request.describe(identity);
         self.record(self.started_ms, &description, None);
         description
-    }
-
-    fn progress(&self) -> std::sync::MutexGuard<'_, Progress> {
-        // Poisoning is harmless, because each field is set in a single assignment.
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn record(&self, unix_ms: u64, description: &Description, response: Option<Value>) {
@@ -217,7 +213,7 @@ impl Drop for Operation {
         let Progress {
             description,
             response,
-        } = std::mem::take(&mut *self.progress());
+        } = std::mem::take(&mut *self.progress.lock());
         let mut description = description.unwrap_or_else(|| self.start(Identity::Unknown));
         let Some((unix_ms, status)) = response else {
             let response = json!({"error": "the connection was closed before the response"});

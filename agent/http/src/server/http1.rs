@@ -10,12 +10,13 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
 use hyper::StatusCode;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tokio_util::io::poll_read_buf;
@@ -123,19 +124,19 @@ impl Http1Stream {
 
     /// Keeps the headers for [`Http1Stream::client_headers`] from now on.
     pub(crate) fn keep_client_headers(&self) {
-        self.lock().client_headers = Some(Box::default());
+        self.0.lock().client_headers = Some(Box::default());
     }
 
     /// Takes the current request's headers for the audit log.
     pub(crate) fn client_headers(&self) -> ClientHeaders {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let kept = inner.client_headers.as_deref_mut();
         kept.map(std::mem::take).unwrap_or_default()
     }
 
     /// Adds the bytes of the current request and its response to a sample, and keeps it until [`Http1Stream::end_request`].
     pub(crate) fn keep_sample(&self, mut sample: Box<Sample>, is_stream: bool) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         if inner.may_block || is_stream {
             sample.wait();
         }
@@ -144,24 +145,19 @@ impl Http1Stream {
 
     /// Records in the sample of the current request that a limit has refused it.
     pub(crate) fn count_as_refused(&self) {
-        if let Some(sample) = &mut self.lock().sample {
+        if let Some(sample) = &mut self.0.lock().sample {
             sample.is_refused = true;
         }
     }
 
     /// Notes that the response has been sent.
     pub(crate) fn end_request(&self) {
-        self.lock().sample = None;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        // After a panic the connection is closed in any case.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().sample = None;
     }
 
     /// The number of TLS configuration changes before the connection was accepted.
     pub(crate) fn tls_changes(&self) -> u64 {
-        self.lock().tls_changes
+        self.0.lock().tls_changes
     }
 
     /// The head of the next request; `None` when the client has closed the connection. Cancel safe.
@@ -169,14 +165,14 @@ impl Http1Stream {
     /// # Errors
     /// The inner error is the status of the response to send before closing.
     pub(crate) async fn head(&self) -> io::Result<Result<Option<RequestHead>, StatusCode>> {
-        poll_fn(|context| self.lock().poll_head(context)).await
+        poll_fn(|context| self.0.lock().poll_head(context)).await
     }
 
     /// Reads the current request's body, of at most `limit` bytes. After cancellation the connection must be closed.
     pub(crate) async fn body(&self, limit: usize) -> Result<Bytes, BodyError> {
         let mut body = Vec::new();
         poll_fn(|context| {
-            let mut inner = self.lock();
+            let mut inner = self.0.lock();
             let read = ready!(inner.poll_body(context, &mut body, limit));
             inner.count(body.len());
             Poll::Ready(read)
@@ -187,14 +183,14 @@ impl Http1Stream {
 
     /// Returns when the client has closed its side of the connection. Reads ahead, but not into an unread body.
     pub(crate) async fn closed_by_client(&self) {
-        poll_fn(|context| self.lock().poll_end_of_input(context).map(drop)).await;
+        poll_fn(|context| self.0.lock().poll_end_of_input(context).map(drop)).await;
     }
 
     /// Completes when the current request should be cancelled: the connection has failed, or the client of a blocking query has
     /// half-closed it. Other clients, such as netcat, may half-close and still wait for the response.
     pub(crate) async fn abandoned(&self) {
         poll_fn(|context| {
-            let mut inner = self.lock();
+            let mut inner = self.0.lock();
             match ready!(inner.poll_end_of_input(context)) {
                 Ok(()) if !inner.may_block => Poll::Pending,
                 Ok(()) | Err(_) => Poll::Ready(()),
@@ -205,7 +201,7 @@ impl Http1Stream {
 
     /// Whether the current request has been received completely.
     pub(crate) fn has_read_body(&self) -> bool {
-        let inner = self.lock();
+        let inner = self.0.lock();
         inner.pending_continue.is_empty() && inner.body.is_over()
     }
 
@@ -213,7 +209,7 @@ impl Http1Stream {
     ///
     /// Reads at most `limit` bytes.
     pub(crate) async fn skip_body(&self, limit: usize) -> bool {
-        if !self.lock().pending_continue.is_empty() {
+        if !self.0.lock().pending_continue.is_empty() {
             // The client may or may not send the body without `100 Continue`, so the start of the next request is unknown.
             return false;
         }
@@ -221,7 +217,7 @@ impl Http1Stream {
         let mut forgotten = Vec::new();
         loop {
             let step = poll_fn(|context| {
-                let mut inner = self.lock();
+                let mut inner = self.0.lock();
                 forgotten.clear();
                 inner.poll_some_body(context, &mut forgotten)
             });
@@ -235,7 +231,7 @@ impl Http1Stream {
 
     /// Reports which input the client may still be sending.
     pub(crate) fn unread(&self) -> Unread {
-        let inner = self.lock();
+        let inner = self.0.lock();
         if !inner.pending_continue.is_empty() {
             Unread::Unknown
         } else if !inner.body.is_over() {
@@ -252,7 +248,7 @@ impl Http1Stream {
         let mut left = limit;
         while left > 0 {
             let read = poll_fn(|context| {
-                let mut inner = self.lock();
+                let mut inner = self.0.lock();
                 inner.buffer.clear();
                 inner.poll_fill(context)
             });
@@ -274,7 +270,7 @@ impl Http1Stream {
         poll_fn(move |context| {
             let mut rest = &bytes[written..];
             let before = rest.len();
-            let result = self.lock().poll_write(context, &mut rest);
+            let result = self.0.lock().poll_write(context, &mut rest);
             if result.is_ready() {
                 return result;
             }
@@ -290,7 +286,7 @@ impl Http1Stream {
 
     /// Closes the connection for writing.
     pub(crate) async fn shutdown_write(&self) -> io::Result<()> {
-        poll_fn(|context| Pin::new(&mut self.lock().stream).poll_shutdown(context)).await
+        poll_fn(|context| Pin::new(&mut self.0.lock().stream).poll_shutdown(context)).await
     }
 }
 

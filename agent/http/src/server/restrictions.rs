@@ -8,6 +8,7 @@ use hyper::{Method, StatusCode};
 use super::http1::RequestHead;
 use crate::Settings;
 use crate::error::Error;
+use agent_types::cidr;
 
 /// Refuses cross-origin writes that have not passed a CORS preflight.
 ///
@@ -51,7 +52,7 @@ pub(crate) fn check_write(
         return Ok(());
     }
     match from {
-        Some(ip) if !allowed.iter().any(|cidr| cidr.contains(ip)) => {
+        Some(ip) if !allowed.iter().any(|network| cidr::contains(network, ip)) => {
             Err(forbidden("Access is restricted"))
         }
         _ => Ok(()),

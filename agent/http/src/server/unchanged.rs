@@ -9,10 +9,10 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::Method;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::datacenter::Destination;
@@ -117,7 +117,7 @@ impl Digests {
     }
 
     fn get(&self, question: u64, index: u64) -> Option<u64> {
-        let generations = self.lock();
+        let generations = self.generations.lock();
         *generations
             .iter()
             .find_map(|generation| generation.get(&(question, index)))?
@@ -125,7 +125,7 @@ impl Digests {
 
     fn insert(&self, question: u64, index: u64, digest: u64) {
         let key = (question, index);
-        let mut generations = self.lock();
+        let mut generations = self.generations.lock();
         let known = generations
             .iter()
             .find_map(|generation| generation.get(&key));
@@ -136,13 +136,6 @@ impl Digests {
             *older = std::mem::take(newest);
         }
         newest.insert(key, digest);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, [Generation; 2]> {
-        // Poisoning is harmless, because no operation under the lock can leave a partial update.
-        self.generations
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

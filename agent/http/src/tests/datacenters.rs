@@ -12,7 +12,7 @@ impl TestServer {
         });
         let dc3 = Arc::new(FakeNode::broken(NodeError::Unreachable));
         let others = vec![("dc3".to_owned(), dc3), ("dc2".to_owned(), dc2.clone())];
-        *bench.fake.others.lock().unwrap() = others;
+        *bench.fake.others.lock() = others;
         (bench, dc2)
     }
 }
@@ -121,7 +121,7 @@ async fn every_route_family_is_forwarded_to_the_requested_datacenter() {
         .await
         .json();
     bench.get("/v1/operator/autopilot/health?dc=dc2").await;
-    let asked = dc2.calls.lock().unwrap().join(", ");
+    let asked = dc2.calls.lock().join(", ");
     assert_eq!(asked, format!("renew {id}, configuration false, health"));
     bench
         .get("/v1/status/leader?dc=dc2")

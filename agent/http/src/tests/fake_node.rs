@@ -51,7 +51,7 @@ impl Api for Arc<FakeNode> {
     }
 
     async fn permissions(&self) -> Result<Permissions, NodeError> {
-        self.permissions.lock().unwrap().clone()
+        self.permissions.lock().clone()
     }
 
     async fn permissions_in_datacenter(&self) -> Result<Permissions, NodeError> {
@@ -66,7 +66,7 @@ impl Api for Arc<FakeNode> {
         if datacenter == self.datacenter {
             return self.clone();
         }
-        let others = self.others.lock().unwrap();
+        let others = self.others.lock();
         let found = others.iter().find(|(name, _)| name == datacenter);
         match found {
             Some((_, other)) => other.clone(),
@@ -75,7 +75,7 @@ impl Api for Arc<FakeNode> {
     }
 
     async fn datacenters(&self) -> Result<Vec<Datacenter>, NodeError> {
-        let others = self.others.lock().unwrap();
+        let others = self.others.lock();
         let names = others.iter().map(|(name, _)| name.as_str());
         let found = std::iter::once("dc1").chain(names).map(|name| Datacenter {
             name: name.to_owned(),
@@ -143,11 +143,11 @@ impl Api for Arc<FakeNode> {
         if self.silent.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
-        let read_time = *self.read_time.lock().unwrap();
+        let read_time = *self.read_time.lock();
         if !read_time.is_zero() {
             tokio::time::sleep(read_time).await;
         }
-        let permissions = self.permissions.lock().unwrap().clone()?;
+        let permissions = self.permissions.lock().clone()?;
         if options.min_index > 0 {
             let changed = self.shared.changed(query, options.min_index);
             let _ = tokio::time::timeout(options.wait, changed).await;
@@ -388,12 +388,7 @@ impl Api for Arc<FakeNode> {
     async fn acl_replication_status(&self) -> Result<ReplicationStatus, NodeError> {
         self.call("copying".to_owned())?;
         // The last of the other datacenters is the primary.
-        let source = self
-            .others
-            .lock()
-            .unwrap()
-            .last()
-            .map(|(name, _)| name.clone());
+        let source = self.others.lock().last().map(|(name, _)| name.clone());
         Ok(ReplicationStatus {
             source: source.unwrap_or_default(),
             ..ReplicationStatus::default()

@@ -470,7 +470,7 @@ async fn the_list_of_services_waits_for_the_defaults_of_a_slow_server() {
     bench.put("/v1/config", defaults).await;
     let web = r#"{"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}"#;
     bench.put("/v1/agent/service/register", web).await;
-    *bench.fake.read_time.lock().unwrap() = Duration::from_secs(1);
+    *bench.fake.read_time.lock() = Duration::from_secs(1);
 
     let all = bench.get("/v1/agent/services").await.json();
     assert_eq!(

@@ -14,13 +14,13 @@ impl TestServer {
             expires_ms: None,
         };
         let token = ResolvedToken::new(&granted, DefaultPolicy::Deny, false).unwrap();
-        *self.fake.permissions.lock().unwrap() = Ok(Permissions::Token(Arc::new(token)));
+        *self.fake.permissions.lock() = Ok(Permissions::Token(Arc::new(token)));
     }
 
     /// Deletes the token of every request.
     fn revoke(&self) {
         let deleted = NodeError::Denied("ACL not found".into());
-        *self.fake.permissions.lock().unwrap() = Err(deleted);
+        *self.fake.permissions.lock() = Err(deleted);
     }
 }
 
@@ -217,10 +217,10 @@ async fn only_a_client_without_acls_shows_its_diagnosis_for_an_unresolved_token(
         assert_eq!(bench.get(path).await.status, 403);
 
         // Any caller can provoke a rate limit.
-        *bench.fake.permissions.lock().unwrap() = Err(NodeError::RateExceeded);
+        *bench.fake.permissions.lock() = Err(NodeError::RateExceeded);
         assert_eq!(bench.get(path).await.status, 429);
 
-        *bench.fake.permissions.lock().unwrap() = Err(NodeError::NoLeader);
+        *bench.fake.permissions.lock() = Err(NodeError::NoLeader);
         assert_eq!(bench.get(path).await.status, in_outage);
     }
 }

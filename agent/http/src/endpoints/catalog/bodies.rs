@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::check_definition;
 use crate::error::Error;
+use crate::json::undecodable;
 use agent_config::service_definition::{PortFields, parse_mesh, read_ports};
 use agent_state::{
     Check, CheckStatus, Locality, Node, Register, Service, ServiceAddress, SmallMap, Weights,
@@ -133,11 +134,6 @@ pub(crate) struct CheckBody {
     pub(crate) modifyindex: Option<Value>,
 }
 
-/// The error for field values that clients would be unable to decode.
-fn undecodable(reason: String) -> Error {
-    Error::bad_request(format!("Request decode failed: {reason}"))
-}
-
 impl Registration {
     /// The unknown fields in the registration's check definitions.
     pub(super) fn unknown_fields(&self) -> impl Iterator<Item = String> {
@@ -212,7 +208,8 @@ impl ServiceBody {
         }
         name::check("service name", &self.service)
             .map_err(|error| Error::bad_request(error.to_string()))?;
-        let ports = read_ports(self.port, &self.ports).map_err(Error::bad_request)?;
+        let ports = read_ports(self.port, &self.ports)
+            .map_err(|error| Error::bad_request(error.to_string()))?;
 
         let tagged_addresses = self.taggedaddresses.into_iter().map(|(name, address)| {
             let AddressBody { address, port } = address;

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use agent_config::service_definition::FieldError;
 use agent_config::service_definition::form::Form;
 use agent_state::entries::central_config::is_empty;
 
@@ -53,7 +54,7 @@ pub(super) fn unknown_fields(definition: &Value) -> impl Iterator<Item = String>
 /// # Errors
 /// Names the first field whose value has the wrong type. Storing it would make every response that contains this check
 /// undecodable for clients.
-pub(super) fn normalize(definition: Map<String, Value>) -> Result<Map<String, Value>, String> {
+pub(super) fn normalize(definition: Map<String, Value>) -> Result<Map<String, Value>, FieldError> {
     let mut fields = Map::new();
     for (key, value) in definition {
         let known = FIELDS.iter().find(|(n, _)| n.eq_ignore_ascii_case(&key));
@@ -61,7 +62,7 @@ pub(super) fn normalize(definition: Map<String, Value>) -> Result<Map<String, Va
             continue;
         };
         let value = form.fit(value);
-        let value = value.map_err(|reason| format!("Definition.{name}: {reason}"))?;
+        let value = value.map_err(|error| error.under(&format!("Definition.{name}")))?;
         let is_zero_time = *form == Form::Time && value == "0s";
         // Many clients send every field.
         if !is_empty(&value) && !is_zero_time {

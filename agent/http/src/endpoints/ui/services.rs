@@ -4,9 +4,10 @@
 //! that have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
@@ -47,7 +48,7 @@ struct Cached {
 impl SummaryCache {
     /// The summaries of all services in this state, in no particular order.
     fn of(&self, store: WholeCatalog<'_>) -> Vec<SharedSummary> {
-        let mut cached = self.lock();
+        let mut cached = self.0.lock();
         if cached.is_none() {
             tokio::spawn(self.clone().drop_when_unused());
         }
@@ -73,7 +74,7 @@ impl SummaryCache {
         loop {
             sleep_until(end).await;
             // A pool thread may hold the lock for a long time, and this thread must not block on it.
-            let Ok(mut cached) = self.0.try_lock() else {
+            let Some(mut cached) = self.0.try_lock() else {
                 end += UNUSED_TIME_MAX;
                 continue;
             };
@@ -83,11 +84,6 @@ impl SummaryCache {
                 None => return,
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Cached>> {
-        // Poisoning is harmless, because a panic leaves the cache empty.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

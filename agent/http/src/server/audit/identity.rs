@@ -1,9 +1,9 @@
 //! Resolves a request's token to the identity shown in the audit log.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -79,6 +79,7 @@ impl Identities {
         }
 
         if let Some((_, known)) = self
+            .0
             .lock()
             .get(&accessor)
             .filter(|(since, _)| since.elapsed() < TTL)
@@ -108,16 +109,11 @@ impl Identities {
     }
 
     fn keep(&self, accessor: Uuid, auth: Value) {
-        let mut known = self.lock();
+        let mut known = self.0.lock();
         if known.len() >= TOKENS_MAX {
             known.clear();
         }
         known.insert(accessor, (Instant::now(), auth));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, (Instant, Value)>> {
-        // A panic cannot leave the map inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -146,7 +146,7 @@ async fn idle_connection_holds_no_large_buffer() {
     client.write_all(&body).await.unwrap();
     next(&http1).await;
     assert_eq!(http1.body(100_000).await.unwrap(), body);
-    assert!(http1.lock().buffer.capacity() <= IDLE_BUFFER_BYTES);
+    assert!(http1.0.lock().buffer.capacity() <= IDLE_BUFFER_BYTES);
 }
 
 #[tokio::test]
@@ -158,7 +158,7 @@ async fn a_request_that_waits_holds_no_buffer() {
         .unwrap();
     next(&http1).await;
     assert_eq!(http1.closed_by_client().now_or_never(), None);
-    assert_eq!(http1.lock().buffer.capacity(), 0);
+    assert_eq!(http1.0.lock().buffer.capacity(), 0);
 }
 
 #[tokio::test(start_paused = true)]
