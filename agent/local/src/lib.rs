@@ -29,11 +29,12 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -203,12 +204,6 @@ struct Inner {
     tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex
-        .lock()
-        .expect("no code panics while it holds this lock")
-}
-
 impl Local {
     /// Creates an empty registry.
     pub fn new(env: Env, settings: Settings) -> Self {
@@ -254,15 +249,15 @@ impl Local {
             .env
             .threads
             .spawn_timer(run::run_timers(self.clone()));
-        let mut tasks = lock(&self.inner.tasks);
+        let mut tasks = self.inner.tasks.lock();
         tasks.extend([anti_entropy, store, timers].map(AbortOnDropHandle::new));
     }
 
     /// Stops all tasks. Waits for a pending write, so that it does not happen after a leave.
     pub async fn stop(&self) {
         self.inner.stop.cancel();
-        lock(&self.inner.runners).clear();
-        let tasks = std::mem::take(&mut *lock(&self.inner.tasks));
+        self.inner.runners.lock().clear();
+        let tasks = std::mem::take(&mut *self.inner.tasks.lock());
         let ended = futures::future::join_all(tasks);
         // A task that does not end in time is aborted.
         let _ = tokio::time::timeout(STOP_TIMEOUT, ended).await;
@@ -338,7 +333,7 @@ impl Local {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        lock(&self.inner.table)
+        self.inner.table.lock()
     }
 
     fn changed(&self) {
@@ -346,7 +341,7 @@ impl Local {
     }
 
     fn sync(&self) -> MutexGuard<'_, sync::SyncState> {
-        lock(&self.inner.sync)
+        self.inner.sync.lock()
     }
 
     /// Changes definitions in the table, then notifies watchers and reconciles the check runners.

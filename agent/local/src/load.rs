@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::definitions::{Definitions, Source};
 use super::persistence::Persistence;
 use super::table::{LastResult, Table};
-use super::{Error, Local, lock, run};
+use super::{Error, Local, run};
 use agent_config::service_definition::RawDefinition;
 use agent_state::CheckStatus;
 
@@ -81,7 +81,7 @@ impl Local {
         let damaged = persistence.load_damaged_checks(table)?;
         table.put(damaged, false, now);
         table.restore_exposed_ports(&exposed_ports);
-        *lock(&self.inner.damaged) = persistence.damaged();
+        *self.inner.damaged.lock() = persistence.damaged();
 
         let mut results = persistence.load_results(table, now)?;
         for (id, _) in table.checks.iter().filter(|(_, own)| !self.may_run(own)) {

@@ -24,7 +24,7 @@ use super::{Error, maintenance};
 use agent_config::service_definition::{Kind, RawDefinition};
 use agent_env::Env;
 use agent_state::CheckStatus;
-use directory::{Changes, Directory};
+use directory::{Changes, Directory, FileError};
 
 /// The files in a data directory, and what they contain.
 pub(super) struct Persistence {
@@ -351,14 +351,15 @@ impl Persistence {
 fn decode(
     file: DefinitionFile,
     id_of: impl Fn(&RawDefinition) -> Result<String, Error>,
-) -> Result<(String, Arc<RawDefinition>), String> {
+) -> Result<(String, Arc<RawDefinition>), FileError> {
     match file.version {
         VERSION => {
             let raw = Arc::new(RawDefinition::persisted(file.definition));
-            Ok((id_of(&raw).map_err(|error| error.to_string())?, raw))
+            Ok((id_of(&raw)?, raw))
         }
-        other => Err(format!(
-            "format version {other}, but this binary supports up to {VERSION}"
-        )),
+        found => Err(FileError::UnsupportedVersion {
+            found,
+            supported: VERSION,
+        }),
     }
 }

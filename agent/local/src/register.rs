@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::definitions::Definitions;
 use super::sync::Row;
 use super::table::{LastResult, NoHeartbeat, Table};
-use super::{Error, Local, LocalView, lock, maintenance};
+use super::{Error, Local, LocalView, maintenance};
 use agent_acl::{Access, Permissions};
 use agent_config::service_definition::{self, Kind, RawDefinition};
 use agent_state::{CheckStatus, SERF_HEALTH};
@@ -226,7 +226,10 @@ impl LocalView<'_> {
             let existed = drop_row(table, row, now);
             if existed {
                 let removal = || (row.clone(), self.permissions.clone());
-                lock(&self.local.inner.registrations)
+                self.local
+                    .inner
+                    .registrations
+                    .lock()
                     .retain(|waiting| waiting.send(removal()).is_ok());
             }
             Ok(existed)
@@ -250,7 +253,7 @@ impl Local {
 
     fn watch_deregistrations(&self) -> mpsc::UnboundedReceiver<(Row, Permissions)> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let mut registrations = lock(&self.inner.registrations);
+        let mut registrations = self.inner.registrations.lock();
         registrations.retain(|waiting| !waiting.is_closed());
         registrations.push(sender);
         receiver

@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::definitions::Source;
 use super::join::outer_join;
 use super::table::is_local_alias;
-use super::{Local, LocalCheck, alias, lock, probe};
+use super::{Local, LocalCheck, alias, probe};
 use agent_config::service_definition::{CheckDefinition, Kind};
 use agent_env::connection_limit::LimitWarning;
 use agent_env::{DescriptorPermit, DescriptorUse, Env};
@@ -44,7 +44,7 @@ type FirstRun = mpsc::Sender<()>;
 impl Local {
     /// Starts and stops check tasks to match the table. The task of an unchanged check keeps running.
     pub(super) fn reconcile_runners(&self, first_run: impl Fn(&LocalCheck) -> Option<FirstRun>) {
-        let mut runners = lock(&self.inner.runners);
+        let mut runners = self.inner.runners.lock();
         if self.inner.stop.is_cancelled() {
             return;
         }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::OwnedMutexGuard;
 
+use super::Local;
 use super::persistence::{Persistence, Unstored};
-use super::{Local, lock};
 
 /// How long changes are batched when no request is waiting for them.
 const DELAY: Duration = Duration::from_millis(50);
@@ -22,7 +22,7 @@ impl Local {
 
     /// The files of services and checks that could not be loaded at the start.
     pub fn damaged_files(&self) -> Vec<PathBuf> {
-        lock(&self.inner.damaged).clone()
+        self.inner.damaged.lock().clone()
     }
 
     /// Makes the data directory equal to the table, or records why that fails.

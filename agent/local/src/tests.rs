@@ -4,9 +4,10 @@ mod restarts;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use futures::future::{BoxFuture, FutureExt as _, ready};
@@ -445,18 +446,13 @@ impl TestServers {
     }
 
     fn error(&self) -> Option<RpcError> {
-        self.error.lock().unwrap().clone()
+        self.error.lock().clone()
     }
 
     /// Services of the node in the catalog.
     fn services(&self) -> Vec<String> {
         let node = "n".to_owned();
-        match self
-            .store
-            .lock()
-            .unwrap()
-            .query(&Query::NodeServices { node })
-        {
+        match self.store.lock().query(&Query::NodeServices { node }) {
             Answer::NodeServices(Some(found)) => {
                 found.services.iter().map(|s| s.id.clone()).collect()
             }
@@ -476,7 +472,7 @@ impl Servers for TestServers {
         if let Some(error) = self.error() {
             return ready(Err(error)).boxed();
         }
-        let store = self.store.lock().unwrap();
+        let store = self.store.lock();
         let reply = Reply {
             answer: store.query(&query),
             index: store.index_of(&query),
@@ -495,7 +491,7 @@ impl Servers for TestServers {
         if let Some(error) = self.error() {
             return ready(Err(error)).boxed();
         }
-        let mut store = self.store.lock().unwrap();
+        let mut store = self.store.lock();
         let index = store.last_index() + 1;
         let unix_ms = 0;
         ready(Ok(store.apply(index, &Stamped { unix_ms, command }))).boxed()
@@ -557,13 +553,13 @@ async fn registration_is_in_the_catalog_when_the_call_returns() {
     assert_eq!(servers.services(), Vec::<String>::new());
 
     // Without a leader, the registration waits as long as in Consul, and is synced to the catalog later.
-    *servers.error.lock().unwrap() = Some(RpcError::NoLeader);
+    *servers.error.lock() = Some(RpcError::NoLeader);
     let start = Instant::now();
     register(&local, "early").await;
     assert!(start.elapsed() <= Duration::from_secs(7));
 
     // The next registration does not wait for the end of the long pause after the failure.
-    *servers.error.lock().unwrap() = None;
+    *servers.error.lock() = None;
     let start = Instant::now();
     register(&local, "late").await;
     assert_eq!(servers.services(), ["early", "late"]);
@@ -580,7 +576,7 @@ async fn services_are_synced_soon_to_a_replacement_server_without_data() {
     assert_eq!(servers.services(), ["web"]);
 
     let mut attempted = local.inner.attempted.subscribe();
-    *servers.store.lock().unwrap() = Store::default();
+    *servers.store.lock() = Store::default();
     let replacement = BTreeSet::from([MemberPeriod::default()]);
     servers.alive.send_replace(replacement);
     let written = async {
@@ -689,9 +685,9 @@ async fn denied_service_is_written_when_the_tokens_change() {
     let servers = TestServers::new(None);
     local.start(servers.clone());
     register(&local, "db").await;
-    *servers.error.lock().unwrap() = Some(RpcError::Denied("no".into()));
+    *servers.error.lock() = Some(RpcError::Denied("no".into()));
     register(&local, "web").await;
-    *servers.error.lock().unwrap() = None;
+    *servers.error.lock() = None;
     register(&local, "cache").await;
     assert_eq!(servers.services(), ["cache", "db"]);
     local.retry_denied();

@@ -17,6 +17,23 @@ pub(super) const RESULTS: &str = "state";
 /// Longest file name in bytes. File systems allow 255, and `.tmp` is appended.
 const NAME_MAX: usize = 200;
 
+/// Why a file is ignored as damaged.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FileError {
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error(transparent)]
+    NotText(#[from] text_file::NotText),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("format version {found}, but this binary supports up to {supported}")]
+    UnsupportedVersion { found: u32, supported: u32 },
+    #[error("the file of {id:?} must be {}", expected.display())]
+    WrongName { id: String, expected: PathBuf },
+    #[error(transparent)]
+    Content(#[from] Error),
+}
+
 /// A directory whose files each contain a `T`.
 pub(super) struct Directory<T> {
     disk: Arc<dyn Disk>,
@@ -73,7 +90,7 @@ impl<T: Clone> Directory<T> {
     /// original.
     pub(super) fn load<F: DeserializeOwned>(
         &mut self,
-        mut convert: impl FnMut(F) -> Result<(String, T), String>,
+        mut convert: impl FnMut(F) -> Result<(String, T), FileError>,
         mut accept: impl FnMut(&T) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let names = match self.disk.read_dir(&self.path) {
@@ -91,9 +108,8 @@ impl<T: Clone> Directory<T> {
         };
 
         let mut parse = |bytes: io::Result<Vec<u8>>| {
-            let bytes = bytes.map_err(|e| e.to_string())?;
-            let text = text_file::decode(bytes).map_err(|e| e.to_string())?;
-            convert(serde_json::from_str(&text).map_err(|e| e.to_string())?)
+            let text = text_file::decode(bytes?)?;
+            convert(serde_json::from_str(&text)?)
         };
 
         for name in names {
@@ -111,9 +127,9 @@ impl<T: Clone> Directory<T> {
                 let own = self.file(&id);
                 // Some file systems ignore letter case.
                 if !own.as_os_str().eq_ignore_ascii_case(&path) {
-                    return Err(format!("the file of {id:?} must be {}", own.display()));
+                    return Err(FileError::WrongName { id, expected: own });
                 }
-                accept(&content).map_err(|error| error.to_string())?;
+                accept(&content)?;
                 Ok((id, content))
             });
             match accepted {

@@ -1,15 +1,15 @@
 //! Checks that connect: TCP, TLS, UDP.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::{self, ClientConfig};
 
 use super::{Outcome, critical, other, passing};
-use crate::lock;
 use agent_client::outgoing::Target;
 use agent_client::tls::{self, ClientTls};
 use agent_config::service_definition::Tls;
@@ -56,7 +56,7 @@ impl<'a> TlsSettings<'a> {
 /// gossip, which runs on the same thread.
 fn system_trust() -> Result<Arc<ClientConfig>, tls::Error> {
     static LOADED: Mutex<Option<(Instant, Arc<ClientConfig>)>> = Mutex::new(None);
-    let mut loaded = lock(&LOADED);
+    let mut loaded = LOADED.lock();
     if let Some((at, config)) = &*loaded
         && at.elapsed() < SYSTEM_TRUST_LIFETIME
     {

@@ -154,7 +154,7 @@ async fn stored_script_is_critical_and_does_not_run_once_scripts_are_disabled() 
         ["own", "service:web"].map(|id| status(&local, id)),
         [Critical; 2]
     );
-    assert!(local.inner.runners.lock().unwrap().is_empty());
+    assert!(local.inner.runners.lock().is_empty());
 }
 
 #[tokio::test]
