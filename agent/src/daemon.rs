@@ -332,8 +332,8 @@ async fn interrupted(signals: &mut mpsc::Receiver<Signal>) -> Option<Signal> {
 }
 
 impl Running for Node {
-    async fn leave(&self) -> Result<(), String> {
-        Node::leave(self).await.map_err(|e| e.to_string())
+    async fn leave(&self) -> Result<(), node::Error> {
+        Node::leave(self).await
     }
 
     async fn stop(&self) {

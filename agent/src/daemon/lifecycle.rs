@@ -7,6 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::reload::Reloader;
 use super::signals::{Action, Signal, decide};
+use crate::node;
 
 /// How a node ended without a signal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub(super) enum Ended {
 /// Lifecycle operations of a running node. Tests use a fake.
 pub(super) trait Running {
     /// Leaves gracefully, and returns when the leave is complete.
-    fn leave(&self) -> impl Future<Output = Result<(), String>>;
+    fn leave(&self) -> impl Future<Output = Result<(), node::Error>>;
     /// Stops without leaving the cluster.
     fn stop(&self) -> impl Future<Output = ()>;
     /// Waits until the node has ended by itself.
@@ -85,8 +86,8 @@ async fn leave(
         tokio::select! {
             left = &mut leave => return match left {
                 Ok(Ok(())) => 0,
-                Ok(Err(why)) => {
-                    tracing::error!(target: "agent", error = why, "Error on leave");
+                Ok(Err(error)) => {
+                    tracing::error!(target: "agent", error = error.to_string(), "Error on leave");
                     1
                 }
                 Err(_) => {

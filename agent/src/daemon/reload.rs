@@ -1,9 +1,10 @@
 //! Reloads the configuration of a running agent.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 
 use super::Options;
 use super::service_manager::ServiceManager;
@@ -53,7 +54,7 @@ pub(super) fn load(flags: &Options, machine: &Machine) -> Result<Loaded, config:
         .iter_mut()
         .filter(|file| !Path::new(&file.name).is_file())
     {
-        let mut piped = flags.piped.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut piped = flags.piped.lock();
         let kept = piped.entry(file.name.clone()).or_default();
         if file.text.is_empty() {
             file.text.clone_from(kept);
@@ -150,11 +151,7 @@ impl Reloader {
     /// # Errors
     /// The new configuration is invalid. The agent keeps the old one.
     pub(super) fn reload(&self) -> Result<(), Error> {
-        let _guard = self
-            .inner
-            .reloading
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.inner.reloading.lock();
         self.service_manager().reloading();
         let result = self.load_and_apply().inspect_err(|error| {
             tracing::error!(target: "agent", error = error.to_string(), "Failed to reload configs");

@@ -1,10 +1,10 @@
 //! Signals, exit codes and reloads, with a fake node.
 
 use std::os::unix::net::UnixDatagram;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::lifecycle::{Ended, Running, run_until_exit};
@@ -15,6 +15,7 @@ use super::signals::{Action, Signal, decide};
 use super::{Options, PidFile, TemporaryDataDir, load};
 use crate::config::{Config, Machine};
 use crate::log::Log;
+use crate::node;
 use agent_cli::agent;
 
 /// Upper bound for a hanging test. No result depends on it.
@@ -73,20 +74,20 @@ fn signal_action_depends_on_the_configuration() {
 struct Fake {
     asked: Mutex<Vec<&'static str>>,
     leaving: Notify,
-    leave: tokio::sync::Mutex<oneshot::Receiver<Result<(), String>>>,
+    leave: tokio::sync::Mutex<oneshot::Receiver<Result<(), node::Error>>>,
     end: tokio::sync::Mutex<oneshot::Receiver<Ended>>,
 }
 
 impl Running for Fake {
-    async fn leave(&self) -> Result<(), String> {
-        self.asked.lock().expect("unpoisoned").push("leave");
+    async fn leave(&self) -> Result<(), node::Error> {
+        self.asked.lock().push("leave");
         self.leaving.notify_one();
         let end = (&mut *self.leave.lock().await).await;
         end.expect("the test says how the leave ends")
     }
 
     async fn stop(&self) {
-        self.asked.lock().expect("unpoisoned").push("stop");
+        self.asked.lock().push("stop");
     }
 
     async fn ended(&self) -> Ended {
@@ -99,7 +100,7 @@ impl Running for Fake {
 
 struct Bed {
     node: Fake,
-    leave: Option<oneshot::Sender<Result<(), String>>>,
+    leave: Option<oneshot::Sender<Result<(), node::Error>>>,
     end: Option<oneshot::Sender<Ended>>,
     signal: mpsc::Sender<Signal>,
     signals: mpsc::Receiver<Signal>,
@@ -154,13 +155,13 @@ impl Bed {
     }
 
     fn asked(&self) -> Vec<&'static str> {
-        self.node.asked.lock().expect("unpoisoned").clone()
+        self.node.asked.lock().clone()
     }
 }
 
 #[tokio::test]
 async fn graceful_leave_exits_with_0_and_failed_leave_with_1() {
-    for (result, wanted) in [(Ok(()), 0), (Err("no".to_owned()), 1)] {
+    for (result, wanted) in [(Ok(()), 0), (Err(node::Error::NoLeader), 1)] {
         let mut bed = Bed::new("");
         bed.signal
             .send(Signal::Interrupt)

@@ -1,7 +1,8 @@
 //! Runs the watches of the configuration files.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -60,7 +61,7 @@ impl Watches {
     /// Starts these watches and stops all others. Unchanged watches keep running.
     pub(super) fn apply(&self, watches: &[Watch]) {
         let inner = &self.inner;
-        let mut running = inner.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = inner.running.lock();
         running.retain(|old| {
             let is_kept = watches.contains(&old.watch);
             if !is_kept {

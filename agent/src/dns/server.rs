@@ -3,13 +3,14 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::FutureExt as _;
 use hickory_proto::op::{Message, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -373,7 +374,7 @@ impl<A: Api> Server<A> {
 
         let started = Instant::now();
         let resolver = self.resolver.load();
-        let mut cache = resolver.cache();
+        let mut cache = resolver.cache.lock();
         let cached = cache.get(question);
         let Some(cached) = cached.filter(|cached| resolver.lookup.is_current(&cached.basis)) else {
             return false;
@@ -459,11 +460,6 @@ impl<A: Api> Resolver<A> {
             lookup,
             cache: Mutex::default(),
         }
-    }
-
-    fn cache(&self) -> MutexGuard<'_, AnswerCache> {
-        // Poisoning is harmless: at worst, a panic leaves the records in a different order.
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn answer(
@@ -565,7 +561,7 @@ impl<A: Api> Resolver<A> {
                 answer: shuffled,
                 service,
             };
-            self.cache().put(key, cached);
+            self.cache.lock().put(key, cached);
         }
 
         encode(&head, &content, limits)

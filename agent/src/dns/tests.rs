@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query as Question, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
@@ -84,14 +85,14 @@ impl Api for FakeNode {
         options: ReadOptions,
         _: Option<CacheControl>,
     ) -> Result<Reply, Error> {
-        self.reads.lock().unwrap().push(options.consistency);
+        self.reads.lock().push(options.consistency);
         if self.unknown {
             return Err(Error::NoPath);
         }
         if self.broken {
             return Err(Error::NoLeader);
         }
-        let store = self.store.lock().unwrap();
+        let store = self.store.lock();
         let mut answer = store.query(&query);
         match (&mut answer, self.secret) {
             (Answer::PreparedQuery(Some(query)), Some(_))
@@ -118,7 +119,7 @@ impl Api for FakeNode {
     fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
         let stale = options.consistency == Consistency::Stale;
         let fresh = options.max_stale.is_none_or(|max| self.age <= max);
-        let found = self.store.lock().unwrap().index_of(query);
+        let found = self.store.lock().index_of(query);
         !self.broken && (!stale || fresh) && found == index
     }
 }
@@ -150,7 +151,7 @@ impl TestServer {
     }
 
     fn apply(&self, command: Command) {
-        let mut store = self.fake.store.lock().unwrap();
+        let mut store = self.fake.store.lock();
         let index = store.last_index() + 1;
         let unix_ms = 0;
         store.apply(index, &Stamped { unix_ms, command });
@@ -242,7 +243,7 @@ impl TestServer {
             tags: Vec::new(),
             passing: false,
         };
-        match self.fake.store.lock().unwrap().query(&query) {
+        match self.fake.store.lock().query(&query) {
             agent_state::Answer::ServiceHealth(all) => all.len(),
             _ => 0,
         }
@@ -488,7 +489,7 @@ async fn cached_answer_is_used_until_the_state_changes() {
     let wanted = |n: u16| format!("web.service.consul. 0 A 10.0.0.{n}");
     assert!(dns.cached(&ask).is_none(), "not queried yet");
     dns.send(&ask, Transport::Udp).await;
-    let reads = || dns.fake.reads.lock().unwrap().len();
+    let reads = || dns.fake.reads.lock().len();
     let before = reads();
     let cached = dns.cached(&ask).expect("nothing has changed");
     assert_eq!((lines(&cached.answers), reads()), (vec![wanted(1)], before));

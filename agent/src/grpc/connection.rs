@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -144,7 +145,7 @@ struct Started(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Started {
     fn execute(&self, call: F) {
-        let mut started = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut started = self.0.lock();
         started.push(call.boxed());
     }
 }
@@ -157,8 +158,7 @@ impl Calls {
         context: &mut Context<'_>,
     ) -> Poll<C::Output> {
         let ended = connection.poll_unpin(context);
-        let started = self.started.0.lock();
-        let started = std::mem::take(&mut *started.unwrap_or_else(PoisonError::into_inner));
+        let started = std::mem::take(&mut *self.started.0.lock());
         self.running.extend(started);
         while self.running.poll_next_unpin(context) == Poll::Ready(Some(())) {}
         ended

@@ -1,6 +1,8 @@
 //! Counts connections, calls and streams, under Consul's names.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::metrics::{Counter, Metrics};
 
@@ -53,7 +55,7 @@ impl Tally {
 
     fn add(&self, change: i32) {
         // Held while the gauge is set, so that an older value cannot overwrite a newer one.
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         *open += change;
         self.metrics.gauge(self.gauge, LABELS, f64::from(*open));
     }

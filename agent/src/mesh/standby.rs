@@ -2,8 +2,8 @@
 //! unavailable.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -46,18 +46,13 @@ impl Standby {
         let task = threads.pooled(async move {
             shutdown.run_until_cancelled(follow).await;
         });
-        let mut tasks = self.tasks();
+        let mut tasks = self.tasks.lock();
         tasks.retain(|_, task| !task.is_finished());
         tasks.insert(id, AbortOnDropHandle::new(runtime.spawn(task)));
     }
 
     /// Stops a proxy's background task, once a new stream has subscribed to the same watches.
     pub(super) fn release(&self, id: &str) {
-        self.tasks().remove(id);
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, BTreeMap<String, AbortOnDropHandle<()>>> {
-        // Poisoning is harmless, because a panic cannot leave a partial update.
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock().remove(id);
     }
 }

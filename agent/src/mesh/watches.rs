@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -104,11 +105,6 @@ struct State {
     reader: u64,
 }
 
-/// Locks a mutex and ignores poisoning, because a panic cannot leave a partial update.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Watches {
     pub(super) fn new(node: Node) -> Arc<Self> {
         Arc::new(Self {
@@ -133,7 +129,7 @@ impl Watches {
         audience: Audience,
         subscriber: &Arc<Subscriber>,
     ) -> Subscription {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         let (watch, _) =
             running
                 .entry((topic, audience))
@@ -152,7 +148,9 @@ impl Watches {
                     let task = self.node.env().threads.pooled(watch.clone().run());
                     (watch, AbortOnDropHandle::new(tokio::spawn(task)))
                 });
-        lock(&watch.state)
+        watch
+            .state
+            .lock()
             .subscribers
             .insert(subscriber.id, subscriber.clone());
         Subscription {
@@ -179,15 +177,15 @@ impl Subscription {
 
     /// The latest observation, if there is one yet, and the current problem, if any.
     pub(super) fn latest(&self) -> (Option<Arc<Observation>>, Option<Trouble>) {
-        let state = lock(&self.watch.state);
+        let state = self.watch.state.lock();
         (state.latest.clone(), state.trouble.clone())
     }
 }
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let mut running = lock(&self.watches.running);
-        let mut state = lock(&self.watch.state);
+        let mut running = self.watches.running.lock();
+        let mut state = self.watch.state.lock();
         state.subscribers.remove(&self.subscriber);
         if state.subscribers.is_empty() {
             drop(state);
@@ -263,7 +261,7 @@ impl Watch {
             }
 
             // The token may be the cause, so use another subscriber's token for the next attempt.
-            lock(&self.state).reader += 1;
+            self.state.lock().reader += 1;
             let random = &*node.env().random;
             let pause = match &*self.topic {
                 Topic::Need(Need::Leaf { .. }) if !self.has_answer() => {
@@ -327,7 +325,7 @@ impl Watch {
 
     /// A handle with the token of a subscriber.
     fn reader(&self) -> Option<Node> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let from_reader = state
             .subscribers
             .range(state.reader..)
@@ -349,7 +347,7 @@ impl Watch {
     }
 
     fn has_answer(&self) -> bool {
-        lock(&self.state).latest.is_some()
+        self.state.lock().latest.is_some()
     }
 
     fn publish_unavailable(&self, why: &str) {
@@ -358,7 +356,7 @@ impl Watch {
     }
 
     fn set_trouble(&self, trouble: Option<Trouble>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.trouble != trouble {
             state.trouble = trouble;
             self.notify(&state);
@@ -367,11 +365,11 @@ impl Watch {
 
     fn publish(&self, observation: Observation) {
         // Compare outside the lock, because the observation may be large. This is safe because only this task publishes.
-        let latest = lock(&self.state).latest.clone();
+        let latest = self.state.lock().latest.clone();
         if latest.as_deref() == Some(&observation) {
             return;
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.latest = Some(Arc::new(observation));
         self.notify(&state);
     }

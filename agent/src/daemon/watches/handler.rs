@@ -15,6 +15,7 @@ use super::http;
 use crate::config::{Watch, WatchHandler};
 use agent_env::Env;
 use agent_env::process_group::{ProcessGroup, separate};
+use agent_types::duration::GoDuration;
 
 /// Maximum amount of a handler's output that is logged. As in Consul, the last bytes are kept.
 const OUTPUT_BYTES: usize = 4 << 10;
@@ -24,6 +25,18 @@ const OUTPUT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Grace period for a handler to exit when the agent stops, before it is killed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Why a handler failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandlerError {
+    /// The command could not be run, or the request failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("{status}: {output}")]
+    Exit { status: ExitStatus, output: String },
+    #[error("no response within {0}")]
+    Timeout(GoDuration),
+}
 
 /// Runs the handler with the data and waits for it to finish. `shutdown` terminates the handler and its child processes.
 pub(super) async fn run(
@@ -53,7 +66,9 @@ pub(super) async fn run(
     };
     match result {
         Ok(output) => tracing::debug!(target: "agent", kind, output, "watch handler output"),
-        Err(error) => tracing::error!(target: "agent", kind, error, "Failed to run watch handler"),
+        Err(error) => {
+            tracing::error!(target: "agent", kind, error = error.to_string(), "Failed to run watch handler");
+        }
     }
 }
 
@@ -63,15 +78,14 @@ async fn execute(
     input: String,
     index: u64,
     shutdown: &CancellationToken,
-) -> Result<String, String> {
+) -> Result<String, HandlerError> {
     separate(&mut command).env("CONSUL_INDEX", index.to_string());
-    let ended = run_command(command, input, shutdown).await;
-    let (status, output) = ended.map_err(|error| error.to_string())?;
+    let (status, output) = run_command(command, input, shutdown).await?;
     let output = output.unwrap_or_default();
     if status.success() {
         Ok(output)
     } else {
-        Err(format!("{status}: {output}"))
+        Err(HandlerError::Exit { status, output })
     }
 }
 

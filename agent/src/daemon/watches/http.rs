@@ -8,10 +8,12 @@ use hyper::Request;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use tokio::time::timeout;
 
+use super::handler::HandlerError;
 use crate::config::HttpHandler;
 use agent_client::fetch::{Fetch, parse_url};
 use agent_client::tls::ClientTls;
 use agent_env::Env;
+use agent_types::duration::GoDuration;
 
 /// Maximum size of the response body that is read. Only the status determines success.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -22,14 +24,10 @@ pub(super) async fn send(
     handler: &HttpHandler,
     input: String,
     index: u64,
-) -> Result<String, String> {
+) -> Result<String, HandlerError> {
     match timeout(handler.timeout, exchange(env, handler, input, index)).await {
-        Ok(Ok(body)) => Ok(body),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => {
-            let waited = agent_types::duration::print(handler.timeout);
-            Err(format!("no response within {waited}"))
-        }
+        Ok(result) => Ok(result?),
+        Err(_) => Err(HandlerError::Timeout(GoDuration(handler.timeout))),
     }
 }
 

@@ -59,7 +59,7 @@ impl Net for Redirect {
         if let Some(to) = self.to {
             return async move { RealNet.connect(to).await }.boxed();
         }
-        let mut refused = self.refused.lock().unwrap();
+        let mut refused = self.refused.lock();
         refused.push(Instant::now());
         if refused.len() == 8 {
             self.refused_often.notify_one();
@@ -133,7 +133,7 @@ async fn retry_backoff_grows_up_to_a_limit() {
     watches.apply(&[watch("nodes", WatchHandler::Script("true".into()))]);
     net.refused_often.notified().await;
     watches.stop().await;
-    let times = net.refused.lock().unwrap().clone();
+    let times = net.refused.lock().clone();
     let pauses: Vec<_> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
     let least = [5, 10, 20, 40, 80, 160, 180].map(Duration::from_secs);
     assert_ne!(pauses[..7], least, "retries are jittered");
@@ -148,7 +148,7 @@ async fn reload_stops_only_removed_watches() {
     let [nodes, services, checks] = ["nodes", "services", "checks"]
         .map(|kind| watch(kind, WatchHandler::Script("true".into())));
     let running = || {
-        let running = watches.inner.running.lock().unwrap();
+        let running = watches.inner.running.lock();
         let of = |running: &Running| (running.watch.kind.clone(), running.end.clone());
         running.iter().map(of).collect::<Vec<_>>()
     };

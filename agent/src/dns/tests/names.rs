@@ -154,7 +154,7 @@ async fn stale_reads_respect_max_stale() {
     ] {
         let dns = TestServer::of(old.clone(), settings);
         dns.ask("n1.node.consul.", RecordType::A).await;
-        let reads = std::mem::take(&mut *dns.fake.reads.lock().unwrap());
+        let reads = std::mem::take(&mut *dns.fake.reads.lock());
         assert_eq!(reads, wanted, "{settings}");
     }
     let broken = FakeNode {

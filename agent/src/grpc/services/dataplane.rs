@@ -125,7 +125,7 @@ pub(crate) async fn bootstrap_params(
     let defaults = Defaults::read(&agent.clone().without_rate_limits(), name).await?;
     let merged = central_config::merged(name, &proxy, &defaults);
     let log = envoy_admin_log::logger(&merged["AccessLogs"], None);
-    let log = log.map_err(Status::failed_precondition)?;
+    let log = log.map_err(|error| Status::failed_precondition(error.to_string()))?;
     let kind = (1..).zip(KINDS).find(|(_, kind)| service.kind == *kind);
     Ok(BootstrapResponse {
         service_kind: kind.map_or(0, |(number, _)| number),
