@@ -34,7 +34,7 @@ pub(crate) struct Server {
     /// Network coordinates that the leader has not written yet.
     pub(super) coordinates: Arc<PendingCoordinates>,
     /// Health of the servers, while this server leads.
-    pub(super) stability: Arc<std::sync::Mutex<Stability>>,
+    pub(super) stability: Arc<parking_lot::Mutex<Stability>>,
     /// Limit of certificate signing requests, while this server leads.
     pub(super) csr_limit: agent_ca::CsrLimit,
     pub(super) phase: watch::Receiver<Phase>,
@@ -59,7 +59,7 @@ pub(crate) struct Server {
     /// Durations of the writes that client agents send.
     pub(super) write_timers: WriteTimers,
     /// Status of ACL replication, while this server leads.
-    pub(super) acl_replication: std::sync::Mutex<agent_acl::replication::ReplicationStatus>,
+    pub(super) acl_replication: parking_lot::Mutex<agent_acl::replication::ReplicationStatus>,
     /// Problems of the replication from the primary datacenter, while this server leads.
     pub(super) replication_problems: watch::Sender<agent_rpc::ReplicationProblems>,
     /// Logins with auth methods, while this server leads.

@@ -394,7 +394,7 @@ async fn a_lock_is_released_after_the_session_ttl_and_the_lock_delay() {
 
 /// A mock server without a leader, which records the timeout of each request.
 #[derive(Default)]
-struct Leaderless(std::sync::Mutex<Vec<Duration>>);
+struct Leaderless(parking_lot::Mutex<Vec<Duration>>);
 
 impl transport::Handler for Leaderless {
     async fn handle(
@@ -403,7 +403,7 @@ impl transport::Handler for Leaderless {
     ) -> Result<Option<bytes::Bytes>, transport::Error> {
         let now = tokio::time::Instant::now();
         let left = call.deadline.saturating_duration_since(now);
-        self.0.lock().unwrap().push(left);
+        self.0.lock().push(left);
         Ok(Some(agent_rpc::Response(Err(Error::NoLeader)).encode()))
     }
 }
@@ -431,7 +431,7 @@ async fn each_attempt_gets_the_remaining_time() {
             .route()
             .ask(server, &agent_rpc::Request::Peers, deadline);
         assert_eq!(asked.await.0.unwrap_err(), Error::NoLeader);
-        let timeout = *leaderless.0.lock().unwrap().last().unwrap();
+        let timeout = *leaderless.0.lock().last().unwrap();
         assert!(timeout <= left, "{timeout:?}, but only {left:?} is left");
     }
     let past = tokio::time::Instant::now();
@@ -441,7 +441,7 @@ async fn each_attempt_gets_the_remaining_time() {
         .await;
     assert_eq!(asked.0.unwrap_err(), Error::NoLeader);
     assert_eq!(
-        leaderless.0.lock().unwrap().len(),
+        leaderless.0.lock().len(),
         3,
         "nothing is sent after the deadline"
     );

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{TrafficCounts, TrafficReport, TrafficRow};
@@ -120,7 +121,7 @@ impl Traffic {
             seconds: second + 1 - first * SLICE_SECONDS,
             ..TrafficReport::default()
         };
-        let counts = self.lock();
+        let counts = self.counts.lock();
         let recent = counts.slices.iter().filter(|(number, _)| *number >= first);
         for tables in recent.map(|(_, tables)| tables).chain([&counts.waiting]) {
             for (list, table) in report.lists_mut().into_iter().zip(tables) {
@@ -138,16 +139,14 @@ impl Traffic {
 
     /// The number of all completed requests, and the time in which they were counted.
     pub fn total(&self, now: Instant) -> (u64, Duration) {
-        (self.lock().total, now.saturating_duration_since(self.start))
+        (
+            self.counts.lock().total,
+            now.saturating_duration_since(self.start),
+        )
     }
 
     fn second(&self, now: Instant) -> u64 {
         now.saturating_duration_since(self.start).as_secs()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Counts> {
-        // Ignore poisoning: after a panic, at worst one request is missing.
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -171,7 +170,7 @@ impl Sample {
     /// Counts the request as a waiting blocking query from now on. Its names must already be set.
     pub fn wait(&mut self) {
         self.is_waiting = true;
-        let mut counts = self.traffic.lock();
+        let mut counts = self.traffic.counts.lock();
         for (table, name) in counts.waiting.iter_mut().zip(&self.names) {
             if let Some(name) = name {
                 table.entry(name.clone()).or_default().waiting += self.weight;
@@ -199,7 +198,7 @@ impl Drop for Sample {
             slices,
             waiting,
             total,
-        } = &mut *self.traffic.lock();
+        } = &mut *self.traffic.counts.lock();
         *total += weight;
         if slices.back().is_none_or(|(last, _)| *last < number) {
             slices.retain(|(old, _)| old + FULL_SLICES >= number);
@@ -294,7 +293,7 @@ mod tests {
             address.counts.requests.abs_diff(50_000) < 5_000,
             "{address:?}"
         );
-        let counts = traffic.lock();
+        let counts = traffic.counts.lock();
         let mut tables = counts.slices.iter().flat_map(|(_, tables)| tables);
         assert!(tables.all(|table| table.len() < NAMES_MAX));
     }

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -109,12 +109,12 @@ impl StateQuota {
         };
         self.counted_bytes_max.store(counted_max, Relaxed);
         if !self.is_full(store) {
-            *self.reserve() = Reserve::default();
+            *self.reserve.lock() = Reserve::default();
         }
         let left = quota_bytes.map_or(u64::MAX, |quota| quota / 16 / EXPANSION);
         self.unmeasured_bytes_left.store(left, Relaxed);
 
-        let mut measured = self.lock();
+        let mut measured = self.measured.lock();
         let now = Instant::now();
         measured.indexes.retain(|(at, _)| now - *at <= GROWTH_TIME);
         measured.indexes.push_back((now, store.state_index()));
@@ -130,7 +130,7 @@ impl StateQuota {
 
     /// The size and the quota, without the largest prefixes and services. Cheap to call.
     pub(crate) fn usage(&self, store: &Store) -> StateUsage {
-        let mut usage = self.lock().usage.clone();
+        let mut usage = self.measured.lock().usage.clone();
         for (name, bytes) in store.counted_bytes() {
             usage.bytes += bytes;
             usage.tables.insert(name.to_owned(), bytes);
@@ -166,15 +166,6 @@ impl StateQuota {
         // A maximum of 1 means that the measured tables alone have reached the quota.
         max == 1 || (max > 0 && counted >= max)
     }
-
-    fn reserve(&self) -> MutexGuard<'_, Reserve> {
-        self.reserve.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Measured> {
-        // Poisoning is harmless, because a panic cannot leave a partial update.
-        self.measured.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Server {
@@ -199,8 +190,8 @@ impl Server {
             .permissions(store, caller)
             .ok()
             .and_then(|permissions| permissions.accessor());
-        let quota = self.quota.lock().usage.quota_bytes.unwrap_or(0);
-        let mut reserve = self.quota.reserve();
+        let quota = self.quota.measured.lock().usage.quota_bytes.unwrap_or(0);
+        let mut reserve = self.quota.reserve.lock();
         reserve.admit(&rows, token, quota, Instant::now(), || self.shared.load())
     }
 
@@ -217,7 +208,7 @@ impl Server {
         let found = match last.as_ref().filter(is_current) {
             Some((_, found)) => found.clone(),
             None => {
-                let first = self.quota.lock().indexes.front().copied();
+                let first = self.quota.measured.lock().indexes.front().copied();
                 let (at, since) = first.unwrap_or((Instant::now(), store.state_index()));
                 let found = self.env.threads.pooled(async move {
                     agent_env::move_to_pool().await;

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -234,8 +235,7 @@ impl Rates {
 
     fn change_settings(&self, change: impl FnOnce(&mut RequestSettings)) {
         // A panic cannot leave the settings inconsistent.
-        let settings = self.settings.lock();
-        let mut settings = settings.unwrap_or_else(PoisonError::into_inner);
+        let mut settings = self.settings.lock();
         change(&mut settings);
         match (settings.in_force(), &*self.requests.load()) {
             (None, _) => self.requests.store(None),
@@ -371,7 +371,7 @@ impl Rates {
 
 fn take(bucket: &Mutex<Bucket>, now: Instant) -> bool {
     // A panic cannot leave the bucket inconsistent.
-    let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut bucket = bucket.lock();
     bucket.take(now)
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::limits::{Bucket, Operation, ServerRate};
@@ -47,8 +47,7 @@ impl SourceRates {
         let is_read = operation.rules().rate? == ServerRate::Read;
         let category = operation.name.split('.').next().unwrap_or_default();
         // A panic cannot leave the buckets inconsistent.
-        let buckets = self.buckets.lock();
-        let mut buckets = buckets.unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.buckets.lock();
         let mut exceeded = None;
         for (place, limit) in self.limits.iter().enumerate() {
             let rate = if is_read {
@@ -146,6 +145,6 @@ mod tests {
             rates.exceeded(address(number), READ, now);
             now += Duration::from_secs(1);
         }
-        assert!(rates.buckets.lock().unwrap().used.len() <= BUCKETS_MIN);
+        assert!(rates.buckets.lock().used.len() <= BUCKETS_MIN);
     }
 }

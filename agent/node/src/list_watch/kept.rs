@@ -1,9 +1,10 @@
 //! Values that are kept for as long as watchers use them, within a limit on memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
 
@@ -47,7 +48,7 @@ impl<V> Default for Kept<V> {
 
 impl<V: Send + Sync + 'static> Kept<V> {
     pub(super) fn get(&self, key: Uuid) -> Option<Arc<V>> {
-        let mut slots = lock(&self.slots);
+        let mut slots = self.slots.lock();
         let slot = slots.by_key.get_mut(&key)?;
         slot.was_used = true;
         Some(slot.value.clone())
@@ -55,7 +56,7 @@ impl<V: Send + Sync + 'static> Kept<V> {
 
     /// Inserts the value unless the key already has one. Returns the stored value.
     pub(super) fn insert(&self, key: Uuid, value: V) -> Arc<V> {
-        let mut slots = lock(&self.slots);
+        let mut slots = self.slots.lock();
         if !std::mem::replace(&mut slots.is_swept, true) {
             let sweep = sweep(Arc::downgrade(&self.slots));
             agent_env::for_all_requests(|| tokio::spawn(sweep));
@@ -69,7 +70,7 @@ impl<V: Send + Sync + 'static> Kept<V> {
     }
 
     pub(super) fn remove(&self, key: Uuid) -> Option<Arc<V>> {
-        let slot = lock(&self.slots).by_key.remove(&key)?;
+        let slot = self.slots.lock().by_key.remove(&key)?;
         Some(slot.value)
     }
 
@@ -88,7 +89,7 @@ async fn sweep<V>(slots: Weak<Mutex<Slots<V>>>) {
             return;
         };
 
-        let mut slots = lock(&slots);
+        let mut slots = slots.lock();
         slots.by_key.retain(|_, slot| {
             let is_used = Arc::strong_count(&slot.value) > 1;
             std::mem::replace(&mut slot.was_used, is_used) || is_used
@@ -98,11 +99,6 @@ async fn sweep<V>(slots: Weak<Mutex<Slots<V>>>) {
             return;
         }
     }
-}
-
-fn lock<V>(slots: &Mutex<Slots<V>>) -> MutexGuard<'_, Slots<V>> {
-    // Poisoning is harmless, because a panic cannot leave a partial update.
-    slots.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::{Error, Membership};
@@ -69,12 +70,12 @@ impl Wan {
     }
 
     pub(crate) fn preferred_server(&self, datacenter: &str) -> Option<SocketAddr> {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         last.get(datacenter).copied()
     }
 
     pub(crate) fn prefer_server(&self, datacenter: &str, server: SocketAddr) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         last.insert(datacenter.to_owned(), server);
     }
 

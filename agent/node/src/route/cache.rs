@@ -6,9 +6,10 @@
 mod entries;
 mod known;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -74,17 +75,12 @@ impl Entry {
 impl Cache {
     /// Drops all entries, and ends their tasks.
     pub(crate) fn clear(&self) {
-        *self.entries() = Entries::default();
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries<Key, Arc<Entry>>> {
-        // Poisoning is harmless, because a panic cannot leave a partial update.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock() = Entries::default();
     }
 
     /// Sets the size of the entry that `state` belongs to.
     fn resize_entry(&self, key: &Key, state: &watch::Sender<State>, bytes: usize) {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         if entries.peek(key).is_some_and(|slot| slot.value.has(state)) {
             entries.resize(key, bytes);
         }
@@ -97,7 +93,7 @@ impl Cache {
         state: &watch::Sender<State>,
         is_due: impl Fn(Instant) -> bool,
     ) {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         if entries
             .peek(key)
             .is_some_and(|slot| is_due(slot.used) && slot.value.has(state))
@@ -183,7 +179,7 @@ impl Route<'_> {
     /// The entry for a query, which is created if necessary; `None` if the query is too long.
     fn cache_entry(&self, query: &Query) -> Result<Option<Arc<Entry>>, Error> {
         let key = self.key_of(query, &ReadOptions::default());
-        let mut entries = self.router.forwarded.cache.entries();
+        let mut entries = self.router.forwarded.cache.0.lock();
         if let Some(entry) = entries.read(&key, Instant::now()) {
             return Ok(Some(entry.clone()));
         }

@@ -3,12 +3,13 @@
 //! Identical blocking queries share one request, so that any number of watchers costs the servers as much as one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared, WeakShared};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -49,14 +50,6 @@ impl Default for ForwardedReads {
     }
 }
 
-impl ForwardedReads {
-    fn in_flight(&self) -> MutexGuard<'_, BTreeMap<Key, (Instant, WeakShared<PendingRead>)>> {
-        // Poisoning is harmless, because a panic cannot leave a partial update.
-        let all = self.in_flight.lock();
-        all.unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Identifies a read by its datacenter, token, query and options, except for the wait time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key(Option<Arc<str>>, Caller, Bytes);
@@ -82,7 +75,7 @@ struct InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let mut all = self.router.forwarded.in_flight();
+        let mut all = self.router.forwarded.in_flight.lock();
         if all
             .get(&self.key)
             .is_some_and(|(ends, _)| *ends == self.ends)
@@ -197,7 +190,7 @@ impl Route<'_> {
         latest_end: Option<Instant>,
     ) -> (Instant, Shared<PendingRead>) {
         let key = self.key_of(query, options);
-        let mut all = self.router.forwarded.in_flight();
+        let mut all = self.router.forwarded.in_flight.lock();
         if let Some((ends, request)) = all.get(&key)
             && latest_end.is_none_or(|latest| *ends <= latest)
             && let Some(request) = request.upgrade()

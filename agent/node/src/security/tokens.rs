@@ -1,9 +1,10 @@
 //! The agent's own tokens: changes at run time, and their optional storage in the data directory.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 
 use crate::{Caller, Error};
 use agent_config::{Config, Tokens};
@@ -213,10 +214,7 @@ impl AgentTokens {
     /// Applies the tokens of a configuration. A token set through the API is kept if it is persisted, or if its configuration key
     /// has not changed.
     pub(crate) fn reload(&self, configured: &Tokens) {
-        let mut last = self
-            .configured
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.configured.lock();
         let mut before = std::mem::replace(&mut *last, configured.clone());
         let mut active = Tokens::clone(&self.active.load());
         let read = |file: PathBuf| read_persisted(&*self.env.disk, &file);

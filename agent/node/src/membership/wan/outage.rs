@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use crate::Membership;
 use agent_gossip::affiliation::{cluster_of, restored_from};
@@ -25,10 +25,7 @@ impl Membership {
         let Some(wan) = &self.wan else {
             return Vec::new();
         };
-        let replacement = *wan
-            .new_primary
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let replacement = *wan.new_primary.lock();
         let config = &self.config;
         let primary = &config.primary_datacenter;
         let mut found = unreachable(&wan.gossip.members(), primary, replacement);
@@ -66,9 +63,7 @@ impl Membership {
             held = held.or(is_new.then_some(*address));
             !is_new
         });
-        *wan.new_primary
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = held;
+        *wan.new_primary.lock() = held;
 
         let unreachable = self.unreachable_datacenters();
         if let Some(address) = unreachable
