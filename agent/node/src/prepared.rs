@@ -13,24 +13,68 @@ pub use execute::{AgentGrant, Authority, Outcome, Reader, definition, execute};
 /// The only template type.
 const PREFIX_MATCH: &str = "name_prefix_match";
 
+/// Why a prepared query is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidQuery {
+    /// The query has neither a name, a session nor a template.
+    #[error("Must be bound to a session")]
+    NoSession,
+    /// The template has this unknown type.
+    #[error("Bad Template.Type '{0}'")]
+    TemplateType(String),
+    /// The query names no service.
+    #[error("Must provide a Service name to query")]
+    NoService,
+    /// The DNS TTL is not a duration.
+    #[error("Bad DNS TTL '{ttl}': {error}")]
+    DnsTtl {
+        /// The TTL as given.
+        ttl: String,
+        /// The parser's error.
+        error: duration::ParseError,
+    },
+    /// The template's regular expression is invalid.
+    #[error("Bad Regexp: {0}")]
+    Regexp(regex_lite::Error),
+    /// This text of a template has a `${` without a `}`.
+    #[error("Bad format '{0}': a variable has no closing brace")]
+    UnclosedVariable(String),
+    /// A text of a template uses a variable that does not exist.
+    #[error("Bad format '{text}': unknown variable {variable:?}")]
+    UnknownVariable {
+        /// The whole text.
+        text: String,
+        /// Name of the variable.
+        variable: String,
+    },
+}
+
+impl From<InvalidQuery> for agent_rpc::Error {
+    fn from(error: InvalidQuery) -> Self {
+        Self::Refused(error.to_string())
+    }
+}
+
 /// Checks that a query is valid.
 ///
 /// # Errors
 /// The first problem, with Consul's error message where one exists.
-pub fn check(query: &PreparedQuery) -> Result<(), String> {
+pub fn check(query: &PreparedQuery) -> Result<(), InvalidQuery> {
     let is_template = !query.template.kind.is_empty();
     if query.name.is_empty() && query.session.is_empty() && !is_template {
-        return Err("Must be bound to a session".to_owned());
+        return Err(InvalidQuery::NoSession);
     }
     if is_template && query.template.kind != PREFIX_MATCH {
-        return Err(format!("Bad Template.Type '{}'", query.template.kind));
+        return Err(InvalidQuery::TemplateType(query.template.kind.clone()));
     }
     if query.service.service.is_empty() {
-        return Err("Must provide a Service name to query".to_owned());
+        return Err(InvalidQuery::NoService);
     }
     if !query.dns.ttl.is_empty() {
-        duration::parse(&query.dns.ttl)
-            .map_err(|error| format!("Bad DNS TTL '{}': {error}", query.dns.ttl))?;
+        duration::parse(&query.dns.ttl).map_err(|error| InvalidQuery::DnsTtl {
+            ttl: query.dns.ttl.clone(),
+            error,
+        })?;
     }
     if is_template {
         // Render it with some name, to find errors before the query is used.
@@ -43,14 +87,14 @@ pub fn check(query: &PreparedQuery) -> Result<(), String> {
 ///
 /// # Errors
 /// If the template is invalid.
-pub fn render(query: &PreparedQuery, name: &str) -> Result<PreparedQuery, String> {
+pub fn render(query: &PreparedQuery, name: &str) -> Result<PreparedQuery, InvalidQuery> {
     let mut rendered = query.clone();
     if query.template.kind.is_empty() {
         return Ok(rendered);
     }
     let regexp = match query.template.regexp.as_str() {
         "" => None,
-        text => Some(pattern(text).map_err(|error| format!("Bad Regexp: {error}"))?),
+        text => Some(pattern(text).map_err(InvalidQuery::Regexp)?),
     };
     let captures = regexp.as_ref().and_then(|regexp| regexp.captures(name));
     let names = Names {
@@ -84,7 +128,7 @@ struct Names<'a> {
 }
 
 impl Names<'_> {
-    fn fill(&self, text: &str) -> Result<String, String> {
+    fn fill(&self, text: &str) -> Result<String, InvalidQuery> {
         let mut filled = String::with_capacity(text.len());
         let mut rest = text;
         while let Some(at) = rest.find("${") {
@@ -97,9 +141,7 @@ impl Names<'_> {
             }
             filled.push_str(&rest[..at]);
             let Some((variable, after)) = rest[at + 2..].split_once('}') else {
-                return Err(format!(
-                    "Bad format '{text}': a variable has no closing brace"
-                ));
+                return Err(InvalidQuery::UnclosedVariable(text.to_owned()));
             };
             filled.push_str(&self.value(variable.trim(), text)?);
             rest = after;
@@ -108,7 +150,7 @@ impl Names<'_> {
         Ok(filled)
     }
 
-    fn value(&self, variable: &str, text: &str) -> Result<String, String> {
+    fn value(&self, variable: &str, text: &str) -> Result<String, InvalidQuery> {
         match variable {
             "name.full" => return Ok(self.full.to_owned()),
             "name.prefix" => return Ok(self.prefix.to_owned()),
@@ -125,9 +167,10 @@ impl Names<'_> {
             .and_then(|rest| rest.strip_suffix(')'))
             .and_then(|number| number.trim().parse::<usize>().ok());
         let Some(number) = number else {
-            return Err(format!(
-                "Bad format '{text}': unknown variable {variable:?}"
-            ));
+            return Err(InvalidQuery::UnknownVariable {
+                text: text.to_owned(),
+                variable: variable.to_owned(),
+            });
         };
         if self.whole && number == 0 {
             return Ok(self.full.to_owned());
@@ -224,7 +267,7 @@ mod tests {
             "mysql-${match(1)}",
             &["${match(2)}", "${match(9)}", "!${name.suffix}", "$${x}"],
         );
-        assert_eq!(check(&query), Ok(()));
+        check(&query).unwrap();
         let rendered = render(&query, "geo-customer-master").unwrap();
         assert_eq!(rendered.service.service, "mysql-customer");
         assert_eq!(
@@ -259,7 +302,7 @@ mod tests {
 
     #[test]
     fn invalid_prepared_queries_are_refused() {
-        let wrong = |query: &PreparedQuery| check(query).unwrap_err();
+        let wrong = |query: &PreparedQuery| check(query).unwrap_err().to_string();
         let query = PreparedQuery::default();
         assert_eq!(wrong(&query), "Must be bound to a session");
         let mut query = template("a", "", "web", &[]);

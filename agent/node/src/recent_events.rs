@@ -1,8 +1,9 @@
 //! The newest user events that are addressed to this agent, for `/v1/event/list`, and the filters that address them.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use agent_acl::{Filtered, Permissions, Resource};
@@ -16,6 +17,31 @@ pub const EVENTS_MAX: usize = 256;
 pub const SIZE_MAX: usize = 512;
 /// Length of the prefix that Consul adds to event names in Serf.
 const SERF_PREFIX: usize = "consul:event:".len();
+
+/// Why a user event is invalid. The messages are Consul's or Serf's.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidEvent {
+    /// The event has no name.
+    #[error("User event missing name")]
+    NoName,
+    /// The event has a tag filter, but no service filter.
+    #[error("Cannot provide tag filter without service filter")]
+    TagWithoutService,
+    /// A filter is not a valid regular expression.
+    #[error("Invalid {filter} filter: {error}")]
+    Filter {
+        /// `node`, `service` or `tag`.
+        filter: &'static str,
+        /// The parser's error.
+        error: regex_lite::Error,
+    },
+    /// The name and the content exceed [`SIZE_MAX`].
+    #[error("user event exceeds configured limit of {SIZE_MAX} bytes before encoding")]
+    TooLarge,
+    /// The event exceeds [`SIZE_MAX`] in Serf's encoding.
+    #[error("encoded user event exceeds configured limit of {SIZE_MAX} bytes after encoding")]
+    TooLargeEncoded,
+}
 
 /// Filters that select nodes: regular expressions, empty for all nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,16 +68,16 @@ impl<'a> Filters<'a> {
     ///
     /// # Errors
     /// The first problem, with Consul's error message.
-    pub fn check(self) -> Result<(), String> {
+    pub fn check(self) -> Result<(), InvalidEvent> {
         if !self.tag.is_empty() && self.service.is_empty() {
-            return Err("Cannot provide tag filter without service filter".to_owned());
+            return Err(InvalidEvent::TagWithoutService);
         }
-        for (what, text) in [
+        for (filter, text) in [
             ("node", self.node),
             ("service", self.service),
             ("tag", self.tag),
         ] {
-            pattern(text).map_err(|error| format!("Invalid {what} filter: {error}"))?;
+            pattern(text).map_err(|error| InvalidEvent::Filter { filter, error })?;
         }
         Ok(())
     }
@@ -80,23 +106,19 @@ impl<'a> Filters<'a> {
 ///
 /// # Errors
 /// The problem, with Consul's or Serf's error message.
-pub fn check(event: &UserEvent) -> Result<(), String> {
+pub fn check(event: &UserEvent) -> Result<(), InvalidEvent> {
     if event.name.is_empty() {
-        return Err("User event missing name".to_owned());
+        return Err(InvalidEvent::NoName);
     }
     Filters::of(event).check()?;
     let inner = inner_size(event);
     let name = SERF_PREFIX + event.name.len();
     if name + inner > SIZE_MAX {
-        return Err(format!(
-            "user event exceeds configured limit of {SIZE_MAX} bytes before encoding"
-        ));
+        return Err(InvalidEvent::TooLarge);
     }
     // A type byte, then a map with the logical clock (at its largest), the name, Consul's payload, and a flag.
     if 1 + 1 + 6 + 9 + 5 + text_size(name) + 8 + text_size(inner) + 4 > SIZE_MAX {
-        return Err(format!(
-            "encoded user event exceeds configured limit of {SIZE_MAX} bytes after encoding"
-        ));
+        return Err(InvalidEvent::TooLargeEncoded);
     }
     Ok(())
 }
@@ -138,7 +160,7 @@ impl Events {
     /// Adds an event that is addressed to this agent.
     pub fn push(&self, event: Arc<UserEvent>) {
         tracing::debug!(target: "agent", "new event: event_name={} event_id={}", event.name, event.id);
-        let mut events = self.lock();
+        let mut events = self.events.lock();
         if events.len() == EVENTS_MAX {
             events.pop_front();
         }
@@ -149,7 +171,7 @@ impl Events {
 
     /// The events that the caller may read, oldest first. `name` selects those with that name.
     pub fn list(&self, name: Option<&str>, permissions: &Permissions) -> Filtered<Arc<UserEvent>> {
-        let mut events: Vec<_> = self.lock().iter().cloned().collect();
+        let mut events: Vec<_> = self.events.lock().iter().cloned().collect();
         events.retain(|event| name.is_none_or(|name| event.name == name));
         permissions.filter(events, |event| (Resource::Event, &event.name))
     }
@@ -157,11 +179,6 @@ impl Events {
     /// Notifies of new events. The value is the number of events so far.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.count.subscribe()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<UserEvent>>> {
-        // A panic cannot leave the queue inconsistent.
-        self.events.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -188,7 +205,8 @@ mod tests {
 
     #[test]
     fn invalid_filters_are_refused() {
-        let wrong = |node, service, tag| filters(node, service, tag).check().unwrap_err();
+        let wrong =
+            |node, service, tag| filters(node, service, tag).check().unwrap_err().to_string();
         assert_eq!(
             wrong("", "", "x"),
             "Cannot provide tag filter without service filter"
@@ -208,13 +226,14 @@ mod tests {
             ..UserEvent::default()
         };
         assert_eq!(
-            check(&UserEvent::default()),
-            Err("User event missing name".into())
+            check(&UserEvent::default()).unwrap_err().to_string(),
+            "User event missing name"
         );
-        assert_eq!(check(&event(300)), Ok(()));
+        check(&event(300)).unwrap();
         let largest = (0..600).filter(|len| check(&event(*len)).is_ok()).max();
         assert!(matches!(largest, Some(380..=430)), "{largest:?}");
-        assert!(check(&event(500)).unwrap_err().contains("before encoding"));
+        let too_large = check(&event(500)).unwrap_err().to_string();
+        assert!(too_large.contains("before encoding"));
     }
 
     #[test]

@@ -297,7 +297,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             lingers: false.into(),
             phase,
             dropped: Arc::default(),
-            tasks: std::sync::Mutex::default(),
+            tasks: parking_lot::Mutex::default(),
         }),
         scope: Scope::of(Caller::Agent),
     };
@@ -461,13 +461,14 @@ impl Node {
     }
 
     /// Spawns a task whose error stops the agent.
-    fn spawn_vital<F>(&self, task: impl FnOnce(Node) -> F)
+    fn spawn_vital<F, E>(&self, task: impl FnOnce(Node) -> F)
     where
-        F: Future<Output = Result<(), String>> + Send + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: std::fmt::Display + 'static,
     {
         let node = self.clone();
         let task = task(self.clone());
-        self.spawn(task.unwrap_or_else(move |why| node.fail(why)));
+        self.spawn(task.unwrap_or_else(move |error| node.fail(error.to_string())));
     }
 }
 

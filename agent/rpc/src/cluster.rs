@@ -120,10 +120,10 @@ pub struct PoolKeys {
 
 impl PoolKeys {
     /// Combines the answers of the members of one pool.
-    pub fn of(
+    pub fn of<E: std::fmt::Display>(
         wan: bool,
         datacenter: &str,
-        answers: impl IntoIterator<Item = (String, Result<Vec<String>, String>)>,
+        answers: impl IntoIterator<Item = (String, Result<Vec<String>, E>)>,
     ) -> Self {
         let mut pool = Self {
             wan,
@@ -133,7 +133,7 @@ impl PoolKeys {
         for (name, answer) in answers {
             pool.nodes += 1;
             match answer {
-                Err(error) => drop(pool.errors.insert(name, error)),
+                Err(error) => drop(pool.errors.insert(name, error.to_string())),
                 Ok(keys) => {
                     if let Some(primary) = keys.first() {
                         *pool.primary.entry(primary.clone()).or_default() += 1;

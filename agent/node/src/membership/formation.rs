@@ -17,7 +17,7 @@ use agent_env::Env;
 use agent_gossip::{Gossip, Member};
 use agent_leader::bootstrap::{Decision, Reason, Situation, check_promise, decide};
 use agent_leader::peers::server_addr;
-use agent_raft::transport::Pool;
+use agent_raft::transport::{self, Pool};
 use agent_raft::{Consensus, PeerNode, RaftId};
 use agent_rpc::{Promise, Request, Response};
 
@@ -44,6 +44,36 @@ pub(crate) struct Formation {
     pub(crate) join_attempted: watch::Receiver<bool>,
 }
 
+/// Why an attempt to form a cluster failed.
+#[derive(Debug, thiserror::Error)]
+enum FormationError {
+    #[error(transparent)]
+    Raft(#[from] agent_raft::Error),
+    #[error(transparent)]
+    Identity(#[from] agent_raft::identity::Error),
+    #[error(
+        "this server has promised to join the cluster that {name} ({initiator}) is forming; waiting for it"
+    )]
+    AlreadyPromised { name: String, initiator: Uuid },
+    #[error("a server left the gossip pool in the meantime")]
+    ServerLeft,
+    #[error("{0} does not report its Raft id yet")]
+    NoRaftId(String),
+    #[error("{name} did not promise to take part: {error}")]
+    NoPromise { name: String, error: PromiseError },
+}
+
+/// Why another server gave no promise.
+#[derive(Debug, thiserror::Error)]
+enum PromiseError {
+    #[error(transparent)]
+    Transport(#[from] transport::Error),
+    #[error(transparent)]
+    Refused(#[from] Error),
+    #[error("it does not respond with the Raft ID {0}")]
+    OtherRaftId(RaftId),
+}
+
 impl Formation {
     /// Runs until this server belongs to a cluster.
     pub(crate) async fn run(mut self) {
@@ -58,8 +88,7 @@ impl Formation {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(error) => errors.log(
-                    error.clone(),
-                    || tracing::error!(target: "consul", "failed to form a cluster, will retry: {error}"),
+                    error.to_string(), || tracing::error!(target: "consul", "failed to form a cluster, will retry: {error}"),
                 ),
             }
             // `Err` means that the sender was dropped, which disables that branch.
@@ -73,21 +102,16 @@ impl Formation {
     }
 
     /// Decides and acts once; returns true if this server belongs to a cluster.
-    async fn step(&self, throttle: &mut LogThrottle<String>) -> Result<bool, String> {
+    async fn step(&self, throttle: &mut LogThrottle<String>) -> Result<bool, FormationError> {
         let identity = self.consensus.identity();
-        let initialized = self
-            .consensus
-            .is_initialized()
-            .await
-            .map_err(|e| e.to_string())?;
+        let initialized = self.consensus.is_initialized().await?;
         let has_state = initialized || identity.cluster().is_some();
 
         if initialized && let Some((cluster, _)) = identity.promise() {
             // The server stopped after the cluster was formed and before its id was stored.
             identity
                 .in_background(move |identity| identity.adopt(cluster))
-                .await
-                .map_err(|e| e.to_string())?;
+                .await?;
         }
 
         // This must come after adopting the cluster: a server with a stored vote must not release its promise.
@@ -174,7 +198,7 @@ impl Formation {
         (self.consensus.identity().raft_id(), node)
     }
 
-    async fn form_alone(&self) -> Result<(), String> {
+    async fn form_alone(&self) -> Result<(), FormationError> {
         let cluster = self
             .own_promise()
             .unwrap_or_else(|| new_cluster_id(self.env.random.uuid()));
@@ -184,21 +208,22 @@ impl Formation {
         let own = self.node_id;
         identity
             .in_background(move |identity| identity.promise_to(cluster, own))
-            .await
-            .map_err(|e| e.to_string())?;
+            .await?;
         self.consensus
             .form(BTreeMap::from([self.own_peer()]))
-            .await
-            .map_err(|e| e.to_string())?;
+            .await?;
         identity
             .in_background(move |identity| identity.adopt(cluster))
-            .await
-            .map_err(|e| e.to_string())?;
+            .await?;
         tracing::info!(target: "consul", "formed cluster {cluster}");
         Ok(())
     }
 
-    async fn form_with(&self, others: &[Uuid], members: &[Arc<Member>]) -> Result<bool, String> {
+    async fn form_with(
+        &self,
+        others: &[Uuid],
+        members: &[Arc<Member>],
+    ) -> Result<bool, FormationError> {
         let Bootstrap::Expect(expect) = self.config.bootstrap else {
             return Ok(false);
         };
@@ -211,9 +236,10 @@ impl Formation {
                 .iter()
                 .find(|m| m.id == initiator)
                 .map_or("an unknown server", |m| m.name.as_str());
-            return Err(format!(
-                "this server has promised to join the cluster that {name} ({initiator}) is forming; waiting for it"
-            ));
+            return Err(FormationError::AlreadyPromised {
+                name: name.to_owned(),
+                initiator,
+            });
         }
 
         let cluster = self
@@ -222,8 +248,7 @@ impl Formation {
         let own = self.node_id;
         identity
             .in_background(move |identity| identity.promise_to(cluster, own))
-            .await
-            .map_err(|e| e.to_string())?;
+            .await?;
         let promise = Promise {
             cluster,
             initiator: self.node_id,
@@ -236,9 +261,9 @@ impl Formation {
             let member = members
                 .iter()
                 .find(|m| m.id == *id)
-                .ok_or("a server left the gossip pool in the meantime")?;
-            let (raft_id, node) = peer_of(member)
-                .ok_or_else(|| format!("{} does not report its Raft id yet", member.name))?;
+                .ok_or(FormationError::ServerLeft)?;
+            let (raft_id, node) =
+                peer_of(member).ok_or_else(|| FormationError::NoRaftId(member.name.to_string()))?;
             targets.push((raft_id, node.clone()));
             peers.insert(raft_id, node);
         }
@@ -247,7 +272,10 @@ impl Formation {
             .iter()
             .map(|(id, node)| self.request_promise(*id, node.addr, &promise));
         for ((_, node), answer) in targets.iter().zip(join_all(requests).await) {
-            answer.map_err(|why| format!("{} did not promise to take part: {why}", node.name))?;
+            answer.map_err(|error| FormationError::NoPromise {
+                name: node.name.clone(),
+                error,
+            })?;
         }
 
         let names: Vec<_> = peers.values().map(|peer| peer.addr.to_string()).collect();
@@ -255,14 +283,10 @@ impl Formation {
             target: "consul",
             "Found expected number of peers, attempting bootstrap: peers={}", names.join(",")
         );
-        self.consensus
-            .form(peers)
-            .await
-            .map_err(|e| e.to_string())?;
+        self.consensus.form(peers).await?;
         identity
             .in_background(move |identity| identity.adopt(cluster))
-            .await
-            .map_err(|e| e.to_string())?;
+            .await?;
         tracing::info!(target: "consul", "formed cluster {cluster}");
         Ok(true)
     }
@@ -272,22 +296,21 @@ impl Formation {
         id: RaftId,
         addr: SocketAddr,
         promise: &Promise,
-    ) -> Result<(), String> {
+    ) -> Result<(), PromiseError> {
         let request = Request::Promise(promise.clone());
-        let sent = request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT).await;
-        let Response(answer) = sent.map_err(|failed| failed.to_string())?;
-        answer.map_err(|refused| refused.to_string())?;
+        let Response(answer) = request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT).await?;
+        answer?;
 
         // A server's Raft ID is fixed only once it has promised. Gossip may still show its ID from before a restart.
         if !self.consensus.responds_as(id, addr).await {
-            return Err(format!("it does not respond with the Raft ID {id}"));
+            return Err(PromiseError::OtherRaftId(id));
         }
         Ok(())
     }
 
     /// Releases this server's promise if the initiator no longer holds it, because the initiator never formed that cluster or
     /// lost its `raft/` directory. This server has never voted in that cluster, so releasing is safe.
-    async fn confirm_promise(&self) -> Result<(), String> {
+    async fn confirm_promise(&self) -> Result<(), FormationError> {
         let identity = self.consensus.identity();
         let Some((cluster, initiator)) = identity.promise().filter(|(_, of)| *of != self.node_id)
         else {
@@ -310,14 +333,13 @@ impl Formation {
         if let Ok(Response(Err(_))) = request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT).await {
             identity
                 .in_background(move |identity| identity.release(cluster, initiator))
-                .await
-                .map_err(|e| e.to_string())?;
+                .await?;
         }
         Ok(())
     }
 
     /// Permanently abandons this server's own attempt to form a cluster, and releases the other servers from their promises.
-    async fn withdraw(&self, members: &[Arc<Member>]) -> Result<(), String> {
+    async fn withdraw(&self, members: &[Arc<Member>]) -> Result<(), FormationError> {
         let Some(cluster) = self.own_promise() else {
             return Ok(());
         };
@@ -326,8 +348,7 @@ impl Formation {
         self.consensus
             .identity()
             .in_background(move |identity| identity.release(cluster, own))
-            .await
-            .map_err(|e| e.to_string())?;
+            .await?;
 
         let expect = match self.config.bootstrap {
             Bootstrap::Expect(n) => n.get(),

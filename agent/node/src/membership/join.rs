@@ -10,6 +10,7 @@ use agent_config::Bootstrap;
 use agent_config::discovery;
 use agent_env::with_jitter;
 use agent_gossip::{Gossip, Status};
+use agent_types::alarm::Alarm;
 
 /// A gossip pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,6 +19,21 @@ pub(crate) enum Pool {
     Lan,
     /// The servers of all datacenters.
     Wan,
+}
+
+/// A failure of the initial join, after which the agent must exit.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FatalJoinError {
+    /// The pool has refused this agent as a duplicate of a member.
+    #[error("{0}")]
+    Duplicate(Box<Alarm>),
+    #[error("({pool}) max join retry exhausted, exiting: tried {attempts} times {addresses:?}")]
+    RetriesExhausted {
+        pool: Pool,
+        attempts: u32,
+        /// The configured addresses, without credentials.
+        addresses: Vec<String>,
+    },
 }
 
 impl fmt::Display for Pool {
@@ -121,7 +137,10 @@ impl Membership {
     /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one responds. Sets
     /// `join_attempted` when every address has been tried; on a server that could form a cluster alone, all provider lookups must
     /// also have succeeded. On an error, the agent must exit.
-    pub(crate) async fn join_at_start(&self, has_cluster: impl Fn() -> bool) -> Result<(), String> {
+    pub(crate) async fn join_at_start(
+        &self,
+        has_cluster: impl Fn() -> bool,
+    ) -> Result<(), FatalJoinError> {
         let config = &self.config;
         let (remembered, joined) = tokio::join!(
             self.lan.rejoin(),
@@ -132,7 +151,7 @@ impl Membership {
         if let Some(refusal) = self.refusal_as_copy()
             && !self.has_other_members(Pool::Lan)
         {
-            return Err(refusal.to_string());
+            return Err(FatalJoinError::Duplicate(Box::new(refusal)));
         }
 
         // With `-join`, at least one address must respond before this server may form a cluster.
@@ -162,7 +181,7 @@ impl Membership {
     }
 
     /// Contacts the known servers of the WAN pool, then continues with `retry_join_wan` until one answers.
-    pub(crate) async fn join_wan_at_start(&self) -> Result<(), String> {
+    pub(crate) async fn join_wan_at_start(&self) -> Result<(), FatalJoinError> {
         let Some(wan) = &self.wan else {
             return Ok(());
         };
@@ -194,7 +213,7 @@ impl Membership {
         retry: Retry<'_>,
         mut answers: Answers,
         report: impl Fn(Answers),
-    ) -> Result<(), String> {
+    ) -> Result<(), FatalJoinError> {
         let Retry {
             addresses,
             interval,
@@ -218,10 +237,11 @@ impl Membership {
                 }
                 (true, false) => {}
                 (false, true) => {
-                    let why = format!(
-                        "({pool}) max join retry exhausted, exiting: tried {attempts} times {shown:?}"
-                    );
-                    return Err(why);
+                    return Err(FatalJoinError::RetriesExhausted {
+                        pool,
+                        attempts,
+                        addresses: shown,
+                    });
                 }
                 (false, false) => {
                     tracing::warn!(target: "agent", "({pool}) join failed, will retry: retry_interval={interval:?}");

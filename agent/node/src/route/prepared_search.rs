@@ -32,7 +32,7 @@ impl<'a> Route<'a> {
             let Answer::PreparedQuery(Some(query)) = found.reply_here(&lookup).answer else {
                 return Err(Error::Refused("Query not found".to_owned()));
             };
-            let query = render(&query, &search.name).map_err(Error::Refused)?;
+            let query = render(&query, &search.name)?;
 
             let mut scope = match query.token.as_str() {
                 "" => self.scope.clone(),

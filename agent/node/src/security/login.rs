@@ -2,6 +2,7 @@
 //! the ACL token.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -12,14 +13,16 @@ use agent_acl::login::{
     AuthMethodConfig, Claims, Identity, Jwt, JwtError, JwtHeader, Login, LoginResponse, Source,
     apply_binding_rules, identity_of, token_name,
 };
-use agent_rpc::{Answer, Request};
+use agent_rpc::{Answer, call};
 use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Outcome, Store};
 
+mod error;
 mod key_sets;
 mod oidc;
 mod pending;
 mod remote;
 
+use error::VerifyError;
 use key_sets::{KeySet, KeySets, Wanted};
 use pending::PendingLogins;
 use remote::HttpsClient;
@@ -48,7 +51,7 @@ impl Default for Logins {
 }
 
 impl Server {
-    /// Answers [`Request::Login`], as the leader.
+    /// Answers [`call::Login`], as the leader.
     pub(crate) async fn login(&self, login: &Login, deadline: Instant) -> Result<Answer, Error> {
         self.check_logins()?;
         if let Some(why) = login.invalid() {
@@ -60,7 +63,7 @@ impl Server {
         let settings = settings(&method)?;
         let found = self.identity(&settings, login.bearer.0.trim(), deadline);
         let identity = within(deadline, found).await;
-        let identity = identity.map_err(|why| refused(&method, &why))?;
+        let identity = identity.map_err(|why| refused(&method, why))?;
         self.create_token(login, &method, &identity, deadline).await
     }
 
@@ -77,7 +80,7 @@ impl Server {
         settings: &AuthMethodConfig,
         bearer: &str,
         deadline: Instant,
-    ) -> Result<Identity, String> {
+    ) -> Result<Identity, VerifyError> {
         let https = HttpsClient::new(self, deadline);
         match settings {
             AuthMethodConfig::Kubernetes(kubernetes) => {
@@ -89,10 +92,7 @@ impl Server {
                 let claims = self.logins.verify(&https, jwt, bearer, unix_s).await?;
                 Ok(identity_of(&claims, jwt)?)
             }
-            AuthMethodConfig::Oidc(_) => Err(
-                "its type is \"oidc\", which requires a browser login: use the web interface, or login -type=oidc"
-                    .to_owned(),
-            ),
+            AuthMethodConfig::Oidc(_) => Err(VerifyError::NeedsBrowser),
         }
     }
 
@@ -118,7 +118,7 @@ impl Server {
         }
 
         let bound = apply_binding_rules(store.acl(), &method.name, identity, &config.datacenter);
-        let bound = bound.map_err(|why| refused(method, &why.to_string()))?;
+        let bound = bound.map_err(|why| refused(method, why))?;
         if bound.is_empty() {
             // Log the reason, because the caller gets Consul's error message, which gives none.
             log_refusal(method, "no binding rule grants anything to this identity");
@@ -135,7 +135,7 @@ impl Server {
         }
         let step = AclCommand::set_token(Box::new(token.clone()), 0);
         if let Some(why) = agent_acl::invalid_step(&step, token.created_ms) {
-            return Err(refused(method, &why));
+            return Err(refused(method, why));
         }
         self.propose_acl(step, deadline).await?;
 
@@ -151,12 +151,8 @@ impl Server {
         })))
     }
 
-    /// Answers [`Request::Logout`], as the leader.
-    pub(crate) async fn logout(
-        &self,
-        route: Route<'_>,
-        deadline: Instant,
-    ) -> Result<Answer, Error> {
+    /// Answers [`call::Logout`], as the leader.
+    pub(crate) async fn logout(&self, route: Route<'_>, deadline: Instant) -> Result<(), Error> {
         let none = || Error::Denied("ACL not found".into());
         self.up_to_date(deadline).await?;
         let permissions = self.permissions(&self.shared.load(), &route.scope.caller)?;
@@ -174,7 +170,7 @@ impl Server {
             let primary = route
                 .scope
                 .for_datacenter(&self.config.primary_datacenter, &self.config);
-            return route.with(&primary).call_leader(Request::Logout).await;
+            return route.with(&primary).call(call::Logout).await;
         }
 
         if token.ok_or_else(none)?.auth_method.is_empty() {
@@ -183,8 +179,7 @@ impl Server {
             ));
         }
         self.propose_acl(AclCommand::DeleteTokens(vec![accessor]), deadline)
-            .await?;
-        Ok(Answer::Done)
+            .await
     }
 
     /// Proposes an ACL command with the server's own permissions.
@@ -214,12 +209,11 @@ impl Logins {
         settings: &Jwt,
         bearer: &str,
         unix_s: u64,
-    ) -> Result<Claims, String> {
+    ) -> Result<Claims, VerifyError> {
         let head = JwtHeader::read(bearer, settings)?;
         let remote = match &settings.source {
             Source::Keys(keys) => {
-                let found = head.claims(bearer, keys, settings, None, unix_s);
-                return found.map_err(JwtError::why);
+                return Ok(head.claims(bearer, keys, settings, None, unix_s)?);
             }
             Source::Remote(remote) => remote,
         };
@@ -231,12 +225,12 @@ impl Logins {
         let known = self.key_sets.find(remote, Wanted::Any, fetch).await?;
         match verify_with(&known) {
             // The issuer may have published a new key.
-            Err(JwtError::UnknownKey(_)) => {
+            Err(JwtError::UnknownKey) => {
                 let newer = Wanted::NewerThan(&known);
                 let newer = self.key_sets.find(remote, newer, fetch).await?;
-                verify_with(&newer).map_err(JwtError::why)
+                Ok(verify_with(&newer)?)
             }
-            found => found.map_err(JwtError::why),
+            found => Ok(found?),
         }
     }
 }
@@ -262,19 +256,19 @@ fn settings(method: &AclMethod) -> Result<AuthMethodConfig, Error> {
 /// Runs an identity verification with the login's deadline.
 async fn within<T>(
     deadline: Instant,
-    found: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
+    found: impl Future<Output = Result<T, VerifyError>>,
+) -> Result<T, VerifyError> {
     match tokio::time::timeout_at(deadline, found).await {
         Ok(found) => found,
-        Err(_) => Err("it could not be verified in time".to_owned()),
+        Err(_) => Err(VerifyError::Timeout),
     }
 }
 
 /// Logs and returns the refusal of a login.
-fn refused(method: &AclMethod, why: &str) -> Error {
+fn refused(method: &AclMethod, why: impl Display) -> Error {
     let name = &method.name;
     // The reason may quote input of an unauthenticated client.
-    let why: String = why.chars().take(REASON_CHARS_MAX).collect();
+    let why: String = why.to_string().chars().take(REASON_CHARS_MAX).collect();
     log_refusal(method, &why);
     match method.kind.as_str() {
         "oidc" => Error::Denied(

@@ -28,7 +28,7 @@ fn report_of(servers: &str) -> StateReport {
         let (value, release) = word.split_once('@').unwrap_or((word, "1"));
         let mut hash = hash_after(vec![put(value)]);
         hash.release = release.to_owned();
-        (word != "-").then_some(hash).ok_or("silent".to_owned())
+        (word != "-").then_some(hash).ok_or(MissingHash::Timeout)
     };
     let hashes: Hashes = (0..).zip(servers.split(' ').map(hash)).collect();
     let peer = |id: &RaftId| PeerNode {

@@ -15,13 +15,30 @@ const INTERVAL: Duration = Duration::from_secs(300);
 const PAUSE_PER_HASH_TIME: u32 = 100;
 
 /// The hash of each server, or why it gave none.
-pub(super) type Hashes = BTreeMap<RaftId, Result<StateHash, String>>;
+pub(super) type Hashes = BTreeMap<RaftId, Result<StateHash, MissingHash>>;
+
+/// Why a server gave no hash.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MissingHash {
+    #[error("it no longer has the state at this index")]
+    Ahead,
+    #[error("it has not caught up")]
+    Behind,
+    #[error("the leader cannot reach it")]
+    Unreachable,
+    #[error("it returned no hash in time")]
+    Timeout,
+    #[error("it rejected the request, as releases before 0.3.0 do")]
+    Unsupported,
+    #[error(transparent)]
+    Failed(agent_rpc::Error),
+}
 
 /// Compares one server with those of the same release.
-pub(super) fn judge(own: &Result<StateHash, String>, all: &Hashes) -> Verdict {
+pub(super) fn judge(own: &Result<StateHash, MissingHash>, all: &Hashes) -> Verdict {
     let own = match own {
         Ok(own) => own,
-        Err(why) => return Verdict::NotCompared(why.clone()),
+        Err(why) => return Verdict::NotCompared(why.to_string()),
     };
     let is_comparable =
         |other: &&StateHash| (&other.release, other.version) == (&own.release, own.version);

@@ -2,11 +2,13 @@
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::error::KeySetError;
 use agent_acl::login::{Key, ProviderMetadata, Remote};
 
 /// How long a cached set is used without a new fetch. A revoked signing key is accepted for at most this long.
@@ -32,6 +34,9 @@ pub(super) struct KeySet {
     pub(super) provider: Option<ProviderMetadata>,
 }
 
+/// A cached key set, or the cached error of the last fetch.
+type Lookup = Result<Arc<KeySet>, Arc<KeySetError>>;
+
 /// Which sets are acceptable.
 #[derive(Clone, Copy)]
 pub(super) enum Wanted<'a> {
@@ -55,7 +60,7 @@ struct Entry {
 struct CachedKeySet {
     set: Option<(Instant, Arc<KeySet>)>,
     /// Time and error of the last fetch.
-    last_fetch: Option<(Instant, Option<String>)>,
+    last_fetch: Option<(Instant, Option<Arc<KeySetError>>)>,
 }
 
 impl KeySets {
@@ -65,16 +70,20 @@ impl KeySets {
         remote: &Remote,
         wanted: Wanted<'_>,
         fetch: impl FnOnce() -> F,
-    ) -> Result<Arc<KeySet>, String>
+    ) -> Lookup
     where
-        F: Future<Output = Result<KeySet, String>> + Send + 'static,
+        F: Future<Output = Result<KeySet, KeySetError>> + Send + 'static,
     {
         let entry = self.entry(remote);
-        if let Some(answer) = entry.cached().answer_from_cache(wanted, Instant::now()) {
+        if let Some(answer) = entry
+            .cached
+            .lock()
+            .answer_from_cache(wanted, Instant::now())
+        {
             return answer;
         }
         let has_fallback =
-            matches!(wanted, Wanted::Any) && entry.cached().usable(Instant::now()).is_some();
+            matches!(wanted, Wanted::Any) && entry.cached.lock().usable(Instant::now()).is_some();
         if !has_fallback {
             return entry.refresh(wanted, fetch()).await;
         }
@@ -83,12 +92,12 @@ impl KeySets {
         if let Ok(Ok(refreshed)) = tokio::time::timeout(REFRESH_WAIT_MAX, refresh).await {
             return refreshed;
         }
-        let cached = entry.cached().usable(Instant::now());
-        cached.ok_or_else(|| "its issuer does not respond".to_owned())
+        let cached = entry.cached.lock().usable(Instant::now());
+        cached.ok_or_else(|| Arc::new(KeySetError::Timeout))
     }
 
     fn entry(&self, remote: &Remote) -> Arc<Entry> {
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.lock();
         if cached.len() >= CACHED_MAX && !cached.contains_key(remote) {
             cached.clear();
         }
@@ -97,26 +106,23 @@ impl KeySets {
 }
 
 impl Entry {
-    fn cached(&self) -> MutexGuard<'_, CachedKeySet> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Runs `fetch`, unless a concurrent fetch makes it unnecessary.
     async fn refresh(
         self: Arc<Self>,
         wanted: Wanted<'_>,
-        fetch: impl Future<Output = Result<KeySet, String>>,
-    ) -> Result<Arc<KeySet>, String> {
+        fetch: impl Future<Output = Result<KeySet, KeySetError>>,
+    ) -> Lookup {
         let _fetching = self.fetching.lock().await;
-        if let Some(answer) = self.cached().answer_from_cache(wanted, Instant::now()) {
+        if let Some(answer) = self.cached.lock().answer_from_cache(wanted, Instant::now()) {
             return answer;
         }
         self.keep(fetch.await)
     }
 
     /// Records the result of a fetch, and returns the set to use.
-    fn keep(&self, fetched: Result<KeySet, String>) -> Result<Arc<KeySet>, String> {
-        let mut cached = self.cached();
+    fn keep(&self, fetched: Result<KeySet, KeySetError>) -> Lookup {
+        let fetched = fetched.map_err(Arc::new);
+        let mut cached = self.cached.lock();
         let now = Instant::now();
         cached.last_fetch = Some((now, fetched.as_ref().err().cloned()));
         match fetched {
@@ -132,11 +138,7 @@ impl Entry {
 
 impl CachedKeySet {
     /// The answer without a fetch; `None` if a fetch is due.
-    fn answer_from_cache(
-        &self,
-        wanted: Wanted<'_>,
-        now: Instant,
-    ) -> Option<Result<Arc<KeySet>, String>> {
+    fn answer_from_cache(&self, wanted: Wanted<'_>, now: Instant) -> Option<Lookup> {
         if let Some((since, set)) = &self.set {
             let enough = match wanted {
                 Wanted::Any => now.duration_since(*since) < FRESH_TIME,
@@ -146,12 +148,14 @@ impl CachedKeySet {
                 return Some(Ok(set.clone()));
             }
         }
-        let (at, why) = self.last_fetch.as_ref()?;
+        let (at, error) = self.last_fetch.as_ref()?;
         if now.duration_since(*at) >= RETRY_PAUSE {
             return None;
         }
-        let why = why.clone().unwrap_or_default();
-        Some(self.usable(now).ok_or(why))
+        match self.usable(now) {
+            Some(set) => Some(Ok(set)),
+            None => error.clone().map(Err),
+        }
     }
 
     fn usable(&self, now: Instant) -> Option<Arc<KeySet>> {
@@ -184,7 +188,7 @@ mod tests {
             }
         }
 
-        async fn find(&self, wanted: Wanted<'_>, works: bool) -> Result<Arc<KeySet>, String> {
+        async fn find(&self, wanted: Wanted<'_>, works: bool) -> Lookup {
             let fetched = Arc::clone(&self.fetched);
             let fetch = move || async move {
                 fetched.fetch_add(1, Ordering::Relaxed);
@@ -195,7 +199,11 @@ mod tests {
                         provider: None,
                     })
                 } else {
-                    Err("unreachable".to_owned())
+                    let unavailable = agent_client::Error::Status {
+                        status: hyper::StatusCode::SERVICE_UNAVAILABLE,
+                        body: "unreachable".to_owned(),
+                    };
+                    Err(KeySetError::FetchKeys(unavailable.into()))
                 }
             };
             self.sets.find(&at("x"), wanted, fetch).await
@@ -244,7 +252,7 @@ mod tests {
         let fixture = Fixture::new();
         for _ in 0..5 {
             let why = fixture.find(Wanted::Any, false).await.unwrap_err();
-            assert_eq!(why, "unreachable");
+            assert!(why.to_string().ends_with("503 (unreachable)"), "{why}");
         }
         assert_eq!(fixture.count(), 1);
         tokio::time::advance(RETRY_PAUSE).await;
@@ -262,7 +270,7 @@ mod tests {
         for number in 0..CACHED_MAX * 2 {
             fixture.sets.entry(&at(&format!("x{number}")));
         }
-        assert!(fixture.sets.0.lock().unwrap().len() <= CACHED_MAX);
+        assert!(fixture.sets.0.lock().len() <= CACHED_MAX);
     }
 
     #[tokio::test(start_paused = true)]

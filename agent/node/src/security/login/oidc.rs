@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+use super::error::VerifyError;
 use super::pending::PendingLogin;
 use super::remote::HttpsClient;
 use super::{KeySet, Logins, Wanted, method, refused, settings, within};
@@ -48,12 +49,12 @@ impl Server {
                     let why = format!(
                         "unauthorized redirect_uri: {uri}: it must be in AllowedRedirectURIs, and known to the provider"
                     );
-                    return Err(refused(&method, &why));
+                    return Err(refused(&method, why));
                 }
                 let https = HttpsClient::new(self, deadline);
                 let url = self.logins.begin(&https, &oidc, start, &*self.env.random);
                 let url = within(deadline, url).await;
-                let url = url.map_err(|why| refused(&method, &why))?;
+                let url = url.map_err(|why| refused(&method, why))?;
                 Ok(Answer::OidcLoginPage(url))
             }
             OidcRequest::Callback(callback) => {
@@ -68,7 +69,7 @@ impl Server {
                     .logins
                     .complete(&oidc, callback, &pending, self, deadline);
                 let identity = within(deadline, found).await;
-                let identity = identity.map_err(|why| refused(&method, &why))?;
+                let identity = identity.map_err(|why| refused(&method, why))?;
                 let login = Login {
                     method: pending.start.method,
                     bearer: Secret::default(),
@@ -95,7 +96,7 @@ impl Server {
                     "it is of type {:?}, and requires a bearer token",
                     method.kind
                 );
-                Err(refused(&method, &why))
+                Err(refused(&method, why))
             }
         }
     }
@@ -116,7 +117,7 @@ impl Logins {
         oidc: &Oidc,
         start: &OidcStart,
         random: &dyn Random,
-    ) -> Result<String, String> {
+    ) -> Result<String, VerifyError> {
         let known = self.provider(https, oidc).await?;
         let secrets = OidcSecrets {
             state: random_text(random),
@@ -138,7 +139,7 @@ impl Logins {
         PendingLogin { start, secrets }: &PendingLogin,
         server: &Server,
         deadline: Instant,
-    ) -> Result<Identity, String> {
+    ) -> Result<Identity, VerifyError> {
         let env = &server.env;
         let https = HttpsClient::new(server, deadline);
         let known = self.provider(&https, oidc).await?;
@@ -159,10 +160,10 @@ impl Logins {
 
         let unix_s = env.clock.unix_ms() / 1000;
         let verified = self.verify(&https, &oidc.id_token, &sent.id_token.0, unix_s);
-        let wrong = |why: String| format!("the provider's ID token was rejected: {why}");
-        let mut claims = verified.await.map_err(wrong)?;
+        let rejected = |error| VerifyError::IdTokenRejected(Box::new(error));
+        let mut claims = verified.await.map_err(rejected)?;
         oidc.check_id_token(&claims, &secrets.nonce)
-            .map_err(|why| wrong(why.into()))?;
+            .map_err(|error| rejected(error.into()))?;
 
         if let Some(endpoint) = oidc.userinfo_endpoint(provider)? {
             let more = https.get_with_token(&endpoint, &sent.access_token).await;
@@ -180,14 +181,13 @@ impl Logins {
     }
 
     /// The keys and metadata of a provider.
-    async fn provider(&self, https: &HttpsClient, oidc: &Oidc) -> Result<Arc<KeySet>, String> {
+    async fn provider(&self, https: &HttpsClient, oidc: &Oidc) -> Result<Arc<KeySet>, VerifyError> {
         let remote = Remote::Discovery(oidc.provider.clone());
         let fetch = || https.clone().key_set(remote.clone());
-        self.key_sets.find(&remote, Wanted::Any, fetch).await
+        Ok(self.key_sets.find(&remote, Wanted::Any, fetch).await?)
     }
 }
 
-fn metadata(known: &KeySet) -> Result<&ProviderMetadata, String> {
-    let provider = known.provider.as_ref();
-    provider.ok_or_else(|| "its provider has no metadata".to_owned())
+fn metadata(known: &KeySet) -> Result<&ProviderMetadata, VerifyError> {
+    known.provider.as_ref().ok_or(VerifyError::NoMetadata)
 }

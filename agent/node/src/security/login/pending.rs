@@ -1,9 +1,9 @@
 //! Pending OIDC logins, which wait for the provider's callback.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use agent_acl::login::{OidcCallback, OidcSecrets, OidcStart};
@@ -22,13 +22,24 @@ pub(super) struct PendingLogin {
     pub(super) secrets: OidcSecrets,
 }
 
+/// Why a callback completes no pending login.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum CallbackError {
+    #[error(
+        "Expired or missing OAuth state: the login took too long, was already completed, or the leader changed; log in again"
+    )]
+    UnknownState,
+    #[error("the login was started with a different AuthMethod or ClientNonce")]
+    OtherClient,
+}
+
 /// The pending logins, oldest first.
 #[derive(Default)]
 pub(super) struct PendingLogins(Mutex<VecDeque<(Instant, PendingLogin)>>);
 
 impl PendingLogins {
     pub(super) fn add(&self, login: PendingLogin, now: Instant) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         while all.len() >= PENDING_MAX || all.front().is_some_and(|(begin, _)| is_over(*begin, now))
         {
             all.pop_front();
@@ -41,22 +52,20 @@ impl PendingLogins {
         &self,
         callback: &OidcCallback,
         now: Instant,
-    ) -> Result<PendingLogin, &'static str> {
+    ) -> Result<PendingLogin, CallbackError> {
         let found = self.remove(&callback.state.0);
         let found = found.filter(|(begin, _)| !is_over(*begin, now));
-        let (_, login) = found.ok_or(
-            "Expired or missing OAuth state: the login took too long, was already completed, or the leader changed; log in again",
-        )?;
+        let (_, login) = found.ok_or(CallbackError::UnknownState)?;
         let begun = (&login.start.method, &login.start.client_nonce);
         if begun == (&callback.method, &callback.client_nonce) {
             Ok(login)
         } else {
-            Err("the login was started with a different AuthMethod or ClientNonce")
+            Err(CallbackError::OtherClient)
         }
     }
 
     fn remove(&self, state: &str) -> Option<(Instant, PendingLogin)> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let mut states = all.iter().map(|(_, login)| login.secrets.state.0.as_str());
         let at = states.position(|pending| pending == state)?;
         all.remove(at)
@@ -87,7 +96,7 @@ mod tests {
         pending.add(PendingLogin { start, secrets }, now);
     }
 
-    fn take(pending: &PendingLogins, state: &str, now: Instant) -> Result<(), &'static str> {
+    fn take(pending: &PendingLogins, state: &str, now: Instant) -> Result<(), CallbackError> {
         let callback = OidcCallback {
             method: "corp".into(),
             state: Secret(state.to_owned()),
@@ -123,10 +132,7 @@ mod tests {
                 ..OidcCallback::default()
             };
             let why = pending.take(&callback, now).unwrap_err();
-            assert!(
-                why.contains("a different AuthMethod or ClientNonce"),
-                "{why}"
-            );
+            assert_eq!(why, CallbackError::OtherClient);
             assert!(take(&pending, "a", now).is_err(), "the first try ended it");
         }
     }
@@ -138,10 +144,10 @@ mod tests {
         for number in 0..=PENDING_MAX {
             add(&pending, &number.to_string(), now);
         }
-        assert_eq!(pending.0.lock().unwrap().len(), PENDING_MAX);
+        assert_eq!(pending.0.lock().len(), PENDING_MAX);
         assert!(take(&pending, "0", now).is_err());
         assert!(take(&pending, "1", now).is_ok());
         add(&pending, "late", now + PENDING_TIME_MAX);
-        assert_eq!(pending.0.lock().unwrap().len(), 1);
+        assert_eq!(pending.0.lock().len(), 1);
     }
 }

@@ -8,6 +8,7 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
+use super::error::{FetchError, KeySetError, VerifyError};
 use super::key_sets::KeySet;
 use crate::Server;
 use agent_acl::login::{
@@ -63,47 +64,46 @@ impl HttpsClient {
             .with_answer_bytes_max(RESPONSE_BYTES_MAX))
     }
 
-    async fn get(&self, endpoint: &HttpsEndpoint) -> Result<Bytes, String> {
+    async fn get(&self, endpoint: &HttpsEndpoint) -> Result<Bytes, FetchError> {
         endpoint.check_secure(self.allows_insecure)?;
-        let fetched = async {
-            let response = self.client(endpoint)?.get(&endpoint.path).await?;
-            response.success()
-        };
-        match fetched.await {
-            Ok(response) => Ok(response.body),
-            Err(error) => Err(error.to_string()),
-        }
+        let response = self.client(endpoint)?.get(&endpoint.path).await?;
+        Ok(response.success()?.body)
     }
 
     /// Fetches a key set.
-    pub(super) async fn key_set(self, remote: Remote) -> Result<KeySet, String> {
+    pub(super) async fn key_set(self, remote: Remote) -> Result<KeySet, KeySetError> {
         let (endpoint, provider) = match remote {
             Remote::Set(endpoint) => (endpoint, None),
             Remote::Discovery(issuer) => {
                 let provider = self.discover(&issuer).await?;
                 let keys = issuer.with_url(&provider.jwks_uri);
-                let keys = keys.map_err(|why| format!("its issuer's jwks_uri: {why}"))?;
+                let keys = keys.map_err(KeySetError::KeysUrl)?;
                 (keys, Some(provider))
             }
         };
-        let body = self.get(&endpoint).await;
-        let body = body.map_err(|why| format!("its keys cannot be fetched: {why}"))?;
-        let keys = login::parse_jwks(&body).map_err(|why| format!("{}: {why}", endpoint.url))?;
+        let body = self.get(&endpoint).await.map_err(KeySetError::FetchKeys)?;
+        let keys = login::parse_jwks(&body).map_err(|error| KeySetError::ParseKeys {
+            url: endpoint.url.clone(),
+            error,
+        })?;
         Ok(KeySet { keys, provider })
     }
 
     /// Fetches the metadata of an issuer.
-    async fn discover(&self, issuer: &HttpsEndpoint) -> Result<ProviderMetadata, String> {
+    async fn discover(&self, issuer: &HttpsEndpoint) -> Result<ProviderMetadata, KeySetError> {
         let endpoint = issuer.below(DISCOVERY);
         let body = self.get(&endpoint).await;
-        let body = body.map_err(|why| format!("its issuer cannot be queried: {why}"))?;
-        let found: ProviderMetadata = serde_json::from_slice(&body)
-            .map_err(|error| format!("{}{DISCOVERY} cannot be read: {error}", issuer.url))?;
+        let body = body.map_err(KeySetError::FetchMetadata)?;
+        let found: ProviderMetadata =
+            serde_json::from_slice(&body).map_err(|error| KeySetError::ParseMetadata {
+                url: format!("{}{DISCOVERY}", issuer.url),
+                error,
+            })?;
         if found.issuer != issuer.url {
-            return Err(format!(
-                "{} reports the issuer {:?}: OIDCDiscoveryURL must match it exactly",
-                issuer.url, found.issuer
-            ));
+            return Err(KeySetError::IssuerMismatch {
+                url: issuer.url.clone(),
+                reported: found.issuer,
+            });
         }
         Ok(found)
     }
@@ -113,7 +113,7 @@ impl HttpsClient {
         &self,
         endpoint: &HttpsEndpoint,
         request: TokenRequest,
-    ) -> Result<TokenResponse, String> {
+    ) -> Result<TokenResponse, VerifyError> {
         const FORM: &str = "application/x-www-form-urlencoded";
         let TokenRequest { form, basic_auth } = request;
         let asked = async {
@@ -128,8 +128,7 @@ impl HttpsClient {
             answer.success()
         };
         let answer: Result<_, agent_client::Error> = asked.await;
-        let answer = answer
-            .map_err(|error| format!("the provider rejected the authorization code: {error}"))?;
+        let answer = answer.map_err(VerifyError::CodeRejected)?;
         Ok(TokenResponse::parse(&answer.body)?)
     }
 
@@ -138,7 +137,7 @@ impl HttpsClient {
         &self,
         endpoint: &HttpsEndpoint,
         token: &Secret,
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, VerifyError> {
         let fetched = async {
             let client = self.client(endpoint)?;
             let bearer = format!("Bearer {}", token.0);
@@ -148,7 +147,7 @@ impl HttpsClient {
         let answer: Result<_, agent_client::Error> = fetched.await;
         answer
             .map(|answer| answer.body)
-            .map_err(|error| error.to_string())
+            .map_err(VerifyError::Userinfo)
     }
 }
 
@@ -157,8 +156,8 @@ pub(super) async fn review_token(
     https: &HttpsClient,
     kubernetes: &Kubernetes,
     bearer: &str,
-) -> Result<ServiceAccount, String> {
-    let failed = |error: agent_client::Error| format!("cannot query Kubernetes: {error}");
+) -> Result<ServiceAccount, VerifyError> {
+    let failed = VerifyError::Kubernetes;
     let token = format!("Bearer {}", kubernetes.token.0);
     let client = https.direct_client(&kubernetes.api).map_err(failed)?;
     let client = client.with_header(AUTHORIZATION.as_str(), &token);
