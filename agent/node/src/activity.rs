@@ -7,10 +7,10 @@ use tokio::time::Instant;
 
 use super::{Error, Node, Server};
 use agent_acl::{Access, Resource};
-use agent_rpc::{Answer, Request, ServerActivity};
+use agent_rpc::{ServerActivity, call};
 
 /// Timeout of a request to one server. The overview waits for the answers, and asks again after two seconds.
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Node {
     /// The totals of this server or, with `all_servers`, of every responding server in the datacenter. Works without a leader.
@@ -18,29 +18,16 @@ impl Node {
     /// # Errors
     /// Without `operator:read`, or if no server of 0.7.0 or later responds.
     pub async fn activity(&self, all_servers: bool) -> Result<Vec<ServerActivity>, Error> {
-        let request = || Request::Activity { all_servers };
-        let answer = match (&self.scope.remote_datacenter, &self.inner.server) {
-            (Some(datacenter), _) => {
-                let deadline = Instant::now() + ASK_TIMEOUT * 3;
-                let route = self.route();
-                route.ask_datacenter(datacenter, request, deadline).await
-            }
-            (None, Some(server)) => {
-                let mut found = vec![self.own_activity(server).await?];
-                if all_servers {
-                    found.extend(self.activity_of_others().await);
-                }
-                return Ok(found);
-            }
-            (None, None) => {
-                let route = self.route();
-                route.ask_until_accepted(&request(), ASK_TIMEOUT * 2).await
-            }
+        let route = self.route();
+        let Some(server) = route.local_server() else {
+            return route.call(call::Activity { all_servers }).await;
         };
-        match answer? {
-            Answer::Activity(found) => Ok(found),
-            _ => Err(Error::Unknown),
+
+        let mut found = vec![self.own_activity(server).await?];
+        if all_servers {
+            found.extend(self.activity_of_others().await);
         }
+        Ok(found)
     }
 
     async fn own_activity(&self, server: &Server) -> Result<ServerActivity, Error> {
@@ -60,18 +47,13 @@ impl Node {
 
     async fn activity_of_others(&self) -> Vec<ServerActivity> {
         let deadline = Instant::now() + ASK_TIMEOUT;
-        let request = Request::Activity { all_servers: false };
         let mut asked = Vec::new();
         for (_, address) in self.membership().other_servers() {
-            asked.push(self.route().ask(address, &request, deadline));
+            let request = call::Activity { all_servers: false };
+            asked.push(self.route().call_server(address, request, deadline));
         }
 
-        let mut found = Vec::new();
-        for response in join_all(asked).await {
-            if let Ok(Answer::Activity(activity)) = response.0 {
-                found.extend(activity);
-            }
-        }
-        found
+        let answered = join_all(asked).await.into_iter().filter_map(Result::ok);
+        answered.flatten().collect()
     }
 }

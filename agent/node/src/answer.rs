@@ -141,7 +141,9 @@ impl Node {
             Request::WithToken { .. } => at_once(Err(Error::Refused(
                 "a request cannot have two tokens".to_owned(),
             ))),
-            Request::TokenRules(secret) => at_once(server.token_rules(&secret.0)),
+            Request::TokenRules(secret) => {
+                at_once(server.token_rules(&secret.0).map(Answer::TokenRules))
+            }
             Request::Keyring { op, own_only } => self
                 .keyring(op, own_only)
                 .map(|keys| Response(keys.map(Answer::Keyring)))
@@ -201,7 +203,10 @@ impl Node {
                 .datacenters()
                 .map(|found| Response(found.map(Answer::Datacenters)))
                 .boxed(),
-            Request::Status { catalog } => self.answer_status(catalog).map(Response).boxed(),
+            Request::Status { catalog } => self
+                .server_status(catalog)
+                .map(|status| Response(status.map(Box::new).map(Answer::Status)))
+                .boxed(),
             Request::Proxies { all_servers } => self
                 .proxies()
                 .answer_proxies(self.route(), server, all_servers)
@@ -216,7 +221,10 @@ impl Node {
                 .map(|found| Response(found.map(Answer::Activity)))
                 .boxed(),
             Request::ServerLimits => at_once(Ok(Answer::ServerLimits(server.server_limits()))),
-            Request::SilentServers => server.silent_servers(deadline).map(Response).boxed(),
+            Request::SilentServers => server
+                .silent_servers(deadline)
+                .map(|silent| Response(silent.map(Answer::SilentServers)))
+                .boxed(),
             Request::ReportProxies { agent, proxies } => {
                 self.proxies().keep_proxy_report(agent, proxies);
                 at_once(Ok(Answer::Done))
@@ -302,7 +310,7 @@ impl Node {
                 node.answer_read(server, &query, found, context).await
             }
             Request::Peers => node.peers().await,
-            Request::TokenRules(_) => node.route().token_rules().await,
+            Request::TokenRules(_) => node.route().token_rules().await.map(Answer::TokenRules),
             Request::RaftConfiguration(led) => {
                 let found = node.route().raft_configuration(!led).await;
                 found.map(|(servers, index)| Answer::RaftConfiguration(servers, index))
@@ -311,7 +319,11 @@ impl Node {
             Request::Keyring { op, own_only } => {
                 node.keyring(op, own_only).await.map(Answer::Keyring)
             }
-            Request::Status { catalog } => node.answer_status(catalog).await,
+            Request::Status { catalog } => node
+                .server_status(catalog)
+                .await
+                .map(Box::new)
+                .map(Answer::Status),
             Request::Proxies { .. } => node.proxy_status().await.map(Answer::Proxies),
             Request::Traffic { .. } => node.traffic(true).await.map(Box::new).map(Answer::Traffic),
             Request::Activity { .. } => node.activity(true).await.map(Answer::Activity),
@@ -321,10 +333,10 @@ impl Node {
                 Ok(saved) => server.hold_snapshot(std::future::ready(Ok(saved))).await,
                 Err(error) => Err(error),
             },
-            request @ for_the_leader!() => node.route().call_leader(request).await,
+            request @ for_the_leader!() => node.route().send_to_leader(request).await,
             // Sent by a client that cannot reach the leader.
             request @ Request::SignLeaf(_) if datacenter == own && !forwarded => {
-                node.route().call_leader(request).await
+                node.route().send_to_leader(request).await
             }
             never_forwarded!()
             | Request::SignLeaf(_)

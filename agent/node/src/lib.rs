@@ -18,6 +18,7 @@ mod membership;
 pub mod pod;
 pub mod prepared;
 mod proxies;
+mod query_result;
 pub mod recent_events;
 mod replication;
 mod requests;
@@ -126,7 +127,7 @@ struct Inner {
     lingers: std::sync::atomic::AtomicBool,
     dropped: Arc<listen::DroppedConnections>,
     /// Tasks that are aborted when the node shuts down.
-    tasks: std::sync::Mutex<Vec<AbortOnDropHandle<()>>>,
+    tasks: parking_lot::Mutex<Vec<AbortOnDropHandle<()>>>,
 }
 
 impl Node {
@@ -248,11 +249,7 @@ impl Node {
         self.inner.local.stop().await;
         self.inner.router.clear_cache();
         // Abort the tasks first, because one of them would report Raft's shutdown as a failure.
-        self.inner
-            .tasks
-            .lock()
-            .expect("no code panics while it holds this lock")
-            .clear();
+        self.inner.tasks.lock().clear();
         if let Some(wan) = &self.membership().wan {
             wan.gossip.shutdown().await;
         }
@@ -274,11 +271,7 @@ impl Node {
     /// Aborts the task when the node shuts down.
     fn abort_on_shutdown(&self, task: tokio::task::JoinHandle<()>) {
         let task = AbortOnDropHandle::new(task);
-        self.inner
-            .tasks
-            .lock()
-            .expect("no code panics while it holds this lock")
-            .push(task);
+        self.inner.tasks.lock().push(task);
     }
 
     /// The newest events that are addressed to this agent.

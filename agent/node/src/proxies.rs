@@ -8,11 +8,12 @@ mod list;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +23,7 @@ use agent_config::Config;
 use agent_env::Env;
 use agent_gossip::Status;
 use agent_local::Local;
-use agent_rpc::{Answer, ProxyList, ProxyState, ProxyStatus, Request};
+use agent_rpc::{Answer, ProxyList, ProxyState, ProxyStatus, Request, call};
 use agent_state::{CheckStatus, Query};
 pub use streams::OpenStream;
 pub(crate) use streams::Streams;
@@ -38,15 +39,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const REPORT_AGE_MAX: Duration = Duration::from_secs(100);
 
 /// Timeout of a request to one server. Shorter than the diagnosis's timeout for the whole list.
-const ASK_TIMEOUT: Duration = Duration::from_millis(1500);
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A client's report: its arrival time, and the client's proxies.
 type Report = (Instant, Arc<[ProxyStatus]>);
-
-/// Locks a mutex and ignores poisoning, because a panic cannot leave a partial update.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The xDS streams of this agent and, on a server, the reports of clients.
 pub struct Proxies {
@@ -84,29 +80,22 @@ impl Proxies {
 
     /// The proxies of the target datacenter that the caller may read.
     pub(super) async fn list(&self, route: Route<'_>) -> Result<ProxyList, Error> {
-        let request = || Request::Proxies { all_servers: true };
-        route.check_rate_limit(|| Operation::of_request(&request()))?;
-        let answer = match (&route.scope.remote_datacenter, &self.server) {
-            (None, Some(server)) => return self.gather_proxies(route, server).await,
-            (None, None) => route.ask_until_accepted(&request(), ASK_TIMEOUT * 3).await,
-            (Some(datacenter), _) => {
-                let deadline = Instant::now() + ASK_TIMEOUT * 5;
-                route.ask_datacenter(datacenter, request, deadline).await
-            }
-        };
-        match answer {
-            Ok(Answer::Proxies(list)) => Ok(list),
-            Ok(_) => Err(Error::Unknown),
+        let all_servers = true;
+        route.check_rate_limit(|| Operation::of_request(&Request::Proxies { all_servers }))?;
+        if let Some(server) = route.local_server() {
+            return self.gather_proxies(route, server).await;
+        }
+        match route.call(call::Proxies { all_servers }).await {
             Err(Error::Refused(why)) => Err(Error::Refused(format!(
                 "the status of proxies needs servers of 0.4.0 or later: {why}"
             ))),
-            Err(error) => Err(error),
+            result => result,
         }
     }
 
     /// Changes the table of the streams that this agent serves.
     pub fn change_streams(&self, change: impl FnOnce(&mut Streams)) {
-        change(&mut lock(&self.streams));
+        change(&mut self.streams.lock());
         self.changed.notify_one();
     }
 
@@ -134,7 +123,7 @@ impl Proxies {
     /// Answers [`Request::ReportProxies`].
     pub(super) fn keep_proxy_report(&self, agent: String, mut proxies: Vec<ProxyStatus>) {
         (proxies.iter_mut()).for_each(|proxy| proxy.agent.clone_from(&agent));
-        let mut reports = lock(&self.reports);
+        let mut reports = self.reports.lock();
         reports.retain(|_, (arrived, _)| arrived.elapsed() < REPORT_AGE_MAX);
         reports.insert(agent, (Instant::now(), proxies.into()));
     }
@@ -179,7 +168,7 @@ impl Proxies {
             }
         };
 
-        let mut own = lock(&self.streams).statuses(Instant::now(), is_registered);
+        let mut own = self.streams.lock().statuses(Instant::now(), is_registered);
         let known = own.iter().filter(|proxy| proxy.node == *name);
         for proxy in known {
             registered.remove(&proxy.id);
@@ -226,7 +215,7 @@ impl Proxies {
             .iter()
             .filter(|member| member.status == Status::Alive);
         let reports: Vec<_> = {
-            let reports = lock(&self.reports);
+            let reports = self.reports.lock();
             let reports = alive.filter_map(|member| reports.get(&member.name));
             let current = reports.filter(|(arrived, _)| arrived.elapsed() < REPORT_AGE_MAX);
             current.map(|(_, proxies)| proxies.clone()).collect()
@@ -238,16 +227,13 @@ impl Proxies {
     }
 
     async fn gather_proxies(&self, route: Route<'_>, server: &Server) -> Result<ProxyList, Error> {
-        let request = Request::Proxies { all_servers: false };
         let deadline = Instant::now() + ASK_TIMEOUT;
         let asked = self.membership.other_servers().into_iter();
-        let asked =
-            asked.map(
-                async |(_, other)| match route.ask(other, &request, deadline).await.0 {
-                    Ok(Answer::Proxies(list)) => Some(list.proxies),
-                    _ => None,
-                },
-            );
+        let asked = asked.map(async |(_, other)| {
+            let request = call::Proxies { all_servers: false };
+            let list = route.call_server(other, request, deadline).await.ok()?;
+            Some(list.proxies)
+        });
         let asked: Vec<_> = asked.collect();
         let own = self.known_proxies(route, server).await?;
         let others = if own.proxies.is_empty() {
@@ -279,17 +265,13 @@ impl Proxies {
                     Ok(()) = registrations.changed() => {}
                 }
             } else if reported.as_ref() != Some(&current) || due <= Instant::now() {
-                let request = Request::ReportProxies {
+                let request = call::ReportProxies {
                     agent: self.config.node_name.clone(),
                     proxies: self.with_report_time(current.0.clone()),
                 };
                 let agent = Scope::of(tokens.agent());
-                match router
-                    .route(&agent)
-                    .ask_until_accepted(&request, ASK_TIMEOUT)
-                    .await
-                {
-                    Ok(_) => {
+                match router.route(&agent).call(request).await {
+                    Ok(()) => {
                         reported = Some(current);
                         due = Instant::now() + REPORT_INTERVAL;
                     }

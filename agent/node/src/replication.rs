@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{AgentTokens, Caller, Route, Router, Scope};
 use crate::LimitedBy;
-use crate::{Error, ReadOptions, Server};
+use crate::{Error, ReadOptions, Server, query_result};
 use agent_rpc::{Replicated, ReplicationProblem};
 
 mod acl;
@@ -273,12 +273,8 @@ async fn copy_entries(
         ..ReadOptions::default()
     };
     let reply = primary.read(query(), options).await?;
-    let Answer::Entries(wanted) = reply.answer else {
-        return Err(Error::Unknown.into());
-    };
-    let Answer::Entries(own) = server.shared.load().query(&query()) else {
-        return Err(Error::Unknown.into());
-    };
+    let wanted = query_result::entries(reply.answer)?;
+    let own = query_result::entries(server.shared.load().query(&query()))?;
 
     let mut steps = steps(&wanted, &own);
     if reply.filtered {

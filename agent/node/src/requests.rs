@@ -8,14 +8,15 @@ use uuid::Uuid;
 
 use super::{Error, LeafWatch, Node, PeerRef};
 use crate::limits::Operation;
-use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcRequest, OidcStart};
+use crate::route::Routed;
+use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcStart};
 use agent_acl::replication::ReplicationStatus;
 use agent_acl::{Access, Permissions, Resource};
 use agent_ca::{SharedLeaf, Update};
 use agent_gossip::UserEvent;
 use agent_leader::autopilot::ClusterHealth;
-use agent_rpc::{Answer, ProxyList, Request, StateReport, StateUsage};
-use agent_state::{Outcome, Session};
+use agent_rpc::{ProxyList, StateReport, StateUsage, call};
+use agent_state::Session;
 use agent_types::coordinate::Coordinate;
 
 /// Timeout for a server of another datacenter to accept an event.
@@ -24,48 +25,32 @@ const FIRE_TIMEOUT: Duration = Duration::from_secs(7);
 impl Node {
     /// Removes a server, given by address or by id, from the Raft configuration.
     pub async fn remove_peer(&self, peer: PeerRef) -> Result<(), Error> {
-        self.route().call_leader(Request::RemovePeer(peer)).await?;
-        Ok(())
+        self.route().call(call::RemovePeer { peer }).await
     }
 
     /// Transfers leadership to `id`, or to the most up-to-date voter.
     pub async fn transfer_leader(&self, id: Option<Uuid>) -> Result<(), Error> {
-        self.route()
-            .call_leader(Request::TransferLeader(id))
-            .await?;
-        Ok(())
+        self.route().call(call::TransferLeader { to: id }).await
     }
 
     /// Renews a session's TTL on the leader; `None` if the session does not exist.
     pub async fn renew_session(&self, id: Uuid) -> Result<Option<Arc<Session>>, Error> {
-        match self.route().call_leader(Request::RenewSession(id)).await? {
-            Answer::Session(session) => Ok(session),
-            _ => Err(Error::Unknown),
-        }
+        self.route().call(call::RenewSession { id }).await
     }
 
     /// Health of the servers, from the leader.
     pub async fn health(&self) -> Result<ClusterHealth, Error> {
-        match self.route().call_leader(Request::Health).await? {
-            Answer::Health(health) => Ok(health),
-            _ => Err(Error::Unknown),
-        }
+        self.route().call(call::Health).await
     }
 
     /// Asks the leader to compare the state of all servers now.
     pub async fn verify_state(&self) -> Result<StateReport, Error> {
-        match self.route().call_leader(Request::VerifyState).await? {
-            Answer::StateReport(report) => Ok(report),
-            _ => Err(Error::Unknown),
-        }
+        self.route().call(call::VerifyState).await
     }
 
     /// Asks all servers to verify and repair their files now. A leader of a release before 0.7.0 refuses the request.
     pub async fn verify_files(&self) -> Result<agent_rpc::FileReport, Error> {
-        match self.route().call_leader(Request::VerifyFiles).await? {
-            Answer::FileReport(report) => Ok(report),
-            _ => Err(Error::Unknown),
-        }
+        self.route().call(call::VerifyFiles).await
     }
 
     /// The size of the state and its quota, from the leader. The largest prefixes and services are included if `is_detailed` is
@@ -74,17 +59,11 @@ impl Node {
     /// # Errors
     /// Without `operator:read`, or without a leader of 0.4.0 or later.
     pub async fn state_usage(&self, is_detailed: bool) -> Result<StateUsage, Error> {
-        match self
-            .route()
-            .call_leader(Request::StateUsage { is_detailed })
-            .await
-        {
-            Ok(Answer::StateUsage(usage)) => Ok(*usage),
-            Ok(_) => Err(Error::Unknown),
+        match self.route().call(call::StateUsage { is_detailed }).await {
             Err(Error::Refused(why)) => Err(Error::Refused(format!(
                 "reporting the state size needs a leader of 0.4.0 or later: {why}"
             ))),
-            Err(error) => Err(error),
+            result => result,
         }
     }
 
@@ -93,11 +72,9 @@ impl Node {
     /// # Errors
     /// When there is no leader.
     pub async fn update_coordinate(&self, node: &str, coordinate: Coordinate) -> Result<(), Error> {
-        let request = Request::UpdateCoordinate(node.to_owned(), Box::new(coordinate));
-        match self.route().call_leader(request).await? {
-            Answer::Done => Ok(()),
-            _ => Err(Error::Unknown),
-        }
+        let node = node.to_owned();
+        let request = call::UpdateCoordinate { node, coordinate };
+        self.route().call(request).await
     }
 
     /// Changes the configuration of the certificate authority, and its root if the key changes. Returns false if the
@@ -106,14 +83,7 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] if the configuration is invalid. Nothing has changed then.
     pub async fn set_ca_config(&self, update: Update) -> Result<bool, Error> {
-        match self
-            .route()
-            .call_leader(Request::SetCa(Box::new(update)))
-            .await?
-        {
-            Answer::Applied(Outcome::Bool(done)) => Ok(done),
-            _ => Err(Error::Unknown),
-        }
+        self.route().call(call::SetCa { update }).await
     }
 
     /// Status of ACL replication, from the leader.
@@ -121,10 +91,7 @@ impl Node {
     /// # Errors
     /// If the leader does not answer.
     pub async fn acl_replication_status(&self) -> Result<ReplicationStatus, Error> {
-        match self.call_anonymously(Request::ReplicationStatus).await? {
-            Answer::ReplicationStatus(status) => Ok(*status),
-            _ => Err(Error::Unknown),
-        }
+        self.call_anonymously(call::ReplicationStatus).await
     }
 
     /// Creates a token for the identity that an auth method verifies. The handle's own token does not matter.
@@ -133,11 +100,7 @@ impl Node {
     /// [`Error::Denied`] if the method does not verify the bearer token, or no binding rule applies. Nothing has
     /// changed then.
     pub async fn login(&self, login: Login) -> Result<LoginResponse, Error> {
-        let request = Request::Login(Box::new(login));
-        match self.call_anonymously(request).await? {
-            Answer::LoginResponse(done) => Ok(done.decoded()),
-            _ => Err(Error::Unknown),
-        }
+        self.call_anonymously(call::Login { login }).await
     }
 
     /// Deletes this handle's token.
@@ -145,7 +108,7 @@ impl Node {
     /// # Errors
     /// [`Error::Denied`] if the token was not created by a login.
     pub async fn logout(&self) -> Result<(), Error> {
-        self.route().call_leader(Request::Logout).await?;
+        self.route().call(call::Logout).await?;
         // Otherwise a client would accept the cached token until the cache entry expires.
         self.inner.resolver.forget(&self.secret());
         Ok(())
@@ -156,10 +119,7 @@ impl Node {
     /// # Errors
     /// If the leader does not answer.
     pub async fn oidc_methods(&self) -> Result<Vec<OidcMethod>, Error> {
-        match self.call_oidc(OidcRequest::Methods).await? {
-            Answer::OidcMethods(methods) => Ok(methods),
-            _ => Err(Error::Unknown),
-        }
+        self.call_anonymously(call::OidcMethods).await
     }
 
     /// Begins a login in a browser, and returns the address of the provider's login page.
@@ -167,10 +127,7 @@ impl Node {
     /// # Errors
     /// [`Error::Denied`] if the auth method does not allow it, or the provider cannot be asked.
     pub async fn oidc_login_page(&self, start: OidcStart) -> Result<String, Error> {
-        match self.call_oidc(OidcRequest::Start(start)).await? {
-            Answer::OidcLoginPage(url) => Ok(url),
-            _ => Err(Error::Unknown),
-        }
+        self.call_anonymously(call::OidcStart { start }).await
     }
 
     /// Completes a browser login: creates a token for the user that the OIDC provider redirected back.
@@ -178,15 +135,7 @@ impl Node {
     /// # Errors
     /// As [`Node::login`].
     pub async fn oidc_callback(&self, callback: OidcCallback) -> Result<LoginResponse, Error> {
-        match self.call_oidc(OidcRequest::Callback(callback)).await? {
-            Answer::LoginResponse(done) => Ok(done.decoded()),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    async fn call_oidc(&self, request: OidcRequest) -> Result<Answer, Error> {
-        let request = Request::Oidc(Box::new(request));
-        self.call_anonymously(request).await
+        self.call_anonymously(call::OidcCallback { callback }).await
     }
 
     /// Fires a user event in this handle's datacenter.
@@ -212,18 +161,17 @@ impl Node {
             }
             Some(datacenter) => {
                 let deadline = Instant::now() + FIRE_TIMEOUT;
-                let request = || Request::Fire(event.clone());
                 self.route()
-                    .ask_datacenter(datacenter, request, deadline)
+                    .call_datacenter(datacenter, call::Fire { event }, deadline)
                     .await?;
             }
         }
         Ok(())
     }
 
-    async fn call_anonymously(&self, request: Request) -> Result<Answer, Error> {
+    async fn call_anonymously<C: Routed>(&self, call: C) -> Result<C::Output, Error> {
         let scope = self.scope.with_secret("");
-        self.route().with(&scope).call_leader(request).await
+        self.route().with(&scope).call(call).await
     }
 
     /// Returns the certificate of a service, and whether it came from the cache. Waits up to `wait` for one with an

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either, ready};
+use futures::future::{Either, ready};
 use tokio::time::Instant;
 
 use super::{Caller, Error, LimitedBy, Limiter, Membership, RaftServer, Scope, Server};
@@ -19,7 +19,7 @@ use agent_leader::peers::server_addr;
 use agent_raft as raft;
 use agent_raft::transport;
 use agent_raft::transport::Pool;
-use agent_rpc::{Answer, Mark, Request, Response};
+use agent_rpc::{Answer, Call, Mark, Request, Response, call};
 use agent_state::{Command, Outcome, Stamped};
 use agent_types::Secret;
 
@@ -34,6 +34,7 @@ mod prepared_search;
 mod read;
 mod read_index;
 mod remote_datacenter;
+mod routing;
 mod server;
 pub(super) mod server_addresses;
 mod silence;
@@ -47,6 +48,7 @@ use forwarded::ForwardedReads;
 use leader_hint::LeaderHint;
 pub(super) use read::read_answer;
 pub(super) use read_index::ReadIndexes;
+pub(super) use routing::Routed;
 use silence::{Liveness, Monitors};
 
 /// Timeout of a proposal.
@@ -290,6 +292,14 @@ impl<'a> Route<'a> {
         self.router.server.as_deref()
     }
 
+    /// This agent's server, if it belongs to the route's datacenter.
+    pub(crate) fn local_server(self) -> Option<&'a Server> {
+        if self.scope.remote_datacenter.is_some() {
+            return None;
+        }
+        self.server()
+    }
+
     pub(crate) fn check_rate_limit(self, operation: impl Fn() -> Operation) -> Result<(), Error> {
         self.router.limiter.check_rate_limit(self.scope, operation)
     }
@@ -333,10 +343,8 @@ impl<'a> Route<'a> {
             let bytes = &bytes;
             if let Some(datacenter) = &self.scope.remote_datacenter {
                 let request = || Request::Propose(bytes.clone());
-                return match Box::pin(self.ask_datacenter(datacenter, request, deadline)).await? {
-                    Answer::Applied(outcome) => Ok(outcome),
-                    _ => Err(Error::Unknown),
-                };
+                let answer = Box::pin(self.ask_datacenter(datacenter, request, deadline)).await;
+                return call::Propose::result(answer);
             }
             self.fetch_primary_token_for(bytes).await;
             // Capture references, because the future holds three copies of the closure's captures.
@@ -359,11 +367,8 @@ impl<'a> Route<'a> {
                         }
                     }
                 })
-                .await?;
-            match answer {
-                Answer::Applied(outcome) => Ok(outcome),
-                _ => Err(Error::Unknown),
-            }
+                .await;
+            call::Propose::result(answer)
         }
     }
 
@@ -373,44 +378,22 @@ impl<'a> Route<'a> {
     /// If the request is for another datacenter that is not reachable.
     pub async fn leader_address(self) -> Result<Option<SocketAddr>, Error> {
         self.check_rate_limit(|| Operation::STATUS)?;
-        let deadline = Instant::now() + CALL_TIMEOUT;
-        if let Some(datacenter) = &self.scope.remote_datacenter {
-            return match self
-                .ask_datacenter(datacenter, || Request::Peers, deadline)
-                .await?
-            {
-                Answer::Peers { leader, .. } => Ok(leader),
-                _ => Err(Error::Unknown),
-            };
+        if let Some(server) = self.local_server() {
+            return Ok(server.active_leader_address());
         }
-        Ok(self.leader_address_by(deadline).await)
-    }
-
-    async fn leader_address_by(&self, deadline: Instant) -> Option<SocketAddr> {
-        match self.server() {
-            Some(server) => server.active_leader_address(),
-            None => match self.ask_any(&Request::Peers, deadline).await {
-                Response(Ok(Answer::Peers { leader, .. })) => leader,
-                _ => None,
-            },
+        match self.call(call::Peers).await {
+            Ok(peers) => Ok(peers.leader),
+            Err(error) if self.scope.remote_datacenter.is_some() => Err(error),
+            Err(_) => Ok(None),
         }
     }
 
     /// Server addresses of the voters.
     pub async fn peer_addresses(self) -> Result<Vec<SocketAddr>, Error> {
         self.check_rate_limit(|| Operation::STATUS)?;
-        let deadline = Instant::now() + CALL_TIMEOUT;
-        let answer = match (&self.scope.remote_datacenter, self.server()) {
-            (Some(datacenter), _) => {
-                self.ask_datacenter(datacenter, || Request::Peers, deadline)
-                    .await
-            }
-            (None, Some(server)) => return Ok(server.voter_addresses()),
-            (None, None) => self.ask_any(&Request::Peers, deadline).await.0,
-        };
-        match answer? {
-            Answer::Peers { voters, .. } => Ok(voters),
-            _ => Err(Error::Unknown),
+        match self.local_server() {
+            Some(server) => Ok(server.voter_addresses()),
+            None => Ok(self.call(call::Peers).await?.voters),
         }
     }
 
@@ -430,10 +413,7 @@ impl<'a> Route<'a> {
             }
             _ => self.ask_for_configuration(stale, deadline).await,
         };
-        match answer? {
-            Answer::RaftConfiguration(servers, index) => Ok((servers, index)),
-            _ => Err(Error::Unknown),
-        }
+        call::RaftConfiguration::result(answer)
     }
 
     async fn ask_for_configuration(&self, stale: bool, deadline: Instant) -> Result<Answer, Error> {
@@ -446,36 +426,14 @@ impl<'a> Route<'a> {
                         let (servers, index) = server.configuration();
                         Response(checked.map(|()| Answer::RaftConfiguration(servers, index)))
                     }
-                    None if stale => self.ask_any(request, deadline).await,
+                    None if stale => {
+                        let servers = self.router.membership.alive_servers();
+                        self.ask_any(servers, request, deadline).await
+                    }
                     _ => self.ask_leader(request, deadline).await,
                 }
             })
             .await
-    }
-
-    /// Sends a request to the leader. Boxed, so that the leader's handlers are compiled only in this crate.
-    pub(crate) fn call_leader(self, request: Request) -> BoxFuture<'a, Result<Answer, Error>> {
-        Box::pin(async move {
-            self.check_rate_limit(|| Operation::of_request(&request))?;
-            let request = &request;
-            let deadline = Instant::now() + PROPOSE_TIMEOUT;
-            if let Some(datacenter) = &self.scope.remote_datacenter {
-                return self
-                    .ask_datacenter(datacenter, || request.clone(), deadline)
-                    .await;
-            }
-            self.fetch_primary_token().await;
-            self.router
-                .retry_while_leaderless(deadline, || async move {
-                    match self.server() {
-                        Some(server) if server.leads() => {
-                            server.answer_as_leader(request, self, deadline).await
-                        }
-                        _ => self.ask_leader(request, deadline).await,
-                    }
-                })
-                .await
-        })
     }
 
     async fn ask_leader(&self, request: &Request, deadline: Instant) -> Response {
@@ -488,12 +446,13 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Asks the servers that are alive, in random order, until one answers.
-    async fn ask_any(&self, request: &Request, deadline: Instant) -> Response {
-        let servers = match request {
-            Request::Datacenters | Request::Keyring { .. } => self.router.membership.wan_servers(),
-            _ => self.router.membership.alive_servers(),
-        };
+    /// Asks `servers` in random order, until one answers.
+    async fn ask_any(
+        &self,
+        servers: Vec<SocketAddr>,
+        request: &Request,
+        deadline: Instant,
+    ) -> Response {
         self.ask_any_with(servers, || Cow::Borrowed(request), deadline)
             .await
     }
@@ -644,42 +603,22 @@ impl<'a> Route<'a> {
     }
 
     /// Sends an anonymous request on a new connection, so that no earlier failure affects the result.
-    pub(crate) async fn ask_directly(
+    pub(crate) async fn call_directly<C: Call>(
         self,
         server: SocketAddr,
-        request: &Request,
+        call: C,
         timeout: Duration,
-    ) -> Result<Response, transport::Error> {
+    ) -> Result<Result<C::Output, Error>, transport::Error> {
         let pool = self
             .router
             .rpc_pool
             .without_connections(&self.router.env.random);
-        request.send(&pool, server, timeout).await
+        call::send(call, &pool, server, timeout).await
     }
 
     /// Whether this agent is a server of this route's datacenter, and the command would worsen health in its state.
     pub fn is_bad_news(self, command: &Command) -> bool {
-        let server = self.server();
-        self.scope.remote_datacenter.is_none()
-            && server.is_some_and(|server| server.shared.load().worsens_health(command))
-    }
-
-    /// Asks the servers in turn until one accepts the request. Older servers refuse requests that they do not know.
-    pub(crate) async fn ask_until_accepted(
-        self,
-        request: &Request,
-        limit: Duration,
-    ) -> Result<Answer, Error> {
-        let mut servers: Vec<SocketAddr> = self.router.membership.alive_servers();
-        let first = self.router.env.random.below(servers.len().max(1) as u64);
-        servers.rotate_left(first as usize);
-        let mut answer = Err(Error::NoServers);
-        for server in servers {
-            answer = self.ask(server, request, Instant::now() + limit).await.0;
-            if matches!(answer, Ok(_) | Err(Error::Denied(_))) {
-                break;
-            }
-        }
-        answer
+        self.local_server()
+            .is_some_and(|server| server.shared.load().worsens_health(command))
     }
 }

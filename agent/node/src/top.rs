@@ -11,10 +11,10 @@ use tokio::time::{Instant, timeout};
 use super::{Caller, Error, Node};
 use agent_acl::{Access, Permissions, Resource};
 use agent_gossip::Status;
-use agent_rpc::{Answer, Request, TrafficReport, TrafficRow};
+use agent_rpc::{TrafficReport, TrafficRow, call};
 
 /// Timeout of a request to one server, which may be flooded.
-const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
 const HIDDEN: &str = "(hidden by ACLs)";
 
@@ -25,43 +25,31 @@ impl Node {
     /// # Errors
     /// Without `operator:read`, or if no server of 0.4.0 or later responds.
     pub async fn traffic(&self, all_servers: bool) -> Result<TrafficReport, Error> {
-        let request = || Request::Traffic { all_servers };
-        let answer = match (&self.scope.remote_datacenter, &self.inner.server) {
-            (Some(datacenter), _) => {
-                let deadline = Instant::now() + ASK_TIMEOUT * 3;
-                self.route()
-                    .ask_datacenter(datacenter, request, deadline)
-                    .await
-            }
-            (None, _) if !all_servers => return self.own_traffic().await,
-            (None, Some(_)) => return self.gather_traffic().await,
-            (None, None) => {
-                self.route()
-                    .ask_until_accepted(&request(), ASK_TIMEOUT * 2)
-                    .await
-            }
-        };
-        match answer {
-            Ok(Answer::Traffic(report)) => Ok(*report),
-            Ok(_) => Err(Error::Unknown),
+        if self.scope.remote_datacenter.is_none() && !all_servers {
+            return self.own_traffic().await;
+        }
+        if self.route().local_server().is_some() {
+            return self.gather_traffic().await;
+        }
+        match self.route().call(call::Traffic { all_servers }).await {
             Err(Error::Refused(why)) => Err(Error::Refused(format!(
                 "reporting the requests of a datacenter needs servers of 0.4.0 or later: {why}"
             ))),
-            Err(error) => Err(error),
+            result => result,
         }
     }
 
     async fn gather_traffic(&self) -> Result<TrafficReport, Error> {
         let mut report = self.own_traffic().await?;
         let deadline = Instant::now() + ASK_TIMEOUT;
-        let request = Request::Traffic { all_servers: false };
         let others = self.membership().other_servers();
-        let asked = others
-            .iter()
-            .map(|(_, address)| self.route().ask(*address, &request, deadline));
+        let asked = others.iter().map(|(_, address)| {
+            let request = call::Traffic { all_servers: false };
+            self.route().call_server(*address, request, deadline)
+        });
         let answers = join_all(asked.collect::<Vec<_>>()).await;
         for ((name, _), answer) in others.into_iter().zip(answers) {
-            let Ok(Answer::Traffic(mut other)) = answer.0 else {
+            let Ok(mut other) = answer else {
                 report.silent_servers.push(name);
                 continue;
             };

@@ -1,5 +1,6 @@
 //! Requests that agents send to servers, their answers, and the types that these carry.
 
+pub mod call;
 mod cluster;
 mod error;
 pub mod formats;
@@ -20,6 +21,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub use call::Call;
 pub use cluster::{
     ClusterHealth, Datacenter, PeerRef, PoolKeys, RaftServer, ServerHealth, ServerStatus,
 };

@@ -6,7 +6,7 @@ use tokio::time::{Instant, timeout_at};
 use super::state_check::ANSWER_TIME;
 use crate::{Error, Server};
 use agent_raft::{FileState, RaftId};
-use agent_rpc::{Answer, FileReport, StateRequest};
+use agent_rpc::{FileReport, call};
 
 impl Server {
     /// Asks every server of the Raft configuration to verify its files. Runs on the leader.
@@ -20,20 +20,20 @@ impl Server {
     async fn verify_files_of(&self, id: RaftId, deadline: Instant) -> FileState {
         let answer = if id == self.consensus.identity().raft_id() {
             let verified = timeout_at(deadline, self.consensus.verify_files()).await;
-            verified.map(Answer::FileState).map_err(|_| Error::Unknown)
+            verified.map_err(|_| Error::Unknown)
         } else if self.is_reachable(id) {
             let time_left = deadline.saturating_duration_since(Instant::now());
-            self.ask_peer(id, StateRequest::VerifyFiles, time_left)
+            self.ask_peer(id, call::VerifyServerFiles { to: id }, time_left)
                 .await
         } else {
             Err(Error::Unreachable)
         };
 
         let reason = match answer {
-            Ok(Answer::FileState(state)) => return state,
+            Ok(state) => return state,
             Err(Error::Unreachable) => "the leader cannot reach it",
             Err(Error::Refused(_)) => "it runs a release before 0.7.0",
-            _ => "it is still reading or repairing; its log will have the result",
+            Err(_) => "it is still reading or repairing; its log will have the result",
         };
         FileState::Unchecked(reason.to_owned())
     }

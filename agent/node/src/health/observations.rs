@@ -24,7 +24,7 @@ use agent_leader::all_servers_support;
 use agent_leader::autopilot::ClusterHealth;
 use agent_leader::peers::server_addr;
 use agent_local::SyncReport;
-use agent_rpc::{ProxyStatus, ReplicationProblems, Request, ServerStatus, StateUsage};
+use agent_rpc::{ProxyStatus, ReplicationProblems, ServerStatus, StateUsage, call};
 use agent_state::{Answer, CaRoot, Check, Feature, HistoryEntry, Query};
 use agent_tls::expiry::CertificateFile;
 use agent_types::alarm::Alarm;
@@ -337,11 +337,8 @@ impl Node {
             .any(|member| member.tags.contains_key(PRIMARY_DATACENTER));
         if is_secondary
             && all_servers_support(members, Feature::Primary.tag())
-            && let Ok(Ok(agent_rpc::Answer::ReplicationProblems(found))) = timeout(
-                ASK_TIMEOUT,
-                self.route().call_leader(Request::ReplicationProblems),
-            )
-            .await
+            && let Ok(Ok(found)) =
+                timeout(ASK_TIMEOUT, self.route().call(call::ReplicationProblems)).await
         {
             return found;
         }

@@ -14,7 +14,7 @@ use agent_acl::{Access, Resource};
 use agent_gossip::{Member, Status};
 use agent_leader::all_servers_support;
 use agent_leader::peers::server_addr;
-use agent_rpc::{Answer, Request, Response, ServerStatus};
+use agent_rpc::{Request, ServerStatus, call};
 use agent_state::Query;
 use agent_types::diagnosis::CatalogHealth;
 
@@ -61,35 +61,25 @@ impl KnownAddress {
 }
 
 impl Node {
-    /// Answers [`Request::Status`] for this handle's datacenter.
-    pub(crate) async fn answer_status(&self, catalog: bool) -> Result<Answer, Error> {
-        match (&self.scope.remote_datacenter, &self.inner.server) {
-            (Some(datacenter), _) => {
-                let deadline = Instant::now() + ASK_TIMEOUT;
-                let asked = self.route().ask_datacenter(
-                    datacenter,
-                    || Request::Status { catalog },
-                    deadline,
-                );
-                asked.await
-            }
-            (None, Some(server)) => {
-                let raft = server.consensus.status();
-                let has_leader = server.consensus.has_active_leader();
-                Ok(Answer::Status(Box::new(ServerStatus {
-                    id: self.membership().id,
-                    has_leader,
-                    last_term: raft.log_term,
-                    last_index: raft.last_index,
-                    catalog: if catalog {
-                        Some(server.catalog_health(&self.scope.caller).await?)
-                    } else {
-                        None
-                    },
-                })))
-            }
-            (None, None) => self.route().ask_servers(&Request::Status { catalog }).await,
-        }
+    /// The status of a server of this handle's datacenter: this server if possible.
+    pub(crate) async fn server_status(&self, catalog: bool) -> Result<ServerStatus, Error> {
+        let route = self.route();
+        let Some(server) = route.local_server() else {
+            return route.call(call::Status { catalog }).await;
+        };
+
+        let raft = server.consensus.status();
+        Ok(ServerStatus {
+            id: self.membership().id,
+            has_leader: server.consensus.has_active_leader(),
+            last_term: raft.log_term,
+            last_index: raft.last_index,
+            catalog: if catalog {
+                Some(server.catalog_health(&self.scope.caller).await?)
+            } else {
+                None
+            },
+        })
     }
 
     /// The status of this server, or of any other. `members` are those of this handle's datacenter.
@@ -98,8 +88,8 @@ impl Node {
         if !(is_own || all_servers_support(members, agent_types::version::RELEASE_TAG)) {
             return None;
         }
-        let answer = timeout_at(Instant::now() + ASK_TIMEOUT, self.answer_status(true)).await;
-        status_of(answer.ok()?)
+        let status = timeout_at(Instant::now() + ASK_TIMEOUT, self.server_status(true)).await;
+        status.ok()?.ok()
     }
 
     /// Requests the status of every server in the member list or the Raft configuration, and adds the responses to `observed`.
@@ -147,19 +137,20 @@ impl Node {
     /// Requests the status from one address. `listed` are the servers in the gossip member list.
     async fn ask_server(&self, server: &KnownAddress, listed: &[KnownAddress]) -> Reply {
         if server.id == self.membership().id && self.is_server() {
-            return status_of(self.answer_status(false).await).map_or(Reply::None, Reply::Status);
+            let status = self.server_status(false).await;
+            return status.map_or(Reply::None, Reply::Status);
         }
 
-        let request = Request::Status { catalog: false };
+        let request = call::Status { catalog: false };
         let asked = self
             .route()
-            .ask_directly(server.address, &request, ASK_TIMEOUT);
+            .call_directly(server.address, request, ASK_TIMEOUT);
         let is_listening = timeout(CONNECT_TIMEOUT, self.env().net.is_listening(server.address));
         let (response, is_listening) = tokio::join!(biased; asked, is_listening);
 
         let is_absent = match response {
-            Ok(Response(Ok(Answer::Status(status)))) => return Reply::Status(*status),
-            Ok(_) => false,
+            Ok(Ok(status)) => return Reply::Status(status),
+            Ok(Err(_)) => false,
             // The kernel of a hung machine still accepts connections, so after a timeout, rely on gossip if it lists the server.
             Err(error) if error.is_timeout() => listed.iter().any(|member| member.id == server.id),
             Err(error) => error.is_other_cluster(),
@@ -194,12 +185,5 @@ impl Server {
             stale: !self.consensus.has_active_leader(),
             filtered_by_acls: !sees_all,
         })
-    }
-}
-
-fn status_of(answer: Result<Answer, Error>) -> Option<ServerStatus> {
-    match answer {
-        Ok(Answer::Status(status)) => Some(*status),
-        _ => None,
     }
 }

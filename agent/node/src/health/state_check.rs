@@ -15,19 +15,20 @@ mod tests;
 mod verdict;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::follow::check_states;
-use self::verdict::{Hashes, LastCheck};
+use self::verdict::{Hashes, LastCheck, MissingHash};
 use crate::{Error, Server};
 use agent_raft::{PeerNode, RaftId, Status, run_blocking};
 use agent_rpc::{
-    Answer, Findings, HashAnswer, Request, ServerState, StateReport, StateRequest, Verdict,
+    Answer, Call, Findings, HashAnswer, ServerState, StateReport, StateRequest, Verdict, call,
 };
 use agent_state::{Command, Query, Store};
 use agent_types::alarm::Alarm;
@@ -62,7 +63,8 @@ pub(crate) struct StateCheck {
 impl StateCheck {
     /// An alarm for each server whose state differs.
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
-        self.findings()
+        self.findings
+            .lock()
             .values()
             .filter_map(verdict::alarm)
             .collect()
@@ -70,14 +72,14 @@ impl StateCheck {
 
     /// Whether the state of `node` differs from that of the majority.
     pub(crate) fn differs(&self, node: &str) -> bool {
-        let findings = self.findings();
+        let findings = self.findings.lock();
         let mut of_node = findings.values().filter(|finding| finding.node == node);
         of_node.any(|finding| matches!(finding.verdict, agent_rpc::Verdict::Differs(_)))
     }
 
     /// Merges new findings, drops those of removed servers, and logs the alarms that are raised or cleared.
     fn update(&self, news: Findings, status: &Status) {
-        let mut findings = self.findings();
+        let mut findings = self.findings.lock();
         let before = findings.clone();
         verdict::merge(&mut findings, news, |id| status.peers.contains_key(id));
 
@@ -100,11 +102,6 @@ impl StateCheck {
             tracing::info!(target: "consul", "state mismatch resolved: server {} {how}", old.node);
         }
     }
-
-    fn findings(&self) -> MutexGuard<'_, Findings> {
-        // Poisoning is harmless, because the findings are independent of each other.
-        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Server {
@@ -118,14 +115,16 @@ impl Server {
             return Err(Error::Unreachable);
         }
         match request {
-            StateRequest::Hash(index) => return self.hash_at(index).await,
+            StateRequest::Hash(index) => return self.hash_at(index).await.map(Answer::StateHash),
             StateRequest::VerifyFiles => {
                 return Ok(Answer::FileState(self.consensus.verify_files().await));
             }
             StateRequest::Finished => self.state_check.news.notify_one(),
             StateRequest::Findings => {}
         }
-        Ok(Answer::StateFindings(self.state_check.findings().clone()))
+        Ok(Answer::StateFindings(
+            self.state_check.findings.lock().clone(),
+        ))
     }
 
     /// Compares the state of all servers, and distributes the findings. Runs on the leader.
@@ -143,11 +142,12 @@ impl Server {
         }
         let (index, hashes) = self.collect_hashes(&status, deadline).await?;
         let report = report(index, &status.peers, &hashes);
-        let news = verdict::conclusive(&report, (status.term, *comparisons), &check.findings());
+        let news =
+            verdict::conclusive(&report, (status.term, *comparisons), &check.findings.lock());
         check.update(news, &self.consensus.status());
 
         let others = reachable(&status).filter(|id| *id != status.id);
-        let tell = |id| self.exchange_findings(id, StateRequest::Finished);
+        let tell = |id| self.exchange_findings(id, call::StateCheckFinished { to: id });
         join_all(others.map(tell)).await;
         Ok(report)
     }
@@ -182,50 +182,44 @@ impl Server {
                 let own = timeout(left, self.hash_at(index)).await;
                 own.unwrap_or(Err(Error::Unknown))
             } else if reachable(status).any(|other| other == id) {
-                self.ask_peer(id, StateRequest::Hash(index), left).await
+                self.ask_peer(id, call::HashState { to: id, index }, left)
+                    .await
             } else {
                 Err(Error::Unreachable)
             };
             (id, answer)
         };
 
-        let mut is_outdated = false;
         let mut hashes = Hashes::new();
         for (id, answer) in join_all(status.peers.keys().copied().map(ask)).await {
-            let why = match answer {
-                Ok(Answer::StateHash(HashAnswer::Hash(hash))) => {
-                    hashes.insert(id, Ok(hash));
-                    continue;
-                }
-                Ok(Answer::StateHash(HashAnswer::Ahead)) => {
-                    is_outdated = true;
-                    "it no longer has the state at this index".to_owned()
-                }
-                Ok(Answer::StateHash(HashAnswer::Behind)) => "it has not caught up".to_owned(),
-                Err(Error::Unreachable) => "the leader cannot reach it".to_owned(),
-                Ok(_) | Err(Error::Unknown) => "it returned no hash in time".to_owned(),
-                Err(Error::Refused(_)) => {
-                    "it rejected the request, as releases before 0.3.0 do".to_owned()
-                }
-                Err(error) => error.to_string(),
+            let hash = match answer {
+                Ok(HashAnswer::Hash(hash)) => Ok(hash),
+                Ok(HashAnswer::Ahead) => Err(MissingHash::Ahead),
+                Ok(HashAnswer::Behind) => Err(MissingHash::Behind),
+                Err(Error::Unreachable) => Err(MissingHash::Unreachable),
+                Err(Error::Unknown) => Err(MissingHash::Timeout),
+                Err(Error::Refused(_)) => Err(MissingHash::Unsupported),
+                Err(error) => Err(MissingHash::Failed(error)),
             };
-            hashes.insert(id, Err(why));
+            hashes.insert(id, hash);
         }
+        let is_outdated = hashes
+            .values()
+            .any(|hash| matches!(hash, Err(MissingHash::Ahead)));
         (hashes, is_outdated)
     }
 
     /// Hashes this server's state at an index.
-    async fn hash_at(&self, index: u64) -> Result<Answer, Error> {
+    async fn hash_at(&self, index: u64) -> Result<HashAnswer, Error> {
         let applied = self
             .shared
             .changed_uncounted(&Query::Noop, index.saturating_sub(1));
         let _ = timeout(CATCH_UP_TIME_MAX, applied).await;
-        let answer = match self.shared.at(index) {
-            Some(store) => self.hash(store).await?,
-            None if self.shared.load().last_index() > index => HashAnswer::Ahead,
-            None => HashAnswer::Behind,
-        };
-        Ok(Answer::StateHash(answer))
+        match self.shared.at(index) {
+            Some(store) => self.hash(store).await,
+            None if self.shared.load().last_index() > index => Ok(HashAnswer::Ahead),
+            None => Ok(HashAnswer::Behind),
+        }
     }
 
     async fn hash(&self, store: Arc<Store>) -> Result<HashAnswer, Error> {
@@ -241,15 +235,15 @@ impl Server {
     }
 
     /// Sends a request that is answered with findings, and adds them. Returns whether it was answered.
-    async fn exchange_findings(&self, id: RaftId, request: StateRequest) -> bool {
+    async fn exchange_findings(&self, id: RaftId, request: impl Call<Output = Findings>) -> bool {
         match self.ask_peer(id, request, FINDINGS_TIMEOUT).await {
-            Ok(Answer::StateFindings(news)) => {
+            Ok(news) => {
                 self.state_check.update(news, &self.consensus.status());
                 true
             }
             // An older release rejects the request, which counts as an answer.
             Err(Error::Refused(_)) => true,
-            Ok(_) | Err(_) => false,
+            Err(_) => false,
         }
     }
 
@@ -258,17 +252,16 @@ impl Server {
         reachable(&self.consensus.status()).any(|other| other == id)
     }
 
-    pub(super) async fn ask_peer(
+    pub(super) async fn ask_peer<C: Call>(
         &self,
         id: RaftId,
-        request: StateRequest,
+        request: C,
         timeout: Duration,
-    ) -> Result<Answer, Error> {
+    ) -> Result<C::Output, Error> {
         let address = self.consensus.address(id, &self.consensus.status());
         let address = address.ok_or(Error::Unreachable)?;
-        let request = Request::StateCheck { to: id, request };
-        match request.send(&self.rpc_pool, address, timeout).await {
-            Ok(response) => response.0,
+        match call::send(request, &self.rpc_pool, address, timeout).await {
+            Ok(result) => result,
             Err(error) if error.never_sent() => Err(Error::Unreachable),
             Err(_) => Err(Error::Unknown),
         }

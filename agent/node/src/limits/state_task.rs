@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{Caller, Route, Router, Scope, Server};
 use agent_raft::RaftId;
-use agent_rpc::{Answer, Request, ServerLimits};
+use agent_rpc::{ServerLimits, call};
 use agent_state::{Command, Feature, RevisionCommand, RevisionSettings};
 
 /// Interval between rounds, and the shorter interval while a change of the history settings waits for other servers.
@@ -100,7 +100,6 @@ async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
 async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> bool {
     let status = server.consensus.status();
     let before = others.clone();
-    let request = Request::ServerLimits;
     let deadline = Instant::now() + ASK_TIMEOUT;
     let peers = status.peers.keys().filter(|id| **id != status.id);
     let peers: Vec<_> = peers
@@ -108,10 +107,10 @@ async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> b
         .collect();
     let asked = peers
         .iter()
-        .map(|(_, address)| route.ask(*address, &request, deadline));
+        .map(|(_, address)| route.call_server(*address, call::ServerLimits, deadline));
     let answers = join_all(asked.collect::<Vec<_>>()).await;
     for ((id, _), answer) in peers.into_iter().zip(answers) {
-        if let Ok(Answer::ServerLimits(limits)) = answer.0 {
+        if let Ok(limits) = answer {
             others.insert(id, limits);
         }
     }

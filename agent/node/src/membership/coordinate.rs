@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::{AgentTokens, Membership, Router, Scope};
 use agent_env::with_jitter;
-use agent_rpc::Request;
+use agent_rpc::call;
 use agent_types::coordinate::Coordinate;
 
 /// Minimum interval between updates. Same as in Consul.
@@ -62,10 +62,10 @@ impl Membership {
                 continue;
             }
             let scope = Scope::of(tokens.agent());
-            let request =
-                Request::UpdateCoordinate(self.config.node_name.clone(), Box::new(coordinate));
-            match router.route(&scope).call_leader(request).await {
-                Ok(_) => last = LastSent(Some((coordinate, now))),
+            let node = self.config.node_name.clone();
+            let request = call::UpdateCoordinate { node, coordinate };
+            match router.route(&scope).call(request).await {
+                Ok(()) => last = LastSent(Some((coordinate, now))),
                 Err(error) => {
                     tracing::debug!(target: "agent", "Coordinate update error: {error}");
                 }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 use super::formation::peer_of;
 use crate::{Error, Node, Phase, Server};
 use agent_gossip::Status;
-use agent_rpc::{Answer, Request, Response};
+use agent_rpc::call;
 use agent_types::restart::STOPPED_TAG;
 
 /// Timeout for a leaving server to be removed from the Raft configuration. Consul's value.
@@ -183,14 +183,13 @@ impl Server {
                 tracing::warn!(target: "consul", "failed to leave raft configuration gracefully, timeout");
                 return;
             }
+            let request = call::RaftConfiguration { leader_only: true };
             if status.is_leader() {
                 // The transfer failed before; try again.
                 self.transfer_leadership().await;
             } else if let Some(leader) = self.leader_address()
-                && let Ok(Response(Ok(Answer::RaftConfiguration(servers, _)))) =
-                    Request::RaftConfiguration(true)
-                        .send(&self.rpc_pool, leader, POLL_TIMEOUT)
-                        .await
+                && let Ok(Ok((servers, _))) =
+                    call::send(request, &self.rpc_pool, leader, POLL_TIMEOUT).await
                 && servers.iter().all(|peer| peer.id != self.membership.id)
             {
                 return;

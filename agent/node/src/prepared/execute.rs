@@ -1,7 +1,7 @@
 //! The execution of a prepared query, over a [`Reader`] that HTTP, DNS and the mesh provide.
 
 use super::{failover, health_query, matches, near, render};
-use crate::translate;
+use crate::{query_result, translate};
 use agent_acl::HIDDEN_SECRET;
 use agent_rpc::{self as rpc, Reply};
 use agent_state::{Answer, PreparedQuery, PreparedSearch, Query, SearchOrigin, ServiceHealth};
@@ -206,11 +206,9 @@ pub async fn definition<R: Reader>(
 ) -> Result<Option<PreparedQuery>, R::Error> {
     let id_or_name = name.to_owned();
     let read = reader.read(authority, None, Query::PreparedQuery { id_or_name });
-    let Answer::PreparedQuery(query) = read.await?.answer else {
-        return Err(rpc::Error::Unknown.into());
-    };
+    let query = query_result::prepared_query(read.await?.answer)?;
     let rendered = query.map(|query| render(&query, name)).transpose();
-    Ok(rendered.map_err(rpc::Error::Refused)?)
+    Ok(rendered.map_err(rpc::Error::from)?)
 }
 
 fn has_hidden_token(query: &PreparedQuery) -> bool {
@@ -262,9 +260,7 @@ impl<E: From<rpc::Error> + Send> Search<'_, E> {
     }
 
     fn matching(&self, answer: Answer) -> Result<Vec<ServiceHealth>, E> {
-        let Answer::ServiceHealth(mut instances) = answer else {
-            return Err(rpc::Error::Unknown.into());
-        };
+        let mut instances = query_result::service_health(answer)?;
         instances.retain(|entry| matches(self.query, entry));
         Ok(instances)
     }

@@ -5,12 +5,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Position, VerifiedPrimary, WAIT_MAX, apply_all};
-use crate::{Error, ReadOptions, Reply, Route, Server};
+use crate::{Error, ReadOptions, Reply, Route, Server, query_result};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
 use agent_rpc::ReplicationProblem;
 use agent_state::{
-    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Query,
-    TokenFilter,
+    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Command, Query, TokenFilter,
 };
 
 use std::sync::Arc;
@@ -125,10 +124,7 @@ async fn replicate_acl(
 }
 
 fn acl(reply: Reply) -> Result<(AclAnswer, u64), Error> {
-    match reply.answer {
-        Answer::Acl(answer) => Ok((answer, reply.index)),
-        _ => Err(Error::Unknown),
-    }
+    Ok((query_result::acl(reply.answer)?, reply.index))
 }
 
 fn policies(reply: Reply) -> Result<(Vec<Arc<AclPolicy>>, u64), Error> {
@@ -159,10 +155,7 @@ impl Server {
     }
 
     fn update_replication_status(&self, change: impl FnOnce(&mut ReplicationStatus)) {
-        let mut status = self
-            .acl_replication
-            .lock()
-            .unwrap_or_else(|e| e.into_inner());
+        let mut status = self.acl_replication.lock();
         change(&mut status);
     }
 
@@ -174,10 +167,7 @@ impl Server {
         } else {
             String::new()
         };
-        let status = self
-            .acl_replication
-            .lock()
-            .unwrap_or_else(|e| e.into_inner());
+        let status = self.acl_replication.lock();
         let is_without_tokens = self.resolves_in_primary();
         ReplicationStatus {
             enabled: config.copies_tokens() || is_without_tokens,
@@ -194,10 +184,7 @@ impl Server {
     /// The policies, roles and tokens of this datacenter.
     fn local_rows(&self) -> Result<Rows, Error> {
         let store = self.shared.load();
-        let ask = |query| match store.query(&Query::Acl(query)) {
-            Answer::Acl(answer) => Ok(answer),
-            _ => Err(Error::Unknown),
-        };
+        let ask = |query| query_result::acl(store.query(&Query::Acl(query)));
         match (
             ask(AclQuery::Policies)?,
             ask(AclQuery::Roles(None))?,

@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Position, VerifiedPrimary, WAIT_MAX};
-use crate::{Error, ReadOptions, Route, Server};
+use crate::{Error, ReadOptions, Route, Server, query_result};
 use agent_ca::secondary::{self, Step};
 use agent_ca::settings::KeyKind;
 use agent_raft::run_blocking;
-use agent_rpc::{Answer, ReplicationProblem, Request};
-use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query};
+use agent_rpc::{ReplicationProblem, call};
+use agent_state::{CaCommand, CaRoots, Command, Outcome, Query};
 
 /// Maximum number of attempts per change. An attempt fails if another CA change is applied first.
 const ATTEMPTS_MAX: usize = 5;
@@ -34,9 +34,7 @@ pub(super) async fn follow_primary_ca(
         ..ReadOptions::default()
     };
     let reply = primary.read(Query::CaRoots, options).await?;
-    let agent_state::Answer::CaRoots(roots) = reply.answer else {
-        return Err(Error::Unknown.into());
-    };
+    let roots = query_result::ca_roots(reply.answer)?;
     verified.confirm(primary, server).await?;
 
     for _ in 0..ATTEMPTS_MAX {
@@ -85,11 +83,9 @@ async fn obtain_intermediate(
     kind: KeyKind,
 ) -> Result<CaCommand, Error> {
     let requested = secondary::request_intermediate(roots, kind)?;
-    let request = Request::SignIntermediate(requested.csr.into());
-    let signed = match primary.call_leader(request).await? {
-        Answer::Signed(signed) => (requested.private_key, *signed),
-        _ => return Err(Error::Unknown),
-    };
+    let csr = requested.csr.into();
+    let signed = primary.call(call::SignIntermediate { csr }).await?;
+    let signed = (requested.private_key, signed);
     let store = server.shared.load();
     let now_ms = server.env.clock.unix_ms();
     let settings = &server.config.connect.ca;

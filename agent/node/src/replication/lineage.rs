@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{WAIT_MAX, key};
-use crate::{Caller, Consistency, Error, ReadOptions, Route, Server};
+use crate::{Caller, Consistency, Error, ReadOptions, Route, Server, query_result};
 use agent_ca::intermediate_validity;
 use agent_config::AclReplication;
 use agent_gossip::affiliation::{cluster_of, restored_from};
@@ -202,9 +202,7 @@ async fn has_other_ca(route: Route<'_>, store: &Store) -> Result<Option<bool>, E
     if !route.router.config.connect.enabled || !has_intermediate(store) {
         return Ok(None);
     }
-    let Answer::CaRoots(roots) = route.read_in_primary(Query::CaRoots).await? else {
-        return Err(Error::Unknown);
-    };
+    let roots = query_result::ca_roots(route.read_in_primary(Query::CaRoots).await?)?;
     // The trust domain alone proves nothing, because the configuration can set it.
     let mut own_roots = store.ca_roots().iter();
     Ok(Some(

@@ -6,10 +6,10 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +17,7 @@ use super::CALL_TIMEOUT;
 use super::remote_datacenter::is_repeatable;
 use super::silence::Liveness;
 use crate::{Error, Route};
-use agent_rpc::{Answer, Request, Response};
+use agent_rpc::{Call as _, Request, Response, call};
 
 /// Minimum interval at which a client with a slow request asks another server for the leader.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,16 +61,16 @@ impl Failures {
 
 impl LeaderHint {
     pub(crate) fn address(&self) -> Option<SocketAddr> {
-        self.lock().address
+        self.state.lock().address
     }
 
     pub(super) fn set(&self, address: SocketAddr) {
-        self.lock().address = Some(address);
+        self.state.lock().address = Some(address);
     }
 
     /// Records the leader that another server has named.
     fn replace(&self, leader: SocketAddr) {
-        if self.lock().address.replace(leader) != Some(leader) {
+        if self.state.lock().address.replace(leader) != Some(leader) {
             self.replaced_at.send_replace(Some(Instant::now()));
         }
     }
@@ -84,12 +84,15 @@ impl LeaderHint {
 
     /// Stops sending requests to a leader at `address`.
     pub(crate) fn forget(&self, address: SocketAddr) {
-        self.lock().address.take_if(|leader| *leader == address);
+        self.state
+            .lock()
+            .address
+            .take_if(|leader| *leader == address);
     }
 
     /// Records a failed connection to `leader`. Returns true when the leader first counts as unreachable.
     fn record_failure(&self, leader: SocketAddr, now: Instant) -> bool {
-        let failures = &mut self.lock().failures;
+        let failures = &mut self.state.lock().failures;
         let before = failures.filter(|of| of.leader == leader && now < of.last + RELAY_TIME * 2);
         let first = before.map_or(now, |of| of.first);
         let after = *failures.insert(Failures {
@@ -101,11 +104,11 @@ impl LeaderHint {
     }
 
     fn record_response(&self, leader: SocketAddr) {
-        self.lock().failures.take_if(|of| of.leader == leader);
+        self.state.lock().failures.take_if(|of| of.leader == leader);
     }
 
     fn needs_relay(&self, leader: SocketAddr, now: Instant) -> bool {
-        let failures = self.lock().failures;
+        let failures = self.state.lock().failures;
         failures.is_some_and(|of| {
             of.leader == leader && of.is_unreachable() && now < of.last + RELAY_TIME
         })
@@ -113,17 +116,12 @@ impl LeaderHint {
 
     /// Claims the search for a new leader. Only one request per interval succeeds.
     fn claim_search(&self, now: Instant, interval: Duration) -> bool {
-        let mut known = self.lock();
+        let mut known = self.state.lock();
         let is_due = known.searched_at.is_none_or(|at| now >= at + interval);
         if is_due {
             known.searched_at = Some(now);
         }
         is_due
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HintState> {
-        let known = self.state.lock();
-        known.expect("no code panics while it holds this lock")
     }
 }
 
@@ -143,13 +141,17 @@ impl Route<'_> {
                 Some(leader) => Some(leader),
                 None => {
                     let by = deadline.min(Instant::now() + CALL_TIMEOUT);
-                    self.leader_address_by(by).await
+                    let servers = self.router.membership.alive_servers();
+                    let response = self.ask_any(servers, &Request::Peers, by).await;
+                    call::Peers::result(response)
+                        .ok()
+                        .and_then(|peers| peers.leader)
                 }
             };
             let Some(leader) = leader else {
                 return Response(Err(self.router.no_server_error()));
             };
-            hint.lock().address.get_or_insert(leader);
+            hint.state.lock().address.get_or_insert(leader);
             let mut asked = pin!(self.ask_or_relay(leader, request, deadline));
             let answered = tokio::select! {
                 biased;
@@ -222,12 +224,9 @@ impl Route<'_> {
     pub(super) async fn find_leader_other_than(&self, old: SocketAddr) -> Option<SocketAddr> {
         let other = self.server_other_than(old)?;
         let deadline = Instant::now() + CALL_TIMEOUT;
-        let Ok(Answer::Peers { leader, .. }) = self.ask(other, &Request::Peers, deadline).await.0
-        else {
-            return None;
-        };
+        let peers = self.call_server(other, call::Peers, deadline).await.ok()?;
 
-        let leader = leader.filter(|leader| *leader != old)?;
+        let leader = peers.leader.filter(|leader| *leader != old)?;
         self.router.leader_hint.replace(leader);
         Some(leader)
     }

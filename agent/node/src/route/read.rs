@@ -5,8 +5,8 @@ use tokio::time::Instant;
 
 use super::{CALL_TIMEOUT, CacheControl, read_index};
 use crate::limits::Operation;
-use crate::{Consistency, Error, Found, ReadOptions, Reply, Route, Server};
-use agent_rpc::{Answer, Request};
+use crate::{Consistency, Error, Found, ReadOptions, Reply, Route};
+use agent_rpc::{Answer, Call as _, Request, call};
 use agent_state::Query;
 
 impl<'a> Route<'a> {
@@ -72,18 +72,11 @@ impl<'a> Route<'a> {
             return None;
         }
 
-        let server = self.own_server()?;
+        let server = self.local_server()?;
         if self.lacks_primary_token() {
             return None;
         }
         server.read_at_once(&self.scope.caller, query, options)
-    }
-
-    fn own_server(&self) -> Option<&Server> {
-        if self.forwards_reads() {
-            return None;
-        }
-        self.server()
     }
 
     #[expect(
@@ -96,7 +89,7 @@ impl<'a> Route<'a> {
         options: &'a ReadOptions,
     ) -> impl Future<Output = Result<Found, Error>> + Send + 'a {
         async move {
-            let Some(server) = self.own_server() else {
+            let Some(server) = self.local_server() else {
                 return self.read_forwarded(query, options).await;
             };
             self.fetch_primary_token().await;
@@ -167,7 +160,7 @@ impl<'a> Route<'a> {
         };
         let request = Request::Read(query.clone(), options);
         let response = self.ask_leader(&request, until + CALL_TIMEOUT).await;
-        into_reply(response.0?)
+        call::Read::result(response)
     }
 }
 
@@ -177,17 +170,5 @@ pub(crate) fn read_answer(reply: Reply) -> Answer {
         Answer::Filtered(Box::new(reply))
     } else {
         Answer::Read(Box::new(reply))
-    }
-}
-
-/// Unwraps the reply to a read.
-pub(super) fn into_reply(answer: Answer) -> Result<Reply, Error> {
-    match answer {
-        Answer::Read(reply) => Ok(*reply),
-        Answer::Filtered(reply) => Ok(Reply {
-            filtered: true,
-            ..*reply
-        }),
-        _ => Err(Error::Unknown),
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::CALL_TIMEOUT;
 use crate::{Consistency, Error, Found, ReadOptions, Route, Router, Scope, Server};
 use agent_raft::{BatchQueue, Batcher};
-use agent_rpc::{Answer, Request};
+use agent_rpc::{Call as _, Request, call};
 use agent_state::Query;
 
 /// How long a read waits for this server to apply the read index. That usually takes 2 ms, until the next message with the commit
@@ -71,11 +71,7 @@ impl Batcher for ReadIndexBatcher {
         };
         let deadline = Instant::now() + CALL_TIMEOUT;
         let route = self.router.route(&self.scope);
-        let index = match route.ask_leader(&request, deadline).await.0 {
-            Ok(Answer::ReadIndex(index)) => Ok(index),
-            Ok(_) => Err(Error::Unknown),
-            Err(error) => Err(error),
-        };
+        let index = call::ReadIndex::result(route.ask_leader(&request, deadline).await);
         for reader in readers {
             // The read may have been cancelled.
             let _ = reader.send(index.clone());

@@ -9,11 +9,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::stale::{is_current, only_current};
-use super::{Attempts, CALL_TIMEOUT, PROPOSE_TIMEOUT};
+use super::{Attempts, CALL_TIMEOUT};
 use crate::limits::Operation;
 use crate::list_watch::is_watch;
-use crate::{Caller, Consistency, Datacenter, Error, ReadOptions, Reply, Route, Router, Scope};
-use agent_rpc::{Answer, Request, Response};
+use crate::{Caller, Consistency, Datacenter, Error, ReadOptions, Reply, Route, Scope};
+use agent_acl::TokenRules;
+use agent_rpc::{Answer, Call as _, Request, Response, call};
 use agent_state::Query;
 use agent_types::Secret;
 
@@ -23,7 +24,7 @@ const REMOTE_LEADER_TIMEOUT: Duration = Duration::from_secs(7);
 impl Route<'_> {
     /// Sends a request to a server of another datacenter, and returns its answer. `request` creates the request for
     /// each attempt.
-    pub(crate) async fn ask_datacenter(
+    pub(super) async fn ask_datacenter(
         self,
         datacenter: &str,
         request: impl Fn() -> Request + Sync,
@@ -162,50 +163,30 @@ impl Route<'_> {
                     .await
                 {
                     Err(Error::NoLeader) => {}
-                    answer => return super::read::into_reply(answer?),
+                    answer => return call::Read::result(answer),
                 }
             }
         }
         let answer = self
             .ask_datacenter(datacenter, || request(options), deadline)
-            .await?;
-        super::read::into_reply(answer)
+            .await;
+        call::Read::result(answer)
     }
 
     /// The rules of the caller's token in this route's datacenter.
-    pub(crate) async fn token_rules(self) -> Result<Answer, Error> {
+    pub(crate) async fn token_rules(self) -> Result<TokenRules, Error> {
         if let Some(datacenter) = &self.scope.remote_datacenter {
             // Omit the secret, because a local token's secret must not leave this datacenter.
-            let request = || Request::TokenRules(Secret::default());
+            let request = call::TokenRules {
+                secret: Secret::default(),
+            };
             let deadline = Instant::now() + CALL_TIMEOUT;
-            return self.ask_datacenter(datacenter, request, deadline).await;
+            return self.call_datacenter(datacenter, request, deadline).await;
         }
         match (self.server(), &self.scope.caller) {
             (Some(server), Caller::Token(secret)) => server.token_rules(secret),
             _ => Err(Error::Unknown),
         }
-    }
-
-    /// Sends a request to any server of this datacenter, for clients.
-    pub(crate) async fn ask_servers(self, request: &Request) -> Result<Answer, Error> {
-        let timeout = match request {
-            // Allow more time, because the server waits for unresponsive members in order to name them.
-            Request::Keyring { .. } => PROPOSE_TIMEOUT,
-            _ => CALL_TIMEOUT,
-        };
-        let deadline = Instant::now() + timeout;
-        self.router
-            .retry_while_leaderless(deadline, || self.ask_any(request, deadline))
-            .await
-    }
-
-    /// As [`Self::ask_servers`], but does not retry while no server can answer.
-    pub(crate) async fn ask_servers_once(
-        self,
-        request: &Request,
-        limit: Duration,
-    ) -> Result<Answer, Error> {
-        self.ask_any(request, Instant::now() + limit).await.0
     }
 
     /// The scope for a request to another datacenter. Local tokens are unknown there, so they are replaced by the anonymous
@@ -229,28 +210,14 @@ impl Route<'_> {
     /// If this agent is a client and reaches no server.
     pub async fn datacenters(self) -> Result<Vec<Datacenter>, Error> {
         self.check_rate_limit(|| Operation::DATACENTERS)?;
-        let Router {
-            config,
-            membership,
-            server,
-            ..
-        } = &**self.router;
-        let answer = match (&self.scope.remote_datacenter, &membership.wan, server) {
-            (Some(datacenter), ..) => {
-                let deadline = Instant::now() + CALL_TIMEOUT;
-                self.ask_datacenter(datacenter, || Request::Datacenters, deadline)
-                    .await
-            }
-            (None, Some(wan), _) => return Ok(wan.datacenters(&config.datacenter, membership.id)),
-            (None, None, Some(server)) => {
-                return Ok(vec![membership.single_datacenter(&server.shared.load())]);
-            }
-            (None, None, None) => self.ask_servers(&Request::Datacenters).await,
+        let Some(server) = self.local_server() else {
+            return self.call(call::Datacenters).await;
         };
-        match answer? {
-            Answer::Datacenters(found) => Ok(found),
-            _ => Err(Error::Unknown),
-        }
+        let membership = &self.router.membership;
+        Ok(match &membership.wan {
+            Some(wan) => wan.datacenters(&self.router.config.datacenter, membership.id),
+            None => vec![membership.single_datacenter(&server.shared.load())],
+        })
     }
 }
 

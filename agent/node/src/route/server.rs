@@ -466,7 +466,7 @@ impl Server {
                 }
                 .map(|usage| Answer::StateUsage(Box::new(usage)))
             }
-            Request::Logout => self.logout(route, deadline).await,
+            Request::Logout => self.logout(route, deadline).await.map(|()| Answer::Done),
             Request::ReplicationProblems => Ok(Answer::ReplicationProblems(
                 self.replication_problems.borrow().clone(),
             )),
@@ -480,15 +480,12 @@ impl Server {
     pub(crate) fn health(&self, status: &raft::Status) -> ClusterHealth {
         let store = self.shared.load();
         let config = store.autopilot().cloned().unwrap_or_default();
-        self.stability
-            .lock()
-            .expect("no code panics while it holds this lock")
-            .update(
-                status,
-                &self.membership.servers_and_peers(status),
-                &config,
-                self.env.clock.unix_ms(),
-            )
+        self.stability.lock().update(
+            status,
+            &self.membership.servers_and_peers(status),
+            &config,
+            self.env.clock.unix_ms(),
+        )
     }
 
     async fn renew_session(

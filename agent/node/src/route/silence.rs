@@ -10,10 +10,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -22,7 +23,7 @@ use crate::{Caller, Error, LimitedBy, Route, Router, Scope, Server};
 use agent_env::for_all_requests;
 use agent_leader::peers::server_addr;
 use agent_raft::transport::{self, Pool};
-use agent_rpc::{Answer, Request};
+use agent_rpc::{Request, call};
 
 /// Time without a response after which a server with only blocking queries is pinged. This is the longest interval that, together
 /// with [`SILENCE_TIME`], lets these queries fail over within 3 s.
@@ -90,7 +91,7 @@ impl Router {
     /// Monitors `server` for a request that is about to be sent to it.
     pub(super) fn monitor(self: &Arc<Self>, server: SocketAddr, request: &Request) -> Subscription {
         let now = Instant::now();
-        let mut monitors = lock(&self.monitors.0);
+        let mut monitors = self.monitors.0.lock();
         let monitor = monitors.entry(server).or_insert_with(|| {
             let monitor = Arc::new(Monitor::new(now));
             let pinger = Pinger {
@@ -159,12 +160,16 @@ impl Router {
                 Some(own) => own.leader_address().filter(|leader| *leader != server),
                 None => route.find_leader_other_than(server).await,
             };
-            let answer = match (route.server(), leader) {
+            let silent = match (route.server(), leader) {
                 (Some(own), _) if own.leads() => own.silent_servers(deadline).await,
-                (_, Some(leader)) => route.ask(leader, &Request::SilentServers, deadline).await.0,
+                (_, Some(leader)) => {
+                    route
+                        .call_server(leader, call::SilentServers, deadline)
+                        .await
+                }
                 (_, None) => return false,
             };
-            matches!(answer, Ok(Answer::SilentServers(silent)) if silent.contains(&server))
+            silent.is_ok_and(|silent| silent.contains(&server))
         })
     }
 }
@@ -180,26 +185,25 @@ impl Route<'_> {
 
 impl Server {
     /// Answers [`Request::SilentServers`].
-    pub(crate) async fn silent_servers(&self, deadline: Instant) -> Result<Answer, Error> {
+    pub(crate) async fn silent_servers(&self, deadline: Instant) -> Result<Vec<SocketAddr>, Error> {
         // Confirm leadership first, because a partitioned leader would report the healthy servers as silent.
         self.up_to_date(deadline).await?;
 
         let status = self.consensus.status();
-        let addresses = status.silent_addresses(|id| self.consensus.address(id, &status));
-        Ok(Answer::SilentServers(addresses))
+        Ok(status.silent_addresses(|id| self.consensus.address(id, &status)))
     }
 }
 
 impl Monitors {
     pub(super) fn liveness(&self, server: SocketAddr) -> Liveness {
-        let monitors = lock(&self.0);
+        let monitors = self.0.lock();
         let monitor = monitors.get(&server);
         monitor.map_or(Liveness::Responding, |monitor| *monitor.liveness.borrow())
     }
 
     /// Marks a server as responding again, because gossip reports that it is back.
     pub(super) fn expect_back(&self, server: SocketAddr) {
-        if let Some(monitor) = lock(&self.0).get(&server) {
+        if let Some(monitor) = self.0.lock().get(&server) {
             monitor.responded.notify_waiters();
         }
     }
@@ -229,13 +233,13 @@ impl Subscription {
     }
 
     pub(super) fn has_recent_response(&self) -> bool {
-        let last_response = lock(&self.monitor.times).last_response;
+        let last_response = self.monitor.times.lock().last_response;
         last_response.is_some_and(|at| at.elapsed() <= RESPONSE_AGE_MAX)
     }
 
     /// Whether the server has sent nothing since its ping became due.
     fn is_response_overdue(&self) -> bool {
-        lock(&self.monitor.times).next_ping <= Instant::now()
+        self.monitor.times.lock().next_ping <= Instant::now()
     }
 
     pub(super) fn record_response(&self) {
@@ -258,7 +262,7 @@ impl Monitor {
     }
 
     fn record_request(&self, request: &Request, now: Instant) {
-        let mut times = lock(&self.times);
+        let mut times = self.times.lock();
         times.last_request = now;
         if !request.unwrapped().1.is_blocking() && now + PING_DELAY < times.next_ping {
             times.next_ping = now + PING_DELAY;
@@ -268,7 +272,7 @@ impl Monitor {
 
     fn record_response(&self) {
         let now = Instant::now();
-        let mut times = lock(&self.times);
+        let mut times = self.times.lock();
         times.last_response = Some(now);
         times.next_ping = now + PING_INTERVAL;
         self.responded.notify_waiters();
@@ -281,7 +285,7 @@ impl Monitor {
 
     async fn until_ping_is_due(&self) {
         loop {
-            let due = lock(&self.times).next_ping;
+            let due = self.times.lock().next_ping;
             let now = Instant::now();
             if due <= now {
                 return;
@@ -363,17 +367,12 @@ impl Pinger {
 
     /// Removes the monitor if no request is pending, and none has started within `time`.
     fn remove_if_unused_for(&self, time: Duration) -> bool {
-        let mut monitors = lock(&self.monitors.0);
+        let mut monitors = self.monitors.0.lock();
         let is_unused = self.monitor.liveness.receiver_count() == 0
-            && lock(&self.monitor.times).last_request.elapsed() >= time;
+            && self.monitor.times.lock().last_request.elapsed() >= time;
         if is_unused {
             monitors.remove(&self.server);
         }
         is_unused
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is harmless, because a panic cannot leave a partial update.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
@@ -13,7 +14,8 @@ use uuid::Uuid;
 use crate::limits::Operation;
 use crate::{Error, Route, Server};
 use agent_client::archive::About;
-use agent_rpc::{Answer, Request, Response};
+use agent_rpc::call::{self, SavedSnapshot};
+use agent_rpc::{Answer, Call as _, Request, Response};
 
 /// Timeout for a server to encode its state.
 const ENCODE_TIME_MAX: Duration = Duration::from_secs(300);
@@ -72,7 +74,7 @@ impl HeldSnapshots {
     /// Holds a snapshot until it is fetched or abandoned.
     fn add(&self, id: Uuid, pieces: Vec<Bytes>, slot: OwnedSemaphorePermit) {
         let expiry = Instant::now() + HOLD_TIME;
-        self.lock().insert(
+        self.by_id.lock().insert(
             id,
             Held {
                 pieces,
@@ -85,17 +87,17 @@ impl HeldSnapshots {
             while let Some(expiry) = all.expiry(id).filter(|expiry| *expiry > Instant::now()) {
                 sleep_until(expiry).await;
             }
-            all.lock().remove(&id);
+            all.by_id.lock().remove(&id);
         });
     }
 
     fn expiry(&self, id: Uuid) -> Option<Instant> {
-        self.lock().get(&id).map(|held| held.expiry)
+        self.by_id.lock().get(&id).map(|held| held.expiry)
     }
 
     /// Returns one piece. The snapshot is dropped when its last piece is fetched.
     fn piece(&self, id: Uuid, number: u32) -> Option<Bytes> {
-        let mut all = self.lock();
+        let mut all = self.by_id.lock();
         let held = all.get_mut(&id)?;
         held.expiry = Instant::now() + HOLD_TIME;
         let number = usize::try_from(number).ok()?;
@@ -104,10 +106,6 @@ impl HeldSnapshots {
             all.remove(&id);
         }
         Some(piece)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Uuid, Held>> {
-        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -168,24 +166,15 @@ impl Route<'_> {
     }
 
     async fn fetch(&self, server: SocketAddr, request: Request) -> Result<Snapshot, Error> {
-        let opened = self
-            .ask(server, &request, Instant::now() + ENCODE_TIME_MAX)
-            .await
-            .0?;
-        let Answer::Saved { id, about, pieces } = opened else {
-            return Err(Error::Unknown);
-        };
+        let deadline = Instant::now() + ENCODE_TIME_MAX;
+        let response = self.ask(server, &request, deadline).await;
+        let SavedSnapshot { id, about, pieces } = call::Save::result(response)?;
+
         let mut fetched = Vec::new();
         for number in 0..pieces {
-            let request = Request::SnapshotPiece { id, number };
-            match self
-                .ask(server, &request, Instant::now() + PIECE_TIME_MAX)
-                .await
-                .0?
-            {
-                Answer::Bytes(piece) => fetched.push(piece),
-                _ => return Err(Error::Unknown),
-            }
+            let request = call::SnapshotPiece { id, number };
+            let deadline = Instant::now() + PIECE_TIME_MAX;
+            fetched.push(self.call_server(server, request, deadline).await?);
         }
         Ok(Snapshot {
             about,

@@ -11,9 +11,8 @@ use tokio::time::{Instant, sleep};
 
 use super::CALL_TIMEOUT;
 use super::cut_off::LEADERLESS_TIME_MAX;
-use super::read::into_reply;
 use crate::{Caller, Consistency, Error, ReadOptions, Reply, Route};
-use agent_rpc::Request;
+use agent_rpc::{Call as _, Request, call};
 use agent_state::Query;
 
 /// Timeout of the retry after a reply from a server without a leader. Far below the timeout of DNS clients.
@@ -89,10 +88,9 @@ impl Route<'_> {
             };
             Cow::Owned(Request::Read(query.clone(), options))
         };
-        into_reply(
+        call::Read::result(
             Box::pin(self.ask_any_with(self.router.membership.alive_servers(), request, deadline))
-                .await
-                .0?,
+                .await,
         )
     }
 

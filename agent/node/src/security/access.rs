@@ -23,7 +23,7 @@ use agent_config::AclReplication;
 use agent_env::Env;
 use agent_gossip::KeyringOp;
 use agent_metrics::{Metrics, Timer};
-use agent_rpc::{Answer, Request};
+use agent_rpc::Request;
 use agent_state::{
     Acl, AclBindingRule, AclCommand, AclPolicy, AclQuery, AclToken, Command, Outcome, Query,
     Stamped, Store,
@@ -129,7 +129,9 @@ impl Authorizer {
         if acl.rules_of(&method.name).iter().any(is_unchanged) {
             return None;
         }
-        check_binding_rule(method, rule).err().map(String::from)
+        check_binding_rule(method, rule)
+            .err()
+            .map(|error| error.to_string())
     }
 
     /// Why a secondary datacenter refuses an ACL command, if it does.
@@ -288,7 +290,7 @@ impl Server {
     }
 
     /// Answers [`Request::TokenRules`].
-    pub(crate) fn token_rules(&self, secret: &str) -> Result<Answer, Error> {
+    pub(crate) fn token_rules(&self, secret: &str) -> Result<TokenRules, Error> {
         let Some(authorizer) = &self.authorizer else {
             return Err(Error::AclDisabled);
         };
@@ -301,15 +303,13 @@ impl Server {
         }
         let store = self.shared.load();
         if authorizer.uses_fetched_token(&store, secret) {
-            let granted = authorizer.primary_rules(&store, secret);
-            return granted.map(Answer::TokenRules);
+            return authorizer.primary_rules(&store, secret);
         }
         let now_ms = authorizer.env.clock.unix_ms();
-        let granted = authorizer
+        authorizer
             .resolver
             .token_rules(store.acl(), secret, now_ms)
-            .map_err(|denied| self.unless_behind(denied))?;
-        Ok(Answer::TokenRules(granted))
+            .map_err(|denied| self.unless_behind(denied))
     }
 
     /// Checks the caller's permissions for a command, and whether the command is valid.

@@ -3,22 +3,18 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use tokio::time::Instant;
 
 use crate::limits::Operation;
 use crate::membership::wan::WAN_JOIN_PORT;
 use crate::{Error, Node};
-use agent_gossip::{Gossip, KeyringOp, Member, Status};
-use agent_rpc::{Answer, PoolKeys, Request};
+use agent_gossip::{Gossip, KeyringError, KeyringOp, Member, Status};
+use agent_rpc::{PoolKeys, Request, call};
 
 /// Maximum number of members that are queried concurrently.
 const CONCURRENT_REQUESTS_MAX: usize = 32;
 
 /// Maximum number of members named in a warning, which must fit into an HTTP header.
 const SKIPPED_NAMES_MAX: usize = 8;
-
-/// Timeout of the request to another datacenter.
-const DATACENTER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
 impl Node {
     /// Lists or changes the keys of all members of all pools; with `own_only`, in this datacenter only.
@@ -38,28 +34,20 @@ impl Node {
     }
 
     async fn change_keys(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, Error> {
-        let request = Request::Keyring {
-            op: op.clone(),
-            own_only,
-        };
-        if let Some(datacenter) = &self.scope.remote_datacenter {
-            let deadline = Instant::now() + DATACENTER_TIMEOUT;
-            return keys_of(
-                self.route()
-                    .ask_datacenter(datacenter, || request.clone(), deadline)
-                    .await?,
-            );
-        }
-
         let has_wan = |member: &Arc<Member>| {
             member.status == Status::Alive && member.tags.contains_key(WAN_JOIN_PORT)
         };
         let reaches_all_pools = own_only
             || self.membership().wan.is_some()
             || !self.membership().servers().iter().any(has_wan);
-        let server = match self.server() {
+        let server = match self.route().local_server() {
             Some(server) if reaches_all_pools => server,
-            _ => return keys_of(self.route().ask_servers(&request).await?),
+            _ => return self.route().call(call::Keyring { op, own_only }).await,
+        };
+
+        let request = Request::Keyring {
+            op: op.clone(),
+            own_only,
         };
         server.check_request(&self.scope.caller, &request)?;
         if matches!(op, KeyringOp::List | KeyringOp::Install(_)) {
@@ -103,18 +91,11 @@ impl Node {
                 Err(error) => pools.push(PoolKeys::of(
                     false,
                     &other.name,
-                    [(other.name.clone(), Err(error.to_string()))],
+                    [(other.name.clone(), Err(error))],
                 )),
             }
         }
         pools
-    }
-}
-
-fn keys_of(answer: Answer) -> Result<Vec<PoolKeys>, Error> {
-    match answer {
-        Answer::Keyring(pools) => Ok(pools),
-        _ => Err(Error::Unknown),
     }
 }
 
@@ -137,7 +118,10 @@ pub(crate) fn skipped_by_keyring(members: &[Arc<Member>]) -> Option<String> {
     ))
 }
 
-async fn ask_pool(gossip: &Gossip, op: &KeyringOp) -> Vec<(String, Result<Vec<String>, String>)> {
+async fn ask_pool(
+    gossip: &Gossip,
+    op: &KeyringOp,
+) -> Vec<(String, Result<Vec<String>, KeyringError>)> {
     if *op != KeyringOp::List
         && let Some(warning) = skipped_by_keyring(&gossip.members())
     {
@@ -147,10 +131,7 @@ async fn ask_pool(gossip: &Gossip, op: &KeyringOp) -> Vec<(String, Result<Vec<St
     let members = gossip.members().into_iter().filter(alive);
     let asked = members.map(|member| async move {
         let answers = gossip.change_keys_of(&member, op).await;
-        (
-            member.name.clone(),
-            answers.map_err(|error| error.to_string()),
-        )
+        (member.name.clone(), answers)
     });
     let mut answers: Vec<_> = futures::stream::iter(asked)
         .buffer_unordered(CONCURRENT_REQUESTS_MAX)

@@ -24,7 +24,7 @@ use agent_gossip::{Status, Tags};
 use agent_leader::peers::server_addr;
 use agent_raft::identity;
 use agent_raft::transport::{Pool, Purpose, VersionRange, Versions};
-use agent_rpc::{Answer, RaftServer, Request};
+use agent_rpc::{RaftServer, call};
 use agent_types::repair::{DAMAGED_TAG, Repair, RepairKind};
 
 /// Maximum wait for a leader. Covers an election after a power failure, and is shorter than systemd's start timeout. The agent
@@ -222,18 +222,17 @@ impl Healing<'_> {
     /// Returns the name of the server at `address`, if a quorum confirms it as the leader, and a quorum has its whole log, which
     /// contains every committed entry. Servers of earlier releases also answer these requests.
     async fn ask_for_proof(&self, pool: &Pool, address: SocketAddr) -> Option<String> {
-        let ask = async |request: Request| {
-            let response = request.send(pool, address, ASK_TIMEOUT).await;
-            response.ok()?.0.ok()
-        };
-        let configuration = async || match ask(Request::RaftConfiguration(true)).await? {
-            Answer::RaftConfiguration(servers, _) => Some(servers),
-            _ => None,
+        let configuration = async || {
+            let request = call::RaftConfiguration { leader_only: true };
+            let response = call::send(request, pool, address, ASK_TIMEOUT).await;
+            response.ok()?.ok().map(|(servers, _)| servers)
         };
 
         let servers = configuration().await?;
         let leader = servers.into_iter().find(|server| server.leader)?;
-        ask(Request::ReadIndex { quorum: true }).await?;
+        let request = call::ReadIndex { quorum: true };
+        let response = call::send(request, pool, address, ASK_TIMEOUT).await;
+        response.ok()?.ok()?;
 
         let is_own = |server: &RaftServer| {
             server.id == self.node_id || server.node.eq_ignore_ascii_case(&self.config.node_name)

@@ -10,7 +10,7 @@ use agent_env::Env;
 use agent_raft::identity::stored_cluster;
 use agent_raft::recovery::{self, given_up_servers, withdraw_peers};
 use agent_raft::transport::{Pool, Purpose, VersionRange, Versions};
-use agent_rpc::{Answer, Request, Response};
+use agent_rpc::call;
 
 /// Timeout of the status requests, which bounds how long unresponsive servers delay a recovery.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,13 +31,13 @@ pub(super) async fn withdraw_if_servers_are_back(
     let cluster = stored_cluster(env, directory);
     versions.set_cluster_lookup(move |_| cluster);
     let pool = Pool::new(env.net.clone(), env.random.clone(), versions, Purpose::Call);
-    let request = Request::Status { catalog: false };
-    let asked = given_up
-        .iter()
-        .map(|lost| request.send(&pool, lost.address, ASK_TIMEOUT));
+    let asked = given_up.iter().map(|lost| {
+        let request = call::Status { catalog: false };
+        call::send(request, &pool, lost.address, ASK_TIMEOUT)
+    });
 
     for (lost, response) in given_up.iter().zip(join_all(asked).await) {
-        let Ok(Response(Ok(Answer::Status(status)))) = response else {
+        let Ok(Ok(status)) = response else {
             continue;
         };
         // Check the ID, because another survivor may have taken over the address. A survivor cannot have a leader yet.

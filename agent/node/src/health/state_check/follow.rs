@@ -9,7 +9,7 @@ use super::verdict::Holders;
 use super::{LastCheck, reachable};
 use crate::{Membership, Server};
 use agent_raft::{Status, run_blocking};
-use agent_rpc::{Findings, StateRequest, Verdict};
+use agent_rpc::{Findings, Verdict, call};
 
 /// Interval at which the leader checks whether a comparison is due.
 const TICK: Duration = Duration::from_secs(10);
@@ -82,7 +82,10 @@ impl Server {
             let status = self.consensus.status();
             self.state_check.update(Findings::new(), &status);
             let is_current = match status.leader.filter(|leader| *leader != status.id) {
-                Some(leader) => self.exchange_findings(leader, StateRequest::Findings).await,
+                Some(leader) => {
+                    let request = call::StateFindings { to: leader };
+                    self.exchange_findings(leader, request).await
+                }
                 None => true,
             };
             tokio::select! {

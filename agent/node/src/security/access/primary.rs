@@ -4,19 +4,20 @@
 //! checks read.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, Shared};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::resolver::REPORT_WAIT_MAX;
 use super::{Authorizer, Caller, UNKNOWN_TTL_MAX, allow_all_rules};
-use crate::{Error, ReadOptions, Route};
+use crate::{Error, ReadOptions, Route, query_result};
 use agent_acl::{SharedResolvedToken, TokenRules};
 use agent_config::{self as config, DownPolicy};
-use agent_rpc::{Answer, Request};
+use agent_rpc::call;
 use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclQuery, AclToken, Query, Stamped, Store};
 
 /// Maximum number of cached tokens.
@@ -109,31 +110,23 @@ impl PrimaryTokens {
         }
     }
 
-    fn entries(&self) -> MutexGuard<'_, HashMap<Box<str>, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_fresh(&self, secret: &str) -> bool {
-        let entries = self.entries();
+        let entries = self.entries.lock();
         (entries.get(secret)).is_some_and(|entry| Instant::now() < entry.fresh_until)
     }
 
     /// The time at which a blocking query ends, so that a deleted token is noticed.
     pub(super) fn recheck_time(&self, secret: &str) -> Instant {
         let earliest = Instant::now() + RETRY_PAUSE;
-        let entries = self.entries();
+        let entries = self.entries.lock();
         (entries.get(secret)).map_or(earliest, |entry| entry.fresh_until.max(earliest))
-    }
-
-    fn fetches(&self) -> MutexGuard<'_, HashMap<Box<str>, Fetch>> {
-        self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a request may use an expired entry while it is refreshed. Usually not, because the token may have been deleted
     /// long ago.
     fn may_use_old(&self, secret: &str) -> bool {
         match (
-            self.entries().get(secret).map(|entry| &entry.fetched),
+            self.entries.lock().get(secret).map(|entry| &entry.fetched),
             self.down_policy,
         ) {
             (None, _) => false,
@@ -147,12 +140,12 @@ impl PrimaryTokens {
 
     /// Whether the secret is cached, and `down_policy` lets requests proceed without the primary datacenter.
     fn outlasts_outage(&self, secret: &str) -> bool {
-        self.down_policy != DownPolicy::Deny && self.entries().contains_key(secret)
+        self.down_policy != DownPolicy::Deny && self.entries.lock().contains_key(secret)
     }
 
     fn keep(&self, secret: &str, fetched: Fetched) {
         let now = Instant::now();
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         let extends = matches!(
             self.down_policy,
             DownPolicy::ExtendCache | DownPolicy::AsyncCache
@@ -212,7 +205,8 @@ impl Authorizer {
             || (self.asks_primary(acl)
                 && self
                     .primary_tokens
-                    .entries()
+                    .entries
+                    .lock()
                     .get(secret)
                     .is_some_and(is_usable))
     }
@@ -225,7 +219,7 @@ impl Authorizer {
     ) -> Result<SharedResolvedToken, Error> {
         let index = store.acl().grants_index();
         let now_ms = self.env.clock.unix_ms();
-        let mut entries = self.primary_tokens.entries();
+        let mut entries = self.primary_tokens.entries.lock();
         let entry = entries.get_mut(secret);
         if let Some((at, holder)) = entry.as_ref().and_then(|entry| entry.compiled.as_ref())
             && *at == index
@@ -243,7 +237,7 @@ impl Authorizer {
 
     /// The rules of a cached token of the primary datacenter.
     pub(super) fn primary_rules(&self, store: &Store, secret: &str) -> Result<TokenRules, Error> {
-        let entries = self.primary_tokens.entries();
+        let entries = self.primary_tokens.entries.lock();
         self.rules_of(
             store,
             secret,
@@ -373,14 +367,15 @@ impl Route<'_> {
                 let fetched = route.unless_primary_is_new(route.ask_primary_for_token().await);
                 if let Some((tokens, secret)) = route.primary_tokens() {
                     tokens.keep(secret, fetched);
-                    tokens.fetches().remove(secret);
+                    tokens.fetches.lock().remove(secret);
                 }
             });
             // The task fails only at shutdown.
             task.map(drop).boxed().shared()
         };
         let fetch = tokens
-            .fetches()
+            .fetches
+            .lock()
             .entry(secret.into())
             .or_insert_with(start)
             .clone();
@@ -405,15 +400,17 @@ impl Route<'_> {
     /// Reads the caller's token with its own permissions: every token may read itself.
     async fn ask_primary_for_token(&self) -> Fetched {
         let query = Query::Acl(AclQuery::SecretToken(self.scope.caller.secret().to_owned()));
-        let request = || Request::Read(query.clone(), ReadOptions::default());
+        let request = call::Read {
+            query,
+            options: ReadOptions::default(),
+        };
         let primary = &self.router.config.primary_datacenter;
-        let asked = self.ask_datacenter(primary, request, Instant::now() + FETCH_TIME_MAX);
-        let found = match asked.await {
-            Ok(Answer::Read(reply) | Answer::Filtered(reply)) => match reply.answer {
-                agent_state::Answer::Acl(answer) => answer.into_tokens(),
-                _ => None,
-            },
-            Ok(_) => None,
+        let asked = self.call_datacenter(primary, request, Instant::now() + FETCH_TIME_MAX);
+        let found = match asked
+            .await
+            .and_then(|reply| query_result::acl(reply.answer))
+        {
+            Ok(answer) => answer.into_tokens(),
             Err(Error::Denied(_)) => return Fetched::Missing,
             Err(error) => return Fetched::Failed(error),
         };
@@ -450,7 +447,7 @@ mod tests {
     }
 
     fn is_found(tokens: &PrimaryTokens, secret: &str) -> bool {
-        let entries = tokens.entries();
+        let entries = tokens.entries.lock();
         matches!(entries.get(secret), Some(entry) if matches!(entry.fetched, Fetched::Found(..)))
     }
 
@@ -492,7 +489,7 @@ mod tests {
             tokens.keep(&number.to_string(), Fetched::Missing);
         }
         assert!(is_found(&tokens, "valid"));
-        assert!(tokens.entries().len() <= CACHED_MAX);
+        assert!(tokens.entries.lock().len() <= CACHED_MAX);
     }
 
     #[test]

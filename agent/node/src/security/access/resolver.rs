@@ -1,9 +1,10 @@
 //! Resolves tokens for the permission checks of this agent: from its own state on a server, else through a cache.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::policy::EffectivePolicy;
@@ -18,7 +19,7 @@ use agent_env::Env;
 use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
 use agent_metrics::{Metrics, Timer};
-use agent_rpc::{Answer, Request};
+use agent_rpc::call;
 use agent_types::Secret;
 
 /// Maximum number of tokens in a client's cache.
@@ -128,11 +129,10 @@ impl TokenResolver {
         };
         route.check_rate_limit(|| Operation::GRANT)?;
         match route.token_rules().await {
-            Ok(Answer::TokenRules(granted)) => {
+            Ok(granted) => {
                 let resolver = new_resolver(&self.config.acl, datacenter);
                 Ok(self.with_effective_policy(Arc::new(resolver.compile(&granted)?)))
             }
-            Ok(_) => Err(Error::Unknown),
             Err(Error::AclDisabled) => Ok(Permissions::unrestricted()),
             // Servers of 0.4.0 do not send token rules to another datacenter.
             Err(Error::Refused(_)) => self.permissions(route).await,
@@ -166,10 +166,12 @@ impl TokenResolver {
         let router = route.router.clone();
         let agent = route.scope.with_caller(Caller::Agent);
         let refresh = tokio::spawn(async move {
-            let request = Request::TokenRules(Secret(secret.to_string()));
+            let request = call::TokenRules {
+                secret: Secret(secret.to_string()),
+            };
             let response = router
                 .route(&agent)
-                .ask_servers_once(&request, REFRESH_TIME_MAX)
+                .call_once(request, REFRESH_TIME_MAX)
                 .await;
             resolver.cache_token_rules(&secret, response)
         });
@@ -203,15 +205,17 @@ impl TokenResolver {
         {
             return Ok(holder);
         }
-        let request = Request::TokenRules(Secret(secret.to_owned()));
+        let request = call::TokenRules {
+            secret: Secret(secret.to_owned()),
+        };
         let agent = route.scope.with_caller(Caller::Agent);
-        match route.with(&agent).ask_servers_once(&request, RESOLVE_TIME_MAX).await {
-            Ok(Answer::TokenRules(granted)) => {
+        match route.with(&agent).call_once(request, RESOLVE_TIME_MAX).await {
+            Ok(granted) => {
                 let resolver = new_resolver(&self.config.acl, &self.config.datacenter);
                 Ok(Arc::new(resolver.compile(&granted)?))
             }
             Err(denied @ Error::Denied(_)) => Err(denied),
-            _ => Err(Error::Denied(
+            Err(_) => Err(Error::Denied(
                 "cannot resolve the token: this server has not caught up with a leader; use the agent recovery token".into(),
             )),
         }
@@ -294,27 +298,28 @@ impl TokenResolver {
         route: Route<'_>,
         secret: &str,
     ) -> Result<SharedResolvedToken, Error> {
-        let request = Request::TokenRules(Secret(secret.to_owned()));
+        let request = call::TokenRules {
+            secret: Secret(secret.to_owned()),
+        };
         route.check_rate_limit(|| Operation::GRANT)?;
         let agent = route.scope.with_caller(Caller::Agent);
-        let response = route.with(&agent).ask_servers(&request).await;
+        let response = route.with(&agent).call(request).await;
         self.cache_token_rules(secret, response)
     }
 
     fn cache_token_rules(
         &self,
         secret: &str,
-        response: Result<Answer, Error>,
+        response: Result<TokenRules, Error>,
     ) -> Result<SharedResolvedToken, Error> {
         match response {
-            Ok(Answer::TokenRules(granted)) => {
+            Ok(granted) => {
                 let acl = &self.config.acl;
                 let resolver = new_resolver(acl, &self.config.datacenter);
                 let holder = Arc::new(resolver.compile(&granted)?);
                 self.cache.keep(secret, Some(holder.clone()));
                 Ok(holder)
             }
-            Ok(_) => Err(Error::Unknown),
             Err(denied @ Error::Denied(_)) => {
                 self.cache.keep(secret, None);
                 Err(denied)
@@ -378,20 +383,20 @@ struct CachedToken {
 
 impl TokenCache {
     fn find(&self, secret: &str) -> Option<CachedToken> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         known.get(secret).cloned()
     }
 
     /// Restarts the TTL of an entry.
     fn extend(&self, secret: &str) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if let Some(token) = known.get_mut(secret) {
             token.since = Instant::now();
         }
     }
 
     fn keep(&self, secret: &str, holder: Option<SharedResolvedToken>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if holder.is_none() && secret.len() > UNKNOWN_SECRET_BYTES_MAX {
             known.remove(secret);
             return;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::certify::AUTO_ENCRYPT_DISABLED;
-use crate::{Consistency, Error, Node, ReadOptions, Route, Server};
+use crate::{Consistency, Error, Node, ReadOptions, Route, Server, query_result};
 use agent_acl::{Access, Resource};
 use agent_ca::{self as ca, Leaf, SharedLeaf, Signed, Update, spiffe};
 use agent_env::with_jitter;
 use agent_raft::run_blocking;
-use agent_rpc::{Answer, Request};
+use agent_rpc::{Answer, call};
 use agent_state::entries::gateways::{API, INGRESS};
 use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query, Store};
 
@@ -156,10 +156,7 @@ impl LeafWatch {
             // The server that was asked may have just started, and not know the roots yet.
             _ => {
                 let reply = route.read(Query::CaRoots, ReadOptions::default()).await?;
-                let agent_state::Answer::CaRoots(found) = reply.answer else {
-                    return Err(Error::Unknown);
-                };
-                fresh = found;
+                fresh = query_result::ca_roots(reply.answer)?;
                 &fresh
             }
         };
@@ -183,18 +180,12 @@ impl Route<'_> {
             max_stale: None,
         };
         let reply = self.read(Query::CaRoots, options).await?;
-        match reply.answer {
-            agent_state::Answer::CaRoots(roots) => Ok((roots, reply.index)),
-            _ => Err(Error::Unknown),
-        }
+        Ok((query_result::ca_roots(reply.answer)?, reply.index))
     }
 
     /// Asks the leader to sign a certificate request (PKCS #10, DER), with the permissions of this route.
     pub async fn sign_csr(self, csr: Vec<u8>) -> Result<Signed, Error> {
-        match self.call_leader(Request::SignLeaf(csr.into())).await? {
-            Answer::Signed(signed) => Ok(*signed),
-            _ => Err(Error::Unknown),
-        }
+        self.call(call::SignLeaf { csr: csr.into() }).await
     }
 }
 

@@ -11,13 +11,15 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_rustls::rustls;
 
-use crate::{AgentTokens, Caller, Error, Health, Membership, ReadOptions, Router, Scope};
+use crate::{
+    AgentTokens, Caller, Error, Health, Membership, ReadOptions, Router, Scope, query_result,
+};
 use agent_ca::{self as ca, Signed, spiffe};
 use agent_config::Config;
 use agent_env::{Backoff, Env, with_jitter};
 use agent_raft::transport::{self, Pool, Purpose};
-use agent_rpc::{Answer, Request, Response};
-use agent_state::{self, CaRoots, Query};
+use agent_rpc::{Call, Request, Response, call};
+use agent_state::{CaRoots, Query};
 use agent_tls::Tls;
 use agent_tls::expiry::ExpiryWarnings;
 
@@ -63,6 +65,25 @@ pub(crate) struct CertificateRenewal {
     pub(crate) health: Arc<Health>,
 }
 
+/// Why a request for a certificate failed. The address is that of the server that was asked.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error("no server is known")]
+    NoServers,
+    #[error(transparent)]
+    Transport(transport::Error),
+    #[error("{0}: {1}: is auto_encrypt.allow_tls = true set there?")]
+    TurnedAway(SocketAddr, transport::Error),
+    #[error("{0}: {1}")]
+    Refused(SocketAddr, Error),
+    #[error("{0}: unexpected response")]
+    UnexpectedResponse(SocketAddr),
+    #[error("{0}: {1}")]
+    SigningRequest(SocketAddr, ca::Error),
+    #[error("{0}: {1}")]
+    Install(SocketAddr, agent_tls::Error),
+}
+
 impl CertificateRenewal {
     /// Requests and renews this client's certificate until the node stops.
     pub(crate) async fn run(self) {
@@ -82,7 +103,8 @@ impl CertificateRenewal {
                 Err(_) if self.membership.alive_servers().is_empty() => {
                     self.pause(with_jitter(RETRY_PAUSE, random)).await;
                 }
-                Err(why) => {
+                Err(error) => {
+                    let why = error.to_string();
                     if why != last_error {
                         tracing::warn!(target: "agent", "no certificate for this agent yet, will retry: {why}");
                         last_error.clone_from(&why);
@@ -106,14 +128,14 @@ impl CertificateRenewal {
     }
 
     /// Asks all servers that are alive, in random order, until one issues a certificate, and uses it.
-    async fn request_from_any_server(&self) -> Result<Signed, String> {
+    async fn request_from_any_server(&self) -> Result<Signed, RequestError> {
         // New connections each time, because they are needed only every few days.
         let net = self.tls.without_certificate(self.env.net.clone());
         let random = self.env.random.clone();
         let versions = self.membership.versions.clone();
         let pool = Pool::new(net, random, versions, Purpose::Certify);
         let mut servers = self.membership.alive_servers();
-        let mut why = "no server is known".to_owned();
+        let mut last_error = RequestError::NoServers;
         while !servers.is_empty() {
             let pick = self.env.random.below(servers.len() as u64) as usize;
             match self
@@ -121,51 +143,57 @@ impl CertificateRenewal {
                 .await
             {
                 Ok(signed) => return Ok(signed),
-                Err(error) => why = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(why)
+        Err(last_error)
     }
 
-    async fn request_certificate(&self, server: SocketAddr, pool: &Pool) -> Result<Signed, String> {
-        let own = Scope::of(Caller::Agent)
-            .without_rate_limits()
-            .with_caller(self.tokens.agent());
-        let own = self.router.route(&own);
-        let ask = async |request: Request| {
-            let signed = own.with_caller_token(&request).unwrap_or(request);
-            match signed.send(pool, server, CALL_TIMEOUT).await {
-                Ok(Response(Ok(answer))) => Ok(answer),
-                Ok(Response(Err(error))) => Err(format!("{server}: {error}")),
-                Err(error) if is_turned_away(&error) => Err(format!(
-                    "{server}: {error}: is auto_encrypt.allow_tls = true set there?"
-                )),
-                Err(error) => Err(error.to_string()),
-            }
+    async fn request_certificate(
+        &self,
+        server: SocketAddr,
+        pool: &Pool,
+    ) -> Result<Signed, RequestError> {
+        let read = call::Read {
+            query: Query::CaRoots,
+            options: ReadOptions::default(),
         };
+        let reply = self.call(server, pool, read).await?;
+        let roots = query_result::ca_roots(reply.answer)
+            .map_err(|_| RequestError::UnexpectedResponse(server))?;
 
-        let unexpected = || format!("{server}: unexpected response");
-        let roots = Request::Read(Query::CaRoots, ReadOptions::default());
-        let roots = match ask(roots).await? {
-            Answer::Read(reply) => match reply.answer {
-                agent_state::Answer::CaRoots(roots) => roots,
-                _ => return Err(unexpected()),
-            },
-            _ => return Err(unexpected()),
-        };
+        let requested = self
+            .signing_request(&roots)
+            .map_err(|error| RequestError::SigningRequest(server, error))?;
+        let csr = requested.csr.into();
+        let signed = self.call(server, pool, call::SignLeaf { csr }).await?;
 
-        let requested = self.signing_request(&roots);
-        let requested = requested.map_err(|error| format!("{server}: {error}"))?;
-        match ask(Request::SignLeaf(requested.csr.into())).await? {
-            Answer::Signed(signed) => {
-                let result = self
-                    .tls
-                    .set_own_certificate(&signed.cert, &requested.private_key);
-                result.map_err(|error| format!("{server}: {error}"))?;
-                self.router.replace_connections();
-                Ok(*signed)
+        self.tls
+            .set_own_certificate(&signed.cert, &requested.private_key)
+            .map_err(|error| RequestError::Install(server, error))?;
+        self.router.replace_connections();
+        Ok(signed)
+    }
+
+    /// Sends a request with the agent's token on a connection of `pool`.
+    async fn call<C: Call>(
+        &self,
+        server: SocketAddr,
+        pool: &Pool,
+        call: C,
+    ) -> Result<C::Output, RequestError> {
+        let scope = Scope::of(self.tokens.agent());
+        let request: Request = call.into();
+        let with_token = self.router.route(&scope).with_caller_token(&request);
+        let request = with_token.unwrap_or(request);
+
+        match request.send(pool, server, CALL_TIMEOUT).await {
+            Ok(Response(Ok(answer))) => {
+                C::output(answer).ok_or(RequestError::UnexpectedResponse(server))
             }
-            _ => Err(unexpected()),
+            Ok(Response(Err(error))) => Err(RequestError::Refused(server, error)),
+            Err(error) if is_turned_away(&error) => Err(RequestError::TurnedAway(server, error)),
+            Err(error) => Err(RequestError::Transport(error)),
         }
     }
 
