@@ -19,7 +19,7 @@ pub(super) struct Knowledge {
     pub(super) must_save: bool,
     /// When this process last became the leader, or admitted an append.
     pub(super) had_leader: Option<Instant>,
-    /// The latest recovery that another server has reported: its term, and that server.
+    /// The term of the latest quorum recovery that another server has reported, and the ID of that server.
     pub(super) recovery: Option<(u64, RaftId)>,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Log {
     pub(super) term_at_commit: Option<u64>,
 }
 
-/// A message from another server, or a step that this server is about to take.
+/// The input of the admission rules: a message from another server, or an action that this server is about to take.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Message<'a> {
     /// Another server's epochs, which it sends before its RPCs and when it opens a connection.
@@ -52,7 +52,8 @@ pub(super) enum Message<'a> {
         term: u64,
         /// Term of the receiver's saved vote.
         own_term: u64,
-        /// The preceding entry, and the first and last entry of each term.
+        /// The log IDs to check for a fork: the entry before the appended ones, and the first and last appended entry of each
+        /// term.
         ids: &'a [WireLogId],
     },
     /// This server is about to request votes.
@@ -95,23 +96,24 @@ pub enum Ineligible {
 
 pub(super) type Verdict = Result<Pass, Refusal>;
 
-/// The rules have names, so that the model can show what goes wrong without each.
+/// An admission rule. Each has a name, so that the model checker can disable it and show which property then fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
     /// Until its first commit, a recovered server listens only to the servers in its new configuration.
     IgnoreLeftOut,
     /// Epochs that contradict this server's epochs are refused.
     RefuseFork,
-    /// After another server's recovery, this server forgets the commits that its own log lacks.
+    /// When another server reports a quorum recovery, this server forgets the known commits that are not in its own log.
     FollowRecovery,
-    /// A server that has recently heard from a leader does not follow a recovery.
+    /// A server that has recently heard from a leader forgets no commits because of another server's quorum recovery.
     KeepLiveLeader,
     /// No vote is granted in a term whose leader is known.
     NoVoteInLedTerm,
-    /// No vote is granted to a log that lacks the floor: the last entry that is known to be committed.
+    /// No vote is granted to a candidate whose log lacks the floor. The floor is the last entry that is known to be committed.
     NoVoteBelowFloor,
-    /// A voter whose log contradicts the floor treats the candidate as up to date. Only this rule permits more than Raft. It
-    /// is safe because the contradicting entries can never be committed, and the candidate has the floor.
+    /// If a voter's log conflicts with the last known committed entry, the voter treats the candidate's log as up to date. This
+    /// is the only rule that permits more than Raft does. It is safe because the conflicting entries can never be committed, and
+    /// the candidate has the committed entry.
     IgnoreDeadEntries,
     /// Appends are refused if a later leader is known.
     RefuseDeposedLeader,
@@ -119,15 +121,15 @@ enum Rule {
     RefuseSecondLeader,
     /// No entry may replace a committed entry.
     RefuseContradiction,
-    /// A process that heard of a recovery before it had a leader starts no election.
+    /// A process starts no election if it has learned of another server's quorum recovery and has had no leader since it started.
     NoCampaignAfterRecovery,
-    /// A server without the floor starts no election. A single voter would otherwise elect itself.
+    /// A server whose log lacks the last known committed entry starts no election. A single voter would otherwise elect itself.
     NoCampaignBelowFloor,
     /// A leader steps down if a later leader is known.
     YieldToLaterLeader,
-    /// A leader steps down if its log contradicts the floor.
+    /// A leader steps down if its log conflicts with the last known committed entry.
     YieldToCommit,
-    /// A leader does not step down because another server was recovered.
+    /// A quorum recovery on another server does not make a leader step down.
     OutlastRecovery,
 }
 
@@ -162,7 +164,8 @@ impl Knowledge {
                     && self.had_leader.is_some_and(|at| now - at <= SILENCE_MAX);
                 let follows = on(Rule::FollowRecovery) && is_new_recovery && !has_leader;
                 let merged = self.epochs.merged(epochs).or_else(|fork| match log.last {
-                    // The recovery may have discarded only entries that this server knows of but does not have in its log.
+                    // The conflict may only concern commits beyond this server's log, which the recovery discarded. Retry without
+                    // them.
                     Some(last) if follows => self.epochs.up_to(last).merged(epochs),
                     _ => Err(fork),
                 });
@@ -257,7 +260,7 @@ impl Knowledge {
         self.must_save |= self.epochs.record_committed(entry);
     }
 
-    /// Checks that a log which ends with `last` can have every entry that is known to be committed.
+    /// Checks that a log whose last entry is `last` is recent enough to contain every entry that is known to be committed.
     fn check_floor(&self, last: Option<WireLogId>) -> Result<(), Ineligible> {
         match self.epochs.last_committed() {
             Some(floor) if last < Some(floor) || self.contradicts(last) => {

@@ -28,10 +28,11 @@ mod queue;
 pub(crate) use queue::yield_while_growing;
 pub use queue::{BatchQueue, Batcher};
 
-/// Maximum number of proposal batches in flight. Two, so that one is collected and checked while the other is synced.
+/// Maximum number of proposal batches in flight. With two, one batch can be collected and checked while the other is synced.
 const PROPOSAL_BATCHES_MAX: usize = 2;
 
-/// Maximum number of leadership checks in flight. One, because a read may only share a check that starts after the read arrived.
+/// Maximum number of leadership checks in flight. A read can only use a check that starts after the read arrived, so all reads
+/// that arrive during one check share the next.
 const READ_INDEX_BATCHES_MAX: usize = 1;
 
 type Answer<T> = oneshot::Sender<Result<T, Error>>;
@@ -40,7 +41,7 @@ type Answer<T> = oneshot::Sender<Result<T, Error>>;
 pub struct Precondition {
     /// The term in which the command was prepared. The command is not proposed in any other term.
     pub term: u64,
-    /// Released when the command is applied, or can no longer be applied in this term.
+    /// The caller's locks. They are released when the command is applied, or can no longer be applied in this term.
     pub locks: Box<dyn Send + Sync>,
 }
 

@@ -19,8 +19,8 @@ use super::{PeerNode, Position, RaftId};
 use agent_env::Env;
 use agent_state::{CloneOrigin, Store};
 
-/// Placeholder address of the only voter until it becomes the leader and records its own. The address in the source data belongs
-/// to the original server.
+/// Placeholder for the address of the only voter, which records its real address when it becomes the leader. The address in the
+/// source data cannot be used, because it belongs to the original server.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// The state of a stopped server, including entries that are not known to be committed.
@@ -70,7 +70,7 @@ fn position(id: LogId) -> Position {
     }
 }
 
-/// Creates the `raft/` directory of a server that has no data yet, and can only join `cluster`.
+/// Creates the `raft/` directory of a server without data. The directory's identity allows the server to join only `cluster`.
 ///
 /// # Errors
 /// A file operation failed.
@@ -81,7 +81,8 @@ pub fn write_empty(env: &Env, directory: &Path, cluster: Uuid) -> io::Result<Ide
     Ok(identity)
 }
 
-/// Creates the `raft/` directory `to` of the only voter of `cluster`, with the state after the whole log in `from`.
+/// Creates the `raft/` directory `to` for the only voter of `cluster`. Its state is the result of applying the whole log in the
+/// directory `from`.
 ///
 /// # Errors
 /// `from` has no entries or cannot be read, or `to` cannot be written.
@@ -105,7 +106,7 @@ pub async fn write_voter(
     let name = known.map(|node| node.name.clone()).unwrap_or_default();
     let raft_id = write_empty(env, to, cluster)?.raft_id();
 
-    // Turning the state into a clone changes it, so that change gets its own index.
+    // Cloning modifies the state, so the cloned state gets a new log index.
     last.index += 1;
     let origin = CloneOrigin {
         cluster,

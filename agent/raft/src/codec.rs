@@ -1,4 +1,4 @@
-//! Stable encoding of openraft's types, on disk and between servers. Pure.
+//! Stable encoding of openraft's types, on disk and between servers. Does no I/O.
 //!
 //! openraft declares its own serde formats unstable. So each type has a counterpart here whose name starts with `Wire`,
 //! and only that is serialized, with postcard. Its fields are never reordered, and a new field needs a new [`VERSION`].
@@ -250,7 +250,7 @@ impl TryFrom<WireSnapshotMeta> for SnapshotMeta {
 
 /// Encodes a stand-alone `Wire` value: the version byte, then postcard.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    // postcard only refuses maps of unknown length, which these types do not have.
+    // postcard can only fail on maps of unknown length, and these types contain none.
     postcard::to_extend(value, vec![VERSION]).expect("plain data always has a postcard form")
 }
 

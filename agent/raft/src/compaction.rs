@@ -23,8 +23,8 @@ use super::{Options, TypeConfig};
 /// Interval between checks.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Minimum number of entries kept before a snapshot when the log is purged because of its size. A healthy follower is a few
-/// entries behind, and a new leader must be able to find where that follower's log ends.
+/// Minimum number of entries up to the snapshot's index that stay in the log when it is purged because of its size. A healthy
+/// follower is a few entries behind, and a new leader needs these entries to find where that follower's log ends.
 const TRAILING_ENTRIES_MIN: u64 = 16;
 
 /// The current state of the log and of the newest snapshot.
@@ -130,8 +130,8 @@ pub(super) async fn follow(
         };
 
         if let Some(upto) = log.purge_upto(&options) {
-            // openraft postpones a purge while it sends these entries to a follower, and drops the purge if it loses leadership
-            // meanwhile, as on a full disk. It then ignores a request for the same index, so request the next index.
+            // openraft postpones a purge while it replicates these entries to a follower. If it loses leadership meanwhile, as it
+            // does on a full disk, it drops the purge and ignores further requests for the same index. So request the next index.
             let upto = upto + u64::from(disk_full && !leads);
             if raft.trigger().purge_log(upto).await.is_err() {
                 return;
@@ -152,7 +152,7 @@ pub(super) async fn follow(
             }
             std::future::pending::<()>().await;
         };
-        // A new snapshot ends the pause, so that the log is purged at once.
+        // Wake up early when a new snapshot exists, so that the log is purged at once.
         let _ = tokio::time::timeout(CHECK_INTERVAL, newer_snapshot).await;
     }
 }

@@ -90,7 +90,7 @@ impl DirectConfirmation {
         }
     }
 
-    /// Requests a heartbeat to each other voter. It is sent as soon as that voter has answered the previous one.
+    /// Asks each other voter's task to send a heartbeat. The task sends it as soon as the voter has answered the previous one.
     fn ask(&self, metrics: &RaftMetrics<TypeConfig>) {
         let membership = &metrics.membership_config;
         let now = (metrics.vote, *membership.log_id());

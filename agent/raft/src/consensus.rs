@@ -47,8 +47,8 @@ mod other_servers;
 mod probes;
 mod transfer;
 
-/// Maximum time without contact before a leader, or its quorum, counts as lost. It is far above the heartbeat interval and any
-/// pause of a busy machine. With a quorum, another leader is elected sooner.
+/// Maximum time without contact before a leader, or its quorum, counts as lost. It is far longer than the heartbeat interval and
+/// than any pause of a busy machine. If a quorum is available, it elects a new leader before this time has passed.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Timing and size limits of Raft. `docs/internals/consensus.md` explains the defaults.
@@ -83,7 +83,8 @@ impl Options {
             election_timeout_min: scaled(200),
             election_timeout_max: scaled(400),
             snapshot_threshold: 16384,
-            // A quarter of a small volume of 1 GB. Reached before `snapshot_threshold` if entries average more than 16 KiB.
+            // A quarter of a small, 1 GB volume. The log reaches this size before `snapshot_threshold` if entries average more
+            // than 16 KiB.
             snapshot_log_bytes: 256 * 1024 * 1024,
             trailing_logs: 10240,
             // Enough for several entries of the maximum size, or for all `trailing_logs` entries at up to 6 KiB each.
@@ -166,12 +167,12 @@ pub struct Consensus {
     lease: Arc<Lease>,
     contacts: Arc<Contacts>,
     proposals: Arc<ProposalBatcher>,
-    /// Batches the proposals of the leader's own tasks. A batch runs on the thread of its first proposal, and these proposals
-    /// must not run on a request thread.
+    /// A separate batcher for the proposals of the leader's background tasks. A batch runs on the thread of its first proposal,
+    /// so a shared batcher could run these proposals on a request thread, which must not happen.
     timer_proposals: Arc<ProposalBatcher>,
     confirmations: Arc<ReadIndexBatcher>,
     telemetry: Arc<Telemetry>,
-    /// openraft's metrics, for reads of the state that need no message to its thread.
+    /// openraft's metrics. They expose Raft's state without a message to openraft's thread.
     metrics: WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>,
     /// Notified when the leader, the role or the configuration changes. Closed when Raft has stopped.
     roles: watch::Receiver<()>,
@@ -384,8 +385,7 @@ impl Consensus {
         Inspector::new(self.identity.clone(), metrics, self.reader.clone())
     }
 
-    /// Whether this server believes that it is the leader. False while the disk is so full that it cannot even store
-    /// votes.
+    /// Whether this server believes that it is the leader. `false` while its disk is too full to store even a vote.
     pub fn leads(&self) -> bool {
         self.metrics.borrow_watched().state == ServerState::Leader && !self.is_blocked()
     }
@@ -411,7 +411,7 @@ impl Consensus {
         self.scrub.state()
     }
 
-    /// Watches the last repair of this server since its start.
+    /// Watches the most recent repair of this server's data since the process started.
     pub fn watch_repairs(&self) -> watch::Receiver<Option<Repair>> {
         self.scrub.watch_repairs()
     }
@@ -443,9 +443,9 @@ impl Consensus {
         }
     }
 
-    /// Address of the leader: from gossip if known there, else from the configuration. `None` unless this process has heard from
-    /// the leader at that address: a server on a copied disk remembers the leader of the original, and must not forward requests
-    /// to it.
+    /// Address of the leader, from gossip if gossip knows it, and otherwise from the Raft configuration. Returns `None` until
+    /// this process has heard from the leader at that address. A server on a copied disk remembers the original cluster's leader,
+    /// and must not forward requests to it.
     pub fn leader_address(&self) -> Option<std::net::SocketAddr> {
         let leader = self.leader()?;
         let metrics = self.metrics.borrow_watched();
@@ -472,7 +472,7 @@ impl Consensus {
                 return result;
             }
             if metrics.changed().await.is_err() {
-                // Raft is gone: nothing will change any more.
+                // Raft has stopped, so the status will never change again.
                 std::future::pending::<()>().await;
             }
         }
@@ -490,16 +490,17 @@ impl Consensus {
         self.greeter.expect_back(address);
     }
 
-    /// Replaces the connections to other servers, because they were opened under other settings.
+    /// Reopens the connections to other servers after the connection settings have changed.
     pub fn replace_connections(&self) {
         self.network.replace_connections();
     }
 
-    /// Time since the last message from the leader; `None` if there has never been one. Zero on the leader itself, unless it has
-    /// not heard from a quorum for a long time, in which case the others may have elected another leader.
+    /// Time since the last message from the leader; `None` if there has never been one. The leader itself reports zero while it
+    /// hears from a quorum. After a long silence it reports the length of that silence, because the others may have elected
+    /// another leader.
     pub fn last_contact(&self) -> Option<Duration> {
         let metrics = self.metrics.borrow_watched();
-        // Not `leads()`: a leader that waits for disk space is still the leader here.
+        // Do not use `leads()`: it is false while a leader waits for disk space, but that server must count as the leader here.
         if metrics.state != ServerState::Leader {
             return self.service.last_append().map(|at| at.elapsed());
         }
@@ -599,7 +600,7 @@ impl Consensus {
     /// Ensures that this server is the leader and that its state machine holds every write that was acknowledged before
     /// the call.
     ///
-    /// With `quorum`, it asks a quorum; else it relies on the lease while that is valid (see `lease`).
+    /// If `quorum` is true, a quorum must confirm the leadership. Otherwise a valid leader lease is enough (see `lease`).
     pub async fn linearize(&self, quorum: bool) -> Result<(), Error> {
         if !quorum && self.leased(|| ()).is_some() {
             return Ok(());
@@ -608,8 +609,8 @@ impl Consensus {
     }
 
     /// Returns the result of `view` if the leader's lease guarantees that the state machine holds every write that was
-    /// acknowledged before the call. `None` if that needs [`Consensus::linearize`]. Sends no messages and does not
-    /// wait.
+    /// acknowledged before the call. Otherwise returns `None`, and the caller must use [`Consensus::linearize`]. Sends no
+    /// messages and does not wait.
     pub fn leased<T>(&self, view: impl FnOnce() -> T) -> Option<T> {
         let active = self
             .lease
@@ -683,15 +684,15 @@ fn config(options: Options, elect: bool) -> Config {
         replication_lag_threshold: options.snapshot_threshold.max(options.trailing_logs),
         enable_elect: elect,
         enable_pre_vote: Some(true),
-        // A former leader would campaign at its start, before the roll call has shown whether its disk was rolled back.
+        // Otherwise a restarted leader would campaign at once, before the roll call has shown whether its disk was rolled back.
         enable_leader_restore: Some(false),
-        // A follower whose disk was rolled back receives the entries again. `admission` keeps its vote from doing harm.
+        // Resend entries to a follower whose disk was rolled back. The rules in `admission` keep that follower's vote safe.
         allow_log_reversion: Some(true),
         // When this queue is full, callers wait.
         api_channel_size: Some(2048),
         notification_channel_size: Some(1024),
-        // When the state machine's queue is full, heartbeats wait too. It therefore holds several seconds of commits, in case a
-        // command is slow.
+        // A full state machine queue also blocks heartbeats. The queue therefore has room for several seconds of commits, in case
+        // one command is slow to apply.
         state_machine_channel_size: Some(16384),
         backoff: Some("20ms 40ms 80ms ...500ms".to_owned()),
         ..Config::default()

@@ -1,7 +1,7 @@
 //! Records when each server last confirmed this leader. The lease and linearizable reads depend on it.
 //!
-//! A confirmation is dated by the time at which its request was sent. openraft tracks such times too, but not for the heartbeats
-//! that `confirmation` sends.
+//! The time of a confirmation is the time at which the leader sent the request. openraft tracks such times too, but not for the
+//! heartbeats that the `confirmation` module sends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,7 @@ impl Contacts {
             .is_some_and(|(of, sent)| *of == term && *sent >= time)
     }
 
-    /// The latest time that a majority of each voter set has confirmed, for the leader of `term`.
+    /// The latest send time that a majority of each voter set has confirmed to the leader of `term`.
     pub(super) fn quorum<'a>(
         &self,
         own: RaftId,

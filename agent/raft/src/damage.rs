@@ -24,7 +24,8 @@ pub(crate) fn read_uncached(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>>
     disk.read(path)
 }
 
-/// The field `version` of a JSON file, if it is above `supported`. The other fields of such a file are unknown.
+/// Returns the `version` field of a JSON file if it is higher than `supported`. Ignores all other fields, because their format in
+/// a newer version is unknown.
 pub(crate) fn newer_json_version(bytes: &[u8], supported: u32) -> Option<u64> {
     let content: serde_json::Value = serde_json::from_slice(bytes).ok()?;
     let version = content.get("version")?.as_u64()?;

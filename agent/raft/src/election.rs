@@ -1,5 +1,5 @@
-//! Decides whether this server may start an election, and whether a leader must step down. Records the elections that it
-//! wins.
+//! Decides whether this server may start an election, and whether it must step down as the leader. Also records the terms in
+//! which it was elected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::log::DiskWait;
 use super::network::Shared as Network;
 use super::state_machine::StateMachine;
 
-/// Maximum time that a leader waits for a leadership transfer to complete. If the others can elect a leader, they do so sooner.
+/// Maximum time that a leader waits for a leadership transfer before it steps down. A successful election takes less time.
 const TRANSFER_TIME_MAX: Duration = Duration::from_millis(1500);
 
 /// Time without a commit after which a leader steps down: several append timeouts.
@@ -65,7 +65,8 @@ pub(super) struct Candidacy {
 
 /// Returns whether a server may start an election.
 ///
-/// A leader with a full disk cannot append anything. A single voter campaigns anyway, so that it can answer reads.
+/// A server with a full disk does not campaign, because it could append nothing as the leader. The exception is a single voter,
+/// which must lead to answer reads.
 pub(super) fn may_campaign(candidacy: Candidacy) -> bool {
     // After this server's own vote, the election still needs the votes of the others and two more syncs on the winner. Starting
     // another election in that time would only interrupt it.

@@ -14,11 +14,12 @@ use super::codec::WireLogId;
 
 pub(super) mod store;
 
-/// Maximum number of terms in a list. Older terms are dropped, and only the state comparison can detect a fork in them.
+/// Maximum number of terms in a list of epochs. Older terms are dropped, so a fork in them can only be detected by comparing the
+/// servers' states.
 const EPOCHS_MAX: usize = 256;
 
-/// The amount by which a recovery raises the term. It exceeds the number of terms that the old voters can have used without the
-/// recovered server, so that no log id is used for two entries.
+/// The amount by which a quorum recovery raises the term. The former voters cannot have used this many terms without the
+/// recovered server, so no log id is used for two different entries.
 pub(super) const RECOVERY_TERMS: u64 = 1000;
 
 /// Identifies one run of a server process. It is chosen at random at startup.
@@ -37,9 +38,9 @@ struct Epoch {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Epochs {
     terms: BTreeMap<u64, Epoch>,
-    /// Term with which the latest recovery began; 0 without one.
+    /// The term in which the latest quorum recovery began; 0 if there was none.
     recovery_term: u64,
-    /// Index of the latest restore of another cluster's snapshot, and that cluster.
+    /// The log index at which another cluster's snapshot was last restored, and the ID of that cluster.
     restored_from: Option<(u64, Uuid)>,
 }
 
@@ -78,7 +79,7 @@ impl Epochs {
         self.terms.get(&term)?.leader
     }
 
-    /// Term with which the latest recovery began; 0 without one.
+    /// The term in which the latest quorum recovery began; 0 if there was none.
     pub(super) fn recovery_term(&self) -> u64 {
         self.recovery_term
     }
@@ -93,7 +94,8 @@ impl Epochs {
         self.restored_from.map(|(_, cluster)| cluster)
     }
 
-    /// Checks that a log with the entry `id` can have all committed entries. Terms never decrease along a log.
+    /// Checks that the entry `id` does not conflict with any known committed entry. The check relies on terms never decreasing
+    /// along a log.
     pub(super) fn check_entry(&self, id: WireLogId) -> Result<(), Fork> {
         let earlier = ranges(self.terms.range(..id.term)).next_back();
         let later = ranges(self.terms.range(id.term..)).find(|(term, _)| *term > id.term);
@@ -117,7 +119,8 @@ impl Epochs {
     pub(super) fn record_committed(&mut self, id: WireLogId) -> bool {
         if self.check_entry(id).is_err() {
             self.forget_after(id);
-            // A recovery in a later term belongs to the dropped history. If kept, it would look like a recovery of this server.
+            // A recovery in a later term is part of the history that was just dropped. Keeping its term would make this server
+            // look recovered itself.
             if self.recovery_term > id.term {
                 self.recovery_term = 0;
             }
@@ -157,7 +160,7 @@ impl Epochs {
     /// The lists contradict each other.
     pub(super) fn merged(&self, other: &Self) -> Result<Self, Fork> {
         let mut all = self.clone();
-        // A recovery and its leaders become part of the history with its first committed entry.
+        // Ignore the other server's recovery, and the leaders since, until an entry has been committed after that recovery.
         let is_pending = other.is_recovering();
         let is_settled = |(term, _): &(&u64, _)| !is_pending || **term < other.recovery_term;
         for (term, theirs) in other.terms.iter().filter(is_settled) {
@@ -192,7 +195,7 @@ impl Epochs {
         own
     }
 
-    /// Whether the two lists differ in more than the last committed index of a term, which moves with every write.
+    /// Whether the two lists differ in anything other than a term's last committed index. That index changes with every write.
     pub(super) fn differs_in_substance(&self, other: &Self) -> bool {
         let outline = |(term, epoch): (&u64, &Epoch)| {
             (*term, epoch.leader, epoch.committed.map(|(first, _)| first))

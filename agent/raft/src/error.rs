@@ -30,7 +30,7 @@ pub(super) fn write_error(error: RaftError<TypeConfig, ClientWriteError<TypeConf
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => Error::NotLeader,
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => Error::Unknown,
-        // A new leader changes no configuration before its first commit. Callers retry.
+        // A new leader cannot change the configuration before its first commit. Callers retry.
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::UncommittedLeaderLog(_),
         )) => Error::NotLeader,

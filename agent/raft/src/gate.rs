@@ -1,5 +1,5 @@
-//! Applies the rules of `admission` on a running server. Also records which process holds each Raft id, and which servers
-//! have another history (safety rules 8 and 9). Its two locks are never held together.
+//! Applies the rules of `admission` on a running server. Also records which process holds each Raft id, and which servers have a
+//! diverged history (safety rules 8 and 9). The module's two locks are never held at the same time.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,7 +21,7 @@ use super::wire::Hello;
 /// How long a divergence is reported after it was last seen: several rounds of greetings.
 const DIVERGENCE_RETENTION: Duration = Duration::from_secs(15);
 
-/// A server with this cluster's id and another history.
+/// A server that has this cluster's ID, but whose history has diverged from this server's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Divergence {
     /// The server's Raft id.
@@ -32,7 +32,7 @@ pub struct Divergence {
     pub fork: Fork,
 }
 
-/// The process that answered at the address of a Raft id.
+/// The holder of a Raft id: the process that answered at the known address of that id.
 struct Holder {
     incarnation: Incarnation,
     address: SocketAddr,
@@ -40,7 +40,7 @@ struct Holder {
     replaced: CancellationToken,
 }
 
-/// A process with another history, which is either a copy or the holder after a restart.
+/// A process with a diverged history that is not identified yet. It is either a copy of a server, or that server after a restart.
 struct Unverified {
     incarnation: Incarnation,
     fork: Fork,
@@ -73,7 +73,7 @@ impl Gate {
         }
     }
 
-    /// This server's hello.
+    /// The hello that this server sends to others: its incarnation and its epochs.
     pub(super) fn hello(&self) -> Hello {
         Hello {
             incarnation: self.incarnation,
@@ -100,8 +100,8 @@ impl Gate {
         }
     }
 
-    /// If `incarnation` is the process that answered for `id` at `address`, returns a token that is cancelled when that process
-    /// is replaced.
+    /// Checks that `incarnation` is the process that answered for `id` at `address`. If so, returns a token that is cancelled
+    /// when another process replaces it.
     pub(super) fn holds(
         &self,
         id: RaftId,
@@ -114,7 +114,7 @@ impl Gate {
         is_same.then(|| holder.replaced.clone())
     }
 
-    /// Applies the admission rules to a step of this server.
+    /// Applies the admission rules to a message, or to an action of this server.
     pub(super) fn admit(&self, message: Message<'_>) -> Verdict {
         self.epochs.change(|knowledge| {
             let committed = knowledge.epochs.last_committed();
@@ -160,8 +160,9 @@ impl Gate {
         }
     }
 
-    /// Records that the address of `id` was greeted. A process with that id which has not answered there is a copy. A greeting
-    /// that `started` before the process was first seen proves nothing, because the process may not have been listening yet.
+    /// Records that a greeting was sent to the known address of `id`. A diverged process that uses this id, but did not answer
+    /// there, is now reported as a copy. A greeting that `started` before the process was first seen proves nothing, because the
+    /// process may not have been listening yet.
     pub(super) fn record_greeting(&self, id: RaftId, started: Instant) {
         let mut others = self.others.lock();
         if let Entry::Occupied(entry) = others.unverified.entry(id)

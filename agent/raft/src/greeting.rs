@@ -29,14 +29,14 @@ use super::roll_call::{Presence, RollCall};
 use super::wire::Hello;
 use super::{RaftId, TypeConfig};
 
-/// Time between two greetings of a server.
+/// Interval at which each other server is greeted.
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// Time between two greetings of a server whose last greeting failed or reported a problem.
+/// Interval at which a server is greeted after its last greeting failed or reported a problem.
 const TROUBLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long another server must report that it cannot reach this one before the report counts. After a partition heals, that
-/// server needs a [`TROUBLE_INTERVAL`] and a timeout to notice.
+/// How long another server must keep reporting that it cannot reach this one before the report is believed. After a partition
+/// heals, that server needs one [`TROUBLE_INTERVAL`] plus one timeout to notice that it can connect again.
 const UNREACHABLE_TIME_MIN: Duration = Duration::from_secs(3);
 
 /// Time between two checks of the roll call while no server responds.
@@ -46,7 +46,7 @@ const ROLL_CALL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Greeting {
     pub(super) hello: Hello,
-    /// Whether the last greeting in the other direction has failed.
+    /// Whether the responder's last greeting to the requester has failed.
     cannot_reach_you: bool,
     /// Whether the responder is a leader that has not heard from a quorum for a long time.
     lost_quorum: bool,
@@ -164,8 +164,8 @@ impl Greeter {
         call
     }
 
-    /// During the roll call, merges the epochs of a process that claims to be `id` while the known address of `id` is dead. That
-    /// server has moved, and gossip may report its new address only after an election.
+    /// Merges the epochs of a process that claims to be `id`, if the roll call is running and `id` is absent from its known
+    /// address. Such a server has moved, and gossip may not report its new address until after an election.
     fn learn_from_moved(&self, id: RaftId, hello: &Hello) {
         let is_gone = self.contact(id).presence == Presence::Absent || self.address(id).is_none();
         if is_gone && !self.is_roll_call_complete() {
@@ -227,7 +227,8 @@ impl Greeter {
         hello: &Hello,
     ) -> Result<CancellationToken, VerifyError> {
         let gate = &self.network.gate;
-        // Without an address, no other holder is known: this server is new, or far behind.
+        // If no address is known for `id`, accept the sender without a greeting. That happens when this server is new or far
+        // behind.
         let mut replaced = CancellationToken::new();
         if let Some(address) = self.address(id) {
             if gate.holds(id, address, hello.incarnation).is_none() {
@@ -242,8 +243,8 @@ impl Greeter {
         Ok(replaced)
     }
 
-    /// Answers the greeting of a process that claims to be `id`. Sends no request itself, because that process may be waiting for
-    /// this one.
+    /// Answers the greeting of a process that claims to be `id`. Must not send a request to that process, because the process may
+    /// be waiting for this answer.
     pub(super) fn answer(&self, id: RaftId, hello: &Hello, space: &DiskSpace) -> Greeting {
         let has_address = self.address(id).is_some();
         self.network.gate.compare(id, has_address, hello);
@@ -347,7 +348,7 @@ impl Greeter {
             if is_new {
                 self.learn_from_new_process(id, &hello);
             } else {
-                // The gate records a fork.
+                // Ignore the result, because the gate has already recorded any fork.
                 let _ = self.learn(id, &hello);
             }
             let since = self.contact(id).blocked_since.unwrap_or_else(Instant::now);
@@ -360,7 +361,8 @@ impl Greeter {
         self.contacts.lock().insert(id, contact);
     }
 
-    /// Whether a process listens at `address`, where a greeting has failed after `time`. Only the roll call needs to know.
+    /// Whether a greeting to `address` timed out although a process listens there. `time` is how long the greeting took. Always
+    /// `false` after the roll call, which is the only user of this distinction.
     async fn is_unresponsive(&self, address: SocketAddr, time: Duration) -> bool {
         let Network {
             env,

@@ -38,12 +38,12 @@ struct Content {
     raft_id: String,
     /// The cluster that the directory belongs to.
     cluster_id: Option<Uuid>,
-    /// The server that is forming the cluster, while `cluster_id` is only a promise.
+    /// The server that is forming the cluster. Set while this server has only promised to join `cluster_id`.
     promised_to: Option<Uuid>,
 }
 
 impl Content {
-    /// The cluster that the server belongs to; `None` while that is only a promise.
+    /// The cluster that the server belongs to; `None` if the server has only promised to join it.
     fn formed_cluster(&self) -> Option<Uuid> {
         if self.promised_to.is_none() {
             self.cluster_id
@@ -135,7 +135,8 @@ impl Identity {
         let path = folder.join(FILE);
         let content = if env.disk.exists(&path) {
             let mut content = load(env, &path, |path| env.disk.read(path))?;
-            // Keep a promised id: it may be one of the initial voters, which cannot be replaced before the first election.
+            // Keep the id if the server has promised to join a cluster. It may be the id of an initial voter, and those cannot be
+            // replaced before the first election.
             if !has_raft_data && content.promised_to.is_none() {
                 // The log was deleted, or a crash came before it was written. An id must not be reused with an empty log; with a
                 // new id the server only has to be added again.
@@ -178,7 +179,7 @@ impl Identity {
         self.raft_id
     }
 
-    /// The cluster that this server belongs to. `None` while that is only a promise.
+    /// The cluster that this server belongs to; `None` if the server has only promised to join it.
     pub fn cluster(&self) -> Option<Uuid> {
         *self.cluster.borrow()
     }
@@ -196,7 +197,7 @@ impl Identity {
 
     /// Joins `cluster` permanently. Does nothing if the server already belongs to it.
     pub fn adopt(&self, cluster: Uuid) -> Result<(), Error> {
-        // The common case, checked for each append without the lock.
+        // Fast path without the lock, because this runs for every append.
         if self.cluster() == Some(cluster) {
             return Ok(());
         }
@@ -372,8 +373,8 @@ fn save(env: &Env, path: &Path, content: &Content) -> Result<(), Error> {
     Ok(())
 }
 
-/// Writes the checksum of a server that belongs to a cluster. A full disk must not keep that server from starting, so
-/// after an error the next start tries again.
+/// Writes the checksum file, if the server belongs to a cluster. An error is not fatal, because a full disk must not keep the
+/// server from starting. The next start tries again.
 fn save_checksum(env: &Env, path: &Path, content: &Content) {
     if content.cluster_id.is_none() || content.promised_to.is_some() {
         return;

@@ -43,7 +43,7 @@ pub struct RaftState {
     pub leads: bool,
     /// Last index of the server's own log that it knows to be committed; 0 for none.
     pub committed: u64,
-    /// On a leader: last index that it knows to be on a quorum; 0 for none.
+    /// On a leader: the last index known to be replicated to a quorum; 0 for none.
     pub replicated: u64,
     /// Last applied index; 0 for none.
     pub applied: u64,

@@ -28,7 +28,7 @@ impl KnownPeers {
             .find_map(|peers| peers.get(&id))
     }
 
-    /// The matching peers of the newest configuration that has any.
+    /// Finds the newest configuration in which any peer satisfies `matches`, and returns the peers in it that do.
     pub(super) fn newest(&self, matches: impl Fn(&PeerNode) -> bool) -> Vec<(RaftId, &PeerNode)> {
         let newest = self
             .configurations

@@ -106,7 +106,7 @@ impl Lease {
         })
     }
 
-    /// Whether a linearizable read at `now` needs only a confirmation by a quorum, which may be requested without openraft (see
+    /// Whether a linearizable read at `now` can skip openraft and only needs a quorum to confirm the leadership (see
     /// `confirmation`). `last` is the last entry of the log.
     pub(super) fn needs_only_confirmation(
         &self,

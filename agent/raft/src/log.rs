@@ -131,7 +131,7 @@ pub struct LogReader {
     shared: Arc<Shared>,
 }
 
-/// The last index and the size of a log file, which decide when it can be removed.
+/// The last index and the size of a log file. Compaction uses them to decide when to remove the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LogFile {
     /// Index of the last entry in this file and earlier ones.
@@ -158,7 +158,7 @@ impl Drop for Handle {
     }
 }
 
-/// A log that has been read and verified, and is not written to yet.
+/// A log that has been read from disk and verified, but whose writer has not started yet.
 pub(crate) struct FoundLog {
     disk: Arc<dyn Disk>,
     folder: PathBuf,
@@ -351,7 +351,7 @@ impl LogStore {
         change: impl FnOnce(&mut Index) -> Result<Vec<Record>, Error>,
     ) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        // An error is sent to the receiver as well.
+        // Ignore the error here, because the receiver gets it too.
         let _ = self
             .shared()
             .submit(change, Some(Completion::Signal(sender)), Urgency::Now);
@@ -440,7 +440,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 changed.then_some(Record::Truncate(last_log_id)),
             ))
         };
-        // openraft appends after a truncation, and only the append is acknowledged.
+        // The truncation needs no sync of its own: openraft appends right after it, and only that append is acknowledged.
         self.submit(change, None, Urgency::WithNext)
     }
 
@@ -475,7 +475,7 @@ impl LogReader {
         self.last_disk_wait().is_some_and(|wait| !wait.has_ended)
     }
 
-    /// The number of syncs, and whether an entry or a vote waits for one.
+    /// The number of completed syncs, and whether an entry or a vote is waiting for a sync.
     pub(crate) fn sync_progress(&self) -> Sample {
         let has_unwritten = self.shared.index().has_unwritten();
         Sample {
@@ -545,7 +545,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.shared.check()?;
         let entries = match read::entries(&self.shared, start, end, READ_BYTES) {
-            // An error would stop this server, whose state in memory is intact. The follower gets a snapshot instead.
+            // Return no entries, so that the follower gets a snapshot instead. An error would stop this server, although its
+            // state in memory is intact.
             Err(error) if error.is_damage() => {
                 self.record_failed_read(start);
                 Vec::new()

@@ -63,8 +63,8 @@ pub(super) mod method {
 /// Maximum number of append requests in flight to one server.
 const PIPELINE: usize = 64;
 
-/// Maximum time that a new commit index is held back to be sent together with the next entries. Consul's followers wait 50 ms and
-/// more.
+/// Maximum time that a new commit index is held back, so that it can be sent with the next entries. For comparison, Consul's
+/// followers wait 50 ms or more for it.
 const COMMIT_DELAY: Duration = Duration::from_millis(2);
 
 /// Size in bytes of the read buffer for append responses: a few dozen of them.
@@ -172,8 +172,8 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
 
     async fn new_heartbeat_client(&mut self, target: RaftId, node: &PeerNode) -> Peer {
         Peer {
-            // Half a lease. The next heartbeat waits for this one, and needs the other half of the lease to open a new
-            // connection.
+            // This timeout is half a lease. The next heartbeat is sent only after this one has ended, and needs the other half of
+            // the lease to open a new connection.
             response_timeout: self.0.timeout / 4,
             ..Peer::new(self.0.clone(), target, node)
         }
@@ -275,8 +275,9 @@ impl OtherServer {
 
     /// Opens a connection and waits until the other server accepts it.
     ///
-    /// All connections to a server share one reconnect backoff. Heartbeats may use up every attempt, so the wait for an attempt
-    /// has a timeout: openraft does not purge the entries that it wants to send until replication fails.
+    /// All connections to a server share one reconnect backoff, so heartbeats may take every attempt that it allows. The wait for
+    /// an attempt therefore has a timeout. Without one, replication would never fail, and openraft would never purge the entries
+    /// that it wants to send.
     async fn open(&self, purpose: Purpose) -> RpcResult<Negotiated> {
         let attempt = self.shared.reconnects.start_when_due(|| self.address());
         let attempt = tokio::time::timeout(self.shared.timeout, attempt).await;
@@ -617,7 +618,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         _: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        // Waive the lease, because followers grant a vote to their own leader even while its lease is valid.
+        // Waive this server's lease: its followers grant it a vote even while the lease is valid.
         self.server
             .shared
             .lease

@@ -1,7 +1,7 @@
 //! Tracks whether this server and its followers make progress, and how stale this server's state is. Does no I/O.
 //!
-//! Heartbeats show neither, because they continue while entries are refused, while a disk stalls, and before a new server has any
-//! state.
+//! Heartbeats reveal neither progress nor staleness: they continue while entries are refused, while a disk stalls, and before a
+//! new server has any state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -62,7 +62,8 @@ impl Sample {
     }
 }
 
-/// Since when each stage, and on the leader each other server, has had work without completing any.
+/// Tracks how long each stage has had pending work without completing any. On the leader, it tracks the same for the replication
+/// to each other server.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     stages: [Option<Waiting>; 3],
@@ -116,7 +117,7 @@ impl Freshness {
     /// Records that the leader had committed up to `index` at `now`. `applied` is this server's last applied index.
     pub(super) fn record_commit(&mut self, index: u64, now: Instant, applied: Option<u64>) {
         self.current_at(applied);
-        // A later index does not replace an earlier one, or a server that always trails would never be current.
+        // Keep waiting for the earlier index. Otherwise a server that always lags slightly would never count as current.
         let earlier = self.awaited.filter(|(awaited, _)| *awaited < index);
         self.awaited = earlier.or(Some((index, now)));
     }

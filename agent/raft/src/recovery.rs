@@ -33,7 +33,7 @@ use agent_types::diagnosis::Survivor;
 
 const FILE: &str = "peers.json";
 
-/// File that exists once this server has run. Without it, a `peers.json` is ignored.
+/// Name of the marker file that shows that this server has run before. Without it, a `peers.json` is ignored.
 const INFO: &str = "peers.info";
 
 const INFO_TEXT: &str = "\
@@ -55,7 +55,7 @@ A server that has never run before, and so has no file peers.info, ignores it.
 /// Number of entries that are read at a time.
 const READ_ENTRIES: u64 = 1024;
 
-/// A request to make this server the only voter, for one exact state of its log.
+/// A request to make this server the only voter. It applies only if the server's log ends with a given entry.
 ///
 /// The request matches one Raft directory and one last log entry. The server that applies it becomes leader and appends an entry,
 /// so the request no longer matches afterwards. It is therefore applied once, however long it stays in the configuration, and
@@ -286,7 +286,7 @@ pub fn withdraw_peers(env: &Env, directory: &Path) -> Result<bool, Error> {
     move_aside(env, &path, "ignored").map(|()| true)
 }
 
-/// Term and index of the last log entry for which [`write_peers`] has written the file.
+/// Reads from a file written by [`write_peers`] the term and index at which the log must end for the file to apply.
 fn log_condition(bytes: &[u8]) -> Option<(u64, u64)> {
     let peers: Value = serde_json::from_slice(bytes).ok()?;
     let number = |name: &str| peers[0][name].as_u64();
@@ -410,8 +410,8 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<PeerEntry>, PeersError> {
     Ok(listed)
 }
 
-/// Reads one server. Field names match regardless of case, `_` and `-`: if `NonVoter` were ignored, the server would become a
-/// voter.
+/// Parses one entry of `peers.json`. Field names are matched ignoring case, `_` and `-`. Otherwise a spelling such as `NonVoter`
+/// would be ignored, and the server would become a voter.
 fn read_entry(entry: Value) -> serde_json::Result<PeerEntry> {
     #[derive(Deserialize)]
     struct Server {

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-/// Time that a starting server waits to be contacted. Running servers greet and reconnect to a missing peer at least once a
-/// second. This is the only way to find a server that has moved, or that was added after this disk was written.
+/// Time that a starting server waits for other servers to contact it. Running servers greet and reconnect to a missing peer at
+/// least once a second. Only such a contact reveals a server that has moved, or that was added after this disk was last written.
 const LISTEN_TIME: Duration = Duration::from_millis(1500);
 
-/// Maximum duration of the roll call. It leaves time for an election within the ten seconds of safety rule 13.
+/// Maximum duration of the roll call. Safety rule 13 allows ten seconds in total, and the rest is needed for an election.
 const WAIT_MAX: Duration = Duration::from_secs(6);
 
 /// The result of greeting another server.
@@ -23,7 +23,7 @@ pub(super) enum Presence {
     Responded,
     /// Its address refuses connections, is silent, or belongs to another server.
     Absent,
-    /// Its address accepts connections, and nothing responds: the process is frozen, or is starting.
+    /// Its address accepts connections, but the greeting gets no response: the process is frozen or still starting.
     Unresponsive,
 }
 
@@ -43,8 +43,8 @@ pub(super) struct RollCall {
 impl RollCall {
     /// Whether the server may take part in Raft.
     pub(super) fn is_complete(&self) -> bool {
-        // The disk of a single voter may date from the bootstrap and list none of the current voters, so wait for the servers in
-        // gossip.
+        // If this server is the only voter on its disk, the disk may have been rolled back to the bootstrap and miss all current
+        // voters. So wait for the servers that gossip knows.
         let expected = if self.voters.is_empty() {
             &self.members
         } else if self

@@ -42,7 +42,8 @@ const STEP_BYTES: u64 = 4 << 20;
 /// Maximum number of repairs within [`INTERVAL`]. More damage means that the disk cannot be trusted with new files either.
 const REPAIRS_MAX: usize = 3;
 
-/// On a disk that keeps failing, the minimum time between two repairs that a failed read for a follower triggers.
+/// Minimum time between two repairs on a disk that keeps failing. Such a disk is only repaired when a file cannot be read for a
+/// follower.
 const FAILING_DISK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Interval at which a repair checks whether Raft has taken the snapshot, or purged the log.
@@ -64,7 +65,7 @@ pub enum FileState {
     Unchecked(String),
 }
 
-/// The requests for passes, and their results.
+/// Tracks the requests for scrub passes, and their results.
 pub(super) struct Scrub {
     /// Number of requests so far.
     requests: watch::Sender<u64>,
@@ -145,7 +146,7 @@ impl Findings {
         Ok(())
     }
 
-    /// The first damage, and the number of further files.
+    /// Describes the first damaged file, and says how many other files are damaged.
     fn summary(&self) -> Option<String> {
         let ((_, first), others) = self.0.split_first()?;
         Some(match others.len() {
@@ -379,7 +380,8 @@ impl Scrubber {
     async fn discard_segment(&self, number: u32) -> io::Result<()> {
         self.log.give_up_segment(number);
 
-        // One round is usually enough. An entry that is not committed yet needs another.
+        // One snapshot and one purge are usually enough. If the segment has an entry that is not committed yet, they are
+        // repeated.
         let metrics = self.raft.metrics();
         let mut requested_purge = None;
         while self.log.segments().contains(&number) {

@@ -38,12 +38,13 @@ use agent_state::{DecodeError, KeyTable, StoreDecoder};
 /// Maximum number of append requests queued for openraft; more stay in the socket's buffer.
 const APPEND_QUEUE: usize = 16;
 
-/// Maximum wait for Raft's responses after the last request of a connection. While Raft waits for the disk, a leader abandons one
-/// connection after another, and these would use up the connection limit for its address.
+/// Maximum wait for Raft's remaining responses after the last request of a connection. While Raft waits for the disk, the leader
+/// abandons one connection after another. Without this limit, those connections would use up the connection limit for the
+/// leader's address.
 const LAST_RESPONSES_WAIT: Duration = Duration::from_millis(500);
 
-/// How long new entries wait for disk space before their connection is closed. The leader then retries and sends little
-/// more than the socket's buffer meanwhile.
+/// How long received entries wait for disk space before their connection is closed. The leader then retries. During the wait, it
+/// can send little more data than fits into the socket's buffer.
 const FULL_DISK_WAIT: Duration = Duration::from_millis(500);
 
 /// Size in bytes of the read buffer for append requests; larger requests bypass it.
@@ -58,8 +59,8 @@ pub struct Service {
     identity: Arc<Identity>,
     raft: openraft::Raft<TypeConfig, StateMachine>,
     last_append: Mutex<Option<tokio::time::Instant>>,
-    /// This server does not vote before this time: it may have confirmed a leader before it was restarted, whose lease
-    /// may still be valid.
+    /// This server does not vote before this time. Before its restart it may have confirmed a leader, and that leader's lease may
+    /// still be valid.
     votes_from: Option<tokio::time::Instant>,
     disk_space: watch::Receiver<DiskSpace>,
     snapshots: Arc<SnapshotStore>,
@@ -162,8 +163,9 @@ impl Service {
         })
     }
 
-    /// Checks that a message is for this server and from its cluster. With `adopts`, a server without a cluster joins
-    /// the sender's: only a leader sends such messages, and only to servers that it has added.
+    /// Checks that a message is addressed to this server and comes from its cluster. If `adopts` is true and this server has no
+    /// cluster, it joins the sender's cluster. That is safe because only a leader sends such messages, and only to servers that
+    /// it has added.
     fn check_route(&self, route: Route, adopts: bool) -> Result<(), Rejection> {
         if route.to != self.identity.raft_id() {
             return Err(Rejection::Refused(format!(
@@ -236,8 +238,8 @@ impl Service {
                 if !leader.may_append(&network.gate, term, own_term, &ids) {
                     break;
                 }
-                // openraft adopts the commit index even from a request that it refuses, and even beyond the end of a rolled-back
-                // log.
+                // Drop the commit index of an outdated leader. openraft would adopt it even though it refuses the request, and
+                // even if it lies beyond the end of a rolled-back log.
                 if term < own_term {
                     request.leader_commit = None;
                 }
@@ -467,7 +469,8 @@ impl Service {
                     tokio::time::sleep_until(from).await;
                 }
                 let gate = &self.network.gate;
-                // openraft would answer this pre-vote before the pending vote, and the candidate would start another election.
+                // Refuse pre-votes while a vote is being saved. openraft would answer the pre-vote before the pending vote, and
+                // the candidate would start another election.
                 if method == method::PRE_VOTE && gate.log.is_waiting_for_disk() {
                     return Err(refused(&"this server is saving a vote"));
                 }
@@ -493,8 +496,8 @@ impl Service {
                     self.network
                         .lease
                         .waive_before(response.vote.leader_id.term);
-                    // Turn the promise into membership only now that the vote is stored. A member without data restarts with a
-                    // new Raft id, and there may be no leader yet that could replace the old id.
+                    // Join the promised cluster only now that the vote is stored. A server that has joined but has no Raft data
+                    // gets a new Raft id when it restarts, and there may be no leader yet that could replace the old id.
                     self.adopt(sender.route)?;
                 }
                 Ok(answer(&Admission::Admitted(WireVoteResponse::from(

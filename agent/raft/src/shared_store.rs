@@ -17,7 +17,8 @@ mod wait_list;
 /// The published version of the store, with the queries that wait for a change.
 pub struct SharedStore {
     store: ArcSwap<Store>,
-    /// The version right after the last `Noop`, until it is released. Servers use it to compare their state.
+    /// The version of the store right after the last `Noop` command, kept until it is released. Servers use it to compare their
+    /// states.
     checkpoint: watch::Sender<Option<Arc<Store>>>,
     /// The highest [`Store::last_restore`] that was published.
     last_restore: watch::Sender<u64>,
@@ -47,7 +48,7 @@ impl SharedStore {
         self.store.load_full()
     }
 
-    /// The version at exactly this log index, if it is the current one or the checkpoint.
+    /// The version of the store at exactly this log index. `None` unless that is the current version or the checkpoint.
     pub fn at(&self, index: u64) -> Option<Arc<Store>> {
         let versions = [Some(self.load()), self.checkpoint.borrow().clone()];
         let mut versions = versions.into_iter().flatten();
@@ -99,7 +100,8 @@ impl SharedStore {
         }
         let published = Arc::new(store.clone());
 
-        // Under one lock, so that a wait list either learns of this change, or begins with the new version.
+        // Notify the wait lists and swap the store under one lock. A wait list then either learns of this change, or is created
+        // from the new version.
         let waiters = self.waiters.lock();
         let woken = waiters.lists.affected(&changes);
         for wait_list in &woken {
@@ -147,8 +149,8 @@ impl SharedStore {
     }
 
     async fn wait(&self, query: &Query, beyond: u64, counts: bool) {
-        // Waking ten thousand waiters from another thread takes as many messages to their runtime. So the writer sends one
-        // message, and a task on the runtime wakes them.
+        // Waking ten thousand waiters from the writer's thread would send ten thousand messages to their runtime. So the writer
+        // sends a single message, and a task on that runtime wakes them.
         if self.woken.get().is_none()
             && let Ok(runtime) = Handle::try_current()
         {

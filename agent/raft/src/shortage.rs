@@ -1,4 +1,4 @@
-//! Retries operations that fail for lack of disk space, file descriptors or memory, where an error would stop Raft.
+//! Retries operations that fail for lack of disk space, file descriptors or memory. Returning such an error would stop Raft.
 
 use std::io;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    /// `operation` completes the log message "cannot ...".
+    /// Starts pacing the retries of an operation. `operation` completes the log message "cannot ...".
     pub(super) fn of(operation: &'static str) -> Self {
         Self {
             operation,

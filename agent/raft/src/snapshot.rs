@@ -255,7 +255,8 @@ impl SnapshotStore {
         self.inner.read_failure.notified().await;
     }
 
-    /// The name of the newest snapshot. It changes with each snapshot that is saved at the last applied entry.
+    /// The name of the newest snapshot. Saving a snapshot of the current state always changes it, even if no entry was applied
+    /// since the previous snapshot.
     pub(crate) fn newest_name(&self) -> Option<Name> {
         *self.inner.newest.lock()
     }
@@ -394,7 +395,7 @@ impl std::fmt::Debug for SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Takes an open file outside of a [`SnapshotStore`], and verifies its header.
+    /// Wraps an open snapshot file that does not belong to a [`SnapshotStore`], and verifies its header.
     ///
     /// # Errors
     /// As [`SnapshotStore::latest`].

@@ -150,7 +150,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let mut batches = entries.ready_chunks(BATCH);
-        // An error stops Raft, so no snapshot is built while `applied` is ahead of the published store.
+        // An error below can leave `applied` ahead of the published store. That is harmless: the error stops Raft, so no snapshot
+        // is built afterwards.
         let applied = &mut self.applied;
         while let Some(batch) = batches.next().await {
             let before = self.shared.load();
@@ -177,14 +178,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
 
             self.shared.publish(&mut store);
-            // After the state is published, so that a writer reads its own write.
+            // Answer only after the state is published, so that a client can read its own write.
             for (responder, outcome) in answers {
                 if let Some(responder) = responder {
                     responder.send(outcome);
                 }
             }
             if was_slow {
-                // Freeing what the command has removed takes about as long as the command.
+                // Drop the old store on another thread: freeing the data that a slow command removed takes about as long as the
+                // command.
                 run_blocking(threads, move || drop(before)).await?;
             }
         }
@@ -240,7 +242,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let file = match shortage::latest(&self.snapshots).await {
             Ok(Some(file)) => file,
             Ok(None) => return Ok(None),
-            // An error would stop this server, whose state in memory is intact. The follower waits for the repair.
+            // Return a placeholder, so that the follower waits for the repair. An error would stop this server, although its
+            // state in memory is intact.
             Err(_) if self.applied.last.is_some() => return Ok(Some(self.unreadable_snapshot())),
             Err(error) => return Err(error),
         };
@@ -301,7 +304,7 @@ pub(super) fn load(file: &SnapshotFile, threads: bool) -> io::Result<Store> {
             for keys in decoded {
                 sender.send(keys?).map_err(io::Error::other)?;
             }
-            // Dropping the sender ends the thread, and then the scope.
+            // Returning drops the sender, which ends the second thread and lets the thread scope finish.
             io::Result::Ok(true)
         })?;
         if !has_thread {
@@ -348,8 +351,8 @@ fn stage(
 
 /// Writes a snapshot of a frozen state while writes continue. Stops soon after it is dropped.
 pub(super) struct Builder {
-    /// The state to save. It is moved to the saving thread and freed there, because freeing data that has been replaced meanwhile
-    /// is slow.
+    /// The state to save. It is moved to the saving thread and dropped there, because it may hold the last reference to data that
+    /// was overwritten meanwhile, and freeing that data is slow.
     store: Option<Arc<Store>>,
     applied: Applied,
     snapshots: Arc<SnapshotStore>,

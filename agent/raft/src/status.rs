@@ -65,8 +65,7 @@ pub struct Status {
     pub log_term: u64,
     /// Last index known to be committed; 0 for none.
     pub commit_index: u64,
-    /// Last index that is on a quorum as far as this server knows, whether or not it has that entry itself; 0 for
-    /// none.
+    /// The last index that this server knows to be replicated to a quorum, even if its own log lacks that entry; 0 for none.
     pub cluster_commit_index: u64,
     /// Last index applied; 0 for none.
     pub applied_index: u64,
@@ -78,8 +77,8 @@ pub struct Status {
     pub peers: BTreeMap<RaftId, PeerNode>,
     /// The voters among `peers`.
     pub voters: BTreeSet<RaftId>,
-    /// The voters that are neither being added nor removed: in a joint configuration, those in both sets. A server that is being
-    /// added does not yet make up for another one that fails.
+    /// The voters that are neither being added nor removed. In a joint configuration, these are the voters in both sets. A server
+    /// that is still being added is left out, because it cannot yet compensate for a failed voter.
     pub steady_voters: BTreeSet<RaftId>,
     /// Whether the configuration is committed.
     pub membership_committed: bool,
@@ -105,7 +104,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// Creates the status from openraft's metrics and the last log entry, of which the metrics have only the index.
+    /// Creates the status from openraft's metrics and the last log entry. The entry is needed because the metrics lack its term.
     pub(super) fn of(metrics: &RaftMetrics<TypeConfig>, last: Option<LogId>) -> Self {
         let membership = &metrics.membership_config;
         let configs = membership.membership().get_joint_config();
@@ -232,13 +231,14 @@ impl Status {
             && !self.stalled_peers.contains(&id)
     }
 
-    /// On the leader: the other servers that have not responded to its last heartbeats, or to its entries.
+    /// On the leader: the other servers that have not responded to the leader's recent heartbeats or appends.
     pub fn silent_peers(&self) -> BTreeSet<RaftId> {
         let others = self.peers.keys().copied().filter(|id| *id != self.id);
         others.filter(|id| !self.responds(*id)).collect()
     }
 
-    /// On the leader: the addresses at which no peer responds. A new server can have the address of a dead one.
+    /// On the leader: the addresses of unresponsive peers. An address is left out if another peer responds there, because a new
+    /// server can reuse the address of a dead one.
     pub fn silent_addresses(
         &self,
         address: impl Fn(RaftId) -> Option<SocketAddr>,
@@ -253,8 +253,8 @@ impl Status {
             .collect()
     }
 
-    /// On the leader: the matching peer that is most likely dead. A busy or newly added server is silent too, so silent peers are
-    /// ranked by their gossip status and then by the time since their last response.
+    /// On the leader: of the peers that satisfy `matches`, the one that is most likely dead. A busy or newly added server can be
+    /// unresponsive too, so unresponsive peers are ranked by their gossip status and then by the time since their last response.
     pub fn stalest_peer(
         &self,
         matches: impl Fn(&PeerNode) -> bool,
@@ -275,7 +275,7 @@ impl Status {
             })
     }
 
-    /// On the leader: whether a majority of the voters could continue without it.
+    /// On the leader: whether the other voters could form a quorum without this server.
     pub(super) fn has_quorum_of_successors(&self) -> bool {
         let can_continue =
             |id: &RaftId| self.responds(*id) && self.has_entries_and_space(*id, self.commit_index);

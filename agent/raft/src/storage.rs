@@ -1,4 +1,5 @@
-//! Opens a server's `raft/` directory. All of it is verified before anything is written, so damaged data stays as it is.
+//! Opens a server's `raft/` directory. The whole directory is verified before anything is written, so damaged data is never
+//! modified.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -88,7 +89,8 @@ fn check_complete(
         });
     }
 
-    // The last resort for a damaged log is to delete it, and to recover from the snapshot.
+    // A missing log is allowed if `peers.json` exists: the last resort for a damaged log is to delete it and recover from the
+    // snapshot.
     if snapshot.is_some() && !log.exists() && !recovery::is_requested(env, directory) {
         return Err(StartError::MissingLog(directory.join(LOG)));
     }

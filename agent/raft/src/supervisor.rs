@@ -29,7 +29,7 @@ use super::types::{LogId, Vote};
 /// Time between two checks: less than the shortest election timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time for which a leader that stepped down because it could not commit does not campaign.
+/// How long a server does not campaign after it has stepped down as the leader because it could not commit.
 const ABSTENTION: Duration = Duration::from_secs(2);
 
 /// Supervises openraft on this server.
@@ -84,7 +84,7 @@ impl Supervisor {
         progress.stall(SILENCE_MAX, Instant::now())
     }
 
-    /// openraft's state, with the stalls and full disks that it does not know of.
+    /// The Raft status: openraft's metrics, plus the stalls and full disks that openraft does not track.
     pub(super) fn status(&self) -> Status {
         let mut status = Status::of(&self.raft.metrics().borrow_watched(), self.log.last());
         status.stall = self.stall();

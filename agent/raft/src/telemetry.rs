@@ -51,7 +51,7 @@ fn repairs(metrics: &Metrics, kind: RepairKind) -> Counter {
 
 impl Telemetry {
     pub(super) fn new(metrics: Arc<Metrics>, clock: Arc<dyn Clock>) -> Arc<Self> {
-        // Prometheus notices the first repair only if the counter was 0 before.
+        // Register the repair counters at 0. Prometheus only detects the first increase of a counter that it has already scraped.
         for kind in RepairKind::ALL {
             repairs(&metrics, kind);
         }

@@ -77,7 +77,7 @@ pub enum Error {
     /// No response in time. The outcome is unknown.
     #[error("no response within {0:?}")]
     Timeout(Duration),
-    /// Too many calls wait for responses of this server. This one was not sent.
+    /// Too many calls to this server are already pending. This call was not sent.
     #[error("too many concurrent calls to {0}")]
     Busy(SocketAddr),
     /// The two sides have no protocol version in common. Nothing was sent.

@@ -58,7 +58,7 @@ pub struct PeerNode {
 }
 
 impl Default for PeerNode {
-    /// Needed by openraft's bounds only; never part of a configuration.
+    /// Exists only to satisfy openraft's trait bounds. The default value is never part of a configuration.
     fn default() -> Self {
         Self {
             node_id: Uuid::nil(),

@@ -1,4 +1,4 @@
-//! Wire format of Raft's messages. Pure.
+//! Wire format of Raft's messages. Does no I/O.
 
 use std::io;
 
@@ -21,7 +21,8 @@ use super::{Payload, RaftId, TypeConfig};
 use crate::transport::put_frame_start;
 use agent_state::Stamped;
 
-/// Length in bytes up to which copying a command takes less time than another system call that sends it.
+/// Maximum size in bytes of a command that is copied into its frame. Up to this size, copying is faster than sending the command
+/// with a separate system call.
 const COPIED_BYTES_MAX: usize = 64 * 1024;
 
 /// Cluster, sender and receiver of a message.
@@ -202,8 +203,9 @@ impl From<VoteRequest<TypeConfig>> for WireVoteRequest {
 impl WireVoteRequest {
     /// Converts to openraft's request, for a voter whose own vote is `own`.
     ///
-    /// A transfer ends only the lease of the leader that began it. The wire format does not name that leader, but its successor
-    /// always campaigns in the next term.
+    /// A leadership transfer may end only the lease of the leader that started it. The wire format does not name that leader. But
+    /// its successor always campaigns in the next term, so the request counts as a transfer only if its term follows that of
+    /// `own`.
     pub(super) fn for_voter(self, own: Vote) -> VoteRequest<TypeConfig> {
         let is_next_term = self.vote.term.checked_sub(1) == Some(own.leader_id.term);
         VoteRequest {
@@ -275,8 +277,8 @@ impl From<WireAppendResponse> for AppendResult<TypeConfig> {
     }
 }
 
-/// Appends the frame of an append request to `out`, and returns the rest of that frame: a large command at its end is not
-/// copied.
+/// Appends the frame of an append request to `out`. If the request ends with a large command, that command is returned instead of
+/// copied, and the caller must send it after `out`.
 pub(super) fn put_append(
     mut request: AppendEntriesRequest<TypeConfig>,
     out: &mut Vec<u8>,

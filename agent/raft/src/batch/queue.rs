@@ -1,7 +1,8 @@
 //! A queue that collects requests while earlier batches are in flight.
 //!
-//! There is no timer: a single request is sent at once, and a larger batch waits only for requests that have already arrived in
-//! the sockets. A batch that takes longer than [`STALL_TIMEOUT`] has probably lost its peer, and no longer delays the next batch.
+//! There is no batching timer. A single request is sent at once, and a larger batch waits only for requests that have already
+//! arrived in the sockets. If a batch takes longer than [`STALL_TIMEOUT`], its peer is probably unreachable, so the next batch
+//! starts without waiting for it.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -11,8 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-/// Time after which a batch no longer delays the next batch. It exceeds the leader's lease, after which Raft refuses requests at
-/// once.
+/// Time after which the next batch starts although an earlier one is still in flight. It is longer than the leader's lease: once
+/// the lease has expired, Raft refuses requests at once.
 const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Approximate size limit of a batch in bytes. It equals the size of one write of the log.
@@ -44,7 +45,8 @@ pub trait Batcher: Send + Sync + Sized + 'static {
     }
 }
 
-/// Yields to other tasks for as long as they add to a queue. Does not yield if the queue has only one item.
+/// Yields to other tasks for as long as they make a queue longer. `length` returns the queue's length. Does not yield if the
+/// queue has only one item.
 pub(crate) async fn yield_while_growing(length: impl Fn() -> usize) {
     let mut before = 1;
     for _ in 0..GATHER_TURNS_MAX {
@@ -120,8 +122,8 @@ impl<T> BatchQueue<T> {
         start
     }
 
-    /// Like [`BatchQueue::next`], but first yields for as long as other tasks add requests. The fixed cost of a batch, on all
-    /// servers, equals that of ten or more requests.
+    /// Like [`BatchQueue::next`], but first yields for as long as other tasks add requests. Larger batches pay off: summed over
+    /// all servers, the fixed overhead of a batch equals the cost of ten or more requests.
     async fn gather(&self) -> Option<Vec<T>> {
         yield_while_growing(|| self.state.lock().waiting.len()).await;
         self.next()
@@ -145,7 +147,8 @@ impl<T> BatchQueue<T> {
         Some(state.waiting.drain(..count).map(|(t, _)| t).collect())
     }
 
-    /// Stops counting a stalled batch. Returns `true` if the caller must start a worker, as after [`BatchQueue::add`].
+    /// Removes a stalled batch from the count of batches in flight. Returns `true` if the caller must start a worker, as after
+    /// [`BatchQueue::add`].
     fn release(&self) -> bool {
         let mut state = self.state.lock();
         state.in_flight -= 1;

@@ -92,7 +92,7 @@ impl Consensus {
         self.leave_joint(&guard).await
     }
 
-    /// Replaces a joint configuration by its incoming voters. openraft does that for an empty change.
+    /// Leaves a joint configuration, so that only its incoming voters remain. In openraft, an empty membership change does this.
     async fn leave_joint(&self, guard: &MutexGuard<'_, ()>) -> Result<(), Error> {
         let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
         self.change_locked(no_change, guard).await

@@ -1,4 +1,4 @@
-//! The results of greeting the other servers: their histories, and which servers can reach each other.
+//! What this server has learned by greeting the other servers: their histories, and which servers can reach each other.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,7 +18,8 @@ impl Consensus {
         self.network.gate.divergences()
     }
 
-    /// Compares this server's history with that of a second process with the Raft id `id`, for [`Self::divergences`].
+    /// Greets a second process that uses the Raft id `id`, and compares its history with this server's. A fork is reported by
+    /// [`Self::divergences`].
     pub async fn greet_copy(&self, id: RaftId, address: SocketAddr) {
         self.greeter.greet_copy(id, address).await;
     }
@@ -36,13 +37,14 @@ impl Consensus {
         }
     }
 
-    /// Tells Raft that every remembered member and every address of `retry_join` has been tried. A server that starts
-    /// with data waits for that, unless all voters respond.
+    /// Tells Raft that gossip has tried to join every remembered member and every address of `retry_join`. A server that starts
+    /// with existing data takes no part in Raft before then, unless all voters respond or its roll call times out.
     pub fn record_end_of_join(&self) {
         self.greeter.record_end_of_join();
     }
 
-    /// The last index that any server of this history is known to have committed; 0 for none.
+    /// The highest index that this server knows to be committed, on itself or on another server with the same history; 0 for
+    /// none.
     pub fn known_commit_index(&self) -> u64 {
         let last = self.network.gate.epochs.read(Epochs::last_committed);
         last.map_or(0, |id| id.index)

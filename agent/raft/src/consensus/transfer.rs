@@ -25,7 +25,7 @@ impl Consensus {
         let to = self.find_successor(candidates).await?;
         let name = self.status().name_of(to);
         tracing::info!(target: "consul", "transferring leadership: to={name}");
-        // Waiving the lease starts the transfer's time limit, even if openraft never sends its request.
+        // Waive the lease here, because that starts the transfer's timeout even if openraft never sends the transfer request.
         self.lease.waive(self.term());
         let started = self.raft.trigger().transfer_leader(to).await;
         started.map_err(|fatal| stopped(&fatal))?;
@@ -35,8 +35,8 @@ impl Consensus {
         })
     }
 
-    /// Waits for a candidate that responds to a new heartbeat. A leader accepts no writes during a transfer, so an earlier
-    /// response is not evidence enough.
+    /// Waits for a candidate that responds to a new heartbeat. An older response is not enough, because the candidate may have
+    /// failed since, and the leader accepts no writes while a transfer is in progress.
     async fn find_successor(&self, candidates: &[RaftId]) -> Result<RaftId, Error> {
         let asked = InstantOf::<TypeConfig>::now();
         let before = self.status();

@@ -1,6 +1,7 @@
 //! The epochs of this server, shared by its tasks and kept in `raft/epochs.json`.
 //!
-//! Only a repair waits for the file to be written. An outdated file is incomplete, but never wrong.
+//! Only the repair of a damaged file waits for the write. Other callers need not, because an outdated file is incomplete but
+//! never wrong.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ const FILE: &str = "epochs.json";
 /// Version of the file's format.
 const VERSION: u32 = 1;
 
-/// Delay after a failed write. Also the idle time after which the last commit is saved.
+/// Delay before a failed write is retried. Also the time without new commits after which the last commit index is saved.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
@@ -59,7 +60,7 @@ impl From<Error> for io::Error {
     }
 }
 
-/// The epochs of this server, and the rest of its [`Knowledge`], which is not saved.
+/// This server's [`Knowledge`] of the cluster's history. Only the epochs in it are saved to disk.
 pub(crate) struct EpochStore {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -114,7 +115,7 @@ impl EpochStore {
         result
     }
 
-    /// Watches for changes other than more entries of a known term.
+    /// Watches for changes of the epochs. Further commits in an already known term do not count as a change.
     pub(crate) fn watch(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
@@ -157,8 +158,8 @@ impl EpochStore {
         write_atomic(&*self.disk, &self.path, &serde_json::to_vec(&content)?)
     }
 
-    /// Writes the file after every change that `changes` reports, and when commits pause, because the log persists a commit index
-    /// only together with the next entry.
+    /// Writes the file after every change that `changes` reports, and also when commits pause. The latter is needed because the
+    /// Raft log persists a commit index only together with the next entry.
     pub(crate) async fn keep_saved(self: Arc<Self>, mut changes: watch::Receiver<()>) {
         let mut saved = self.read(Epochs::last_committed);
         loop {

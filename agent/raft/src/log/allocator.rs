@@ -5,9 +5,9 @@
 //! Filling makes the disk write everything twice, which would slow down large batches. For those, the space of new files is only
 //! reserved.
 //!
-//! Correctness depends on one thing only: a file has its full length before it is renamed to a segment, so a shorter segment is
-//! damaged (see `replay`). Old contents are never read as records (see `record`), reserved space reads as zeros, also after a
-//! crash, and a segment may start in a new file at any time.
+//! Correctness requires only that a file has its full length before it is renamed to a segment, so that a shorter segment proves
+//! damage (see `replay`). Everything else here is an optimisation. Old contents are never read as records (see `record`),
+//! reserved space reads as zeros even after a crash, and a segment may start in a new file at any time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ use agent_env::{Disk, File, Shortage};
 /// Bytes of zeros per write.
 const FILL_BYTES: usize = 256 * 1024;
 
-/// Files up to this size are filled at once; a thread fills longer ones.
+/// Maximum size of a file that is filled with zeros inline. A background thread fills larger files.
 pub(super) const INLINE_FILL_BYTES: u64 = 1024 * 1024;
 
 /// Maximum bytes of zeros that are written between syncs. A single sync of a whole segment would delay the log's own syncs.
@@ -65,7 +65,7 @@ pub(super) struct SegmentAllocator {
     segment_bytes: u64,
     spares: Arc<Spares>,
     preparing: Option<JoinHandle<io::Result<()>>>,
-    /// Disconnected once the preparation has its space, or has reported that there is none.
+    /// Disconnects when the background thread has reserved the space for the next file, or has reported a shortage.
     reserving: Option<mpsc::Receiver<()>>,
     /// Whether the allocation failed for a reason other than resource exhaustion. It is then retried only when the file is
     /// needed.
@@ -81,7 +81,7 @@ pub(super) struct SegmentAllocator {
 }
 
 impl SegmentAllocator {
-    /// Removes the remains of an interrupted allocation.
+    /// Creates the allocator, and removes temporary files that an interrupted allocation left behind.
     pub(super) fn open(
         disk: Arc<dyn Disk>,
         folder: PathBuf,
@@ -142,7 +142,7 @@ impl SegmentAllocator {
         }
     }
 
-    /// Blocks until the file that is being prepared has its space, or the shortage is reported.
+    /// Blocks until the background thread has reserved the space for the next file, or has reported a shortage.
     pub(super) fn wait_for_reservation(&mut self) {
         if let Some(reserving) = self.reserving.take() {
             // The channel carries no messages: this returns when the sender is dropped.
@@ -150,7 +150,7 @@ impl SegmentAllocator {
         }
     }
 
-    /// Checks whether the allocation has ended.
+    /// If the background thread has finished, adds its file to the spares or logs its error.
     fn collect(&mut self) {
         let Some(handle) = self.preparing.take_if(|handle| handle.is_finished()) else {
             return;
@@ -246,7 +246,7 @@ impl SegmentAllocator {
             let spare = spares::recycled(&segment.path);
             match self.disk.rename(&segment.path, &spare) {
                 Ok(()) => self.recycled = Some(spare),
-                // A new name can need space, and a removal frees some.
+                // A rename can need disk space. Remove the file instead, which frees space.
                 Err(error) if Shortage::of(&error).is_some() => remove(&*self.disk, &segment.path)?,
                 Err(error) => return Err(failed(error)),
             }
@@ -257,7 +257,7 @@ impl SegmentAllocator {
         Ok(())
     }
 
-    /// As [`SegmentAllocator::recycle`], for a file that must not be reused, and may be missing.
+    /// Like [`SegmentAllocator::recycle`], but never reuses the file. A missing file is not an error.
     pub(super) fn discard(&mut self, segment: &Segment) -> Result<(), Error> {
         if self.disk.exists(&segment.path) {
             remove(&*self.disk, &segment.path)?;

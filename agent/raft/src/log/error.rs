@@ -87,7 +87,7 @@ pub enum Error {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The log is damaged, and not by an interrupted write. Nothing was changed.
+    /// The log is damaged in a way that an interrupted write cannot explain. Nothing was changed.
     #[error("corrupt log: {} at offset {offset}: {reason}", .path.display())]
     Corrupt {
         /// The damaged file.
@@ -107,7 +107,7 @@ pub enum Error {
         /// What is wrong.
         source: codec::Error,
     },
-    /// A segment was cut short, and not by an interrupted write. Nothing was changed.
+    /// A segment file is truncated, which an interrupted write cannot explain. Nothing was changed.
     #[error(
         "corrupt log: {} has only {len} of its {expected} bytes and may lack acknowledged writes",
         .path.display()

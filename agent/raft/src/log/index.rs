@@ -1,4 +1,4 @@
-//! In-memory index of the log: where each entry is on disk, and a cache of the newest entries. Pure.
+//! In-memory index of the log: where each entry is on disk, and a cache of the newest entries. Does no I/O.
 
 use std::collections::VecDeque;
 
@@ -42,7 +42,7 @@ pub(super) struct ReadPlan {
     pub(super) cached: Vec<Entry>,
 }
 
-/// Counts the changes of an index, so that an observer can skip an unchanged one.
+/// Counts the changes of an [`Index`], so that an observer can tell cheaply that nothing has changed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Version {
     changes: u64,
@@ -98,7 +98,7 @@ impl Index {
         self.first
     }
 
-    /// Index of the first unwritten entry from `from` on, or of the next entry if all are written.
+    /// Index of the first entry at or after `from` that is not on disk yet. If all are on disk, the index after the last entry.
     pub(super) fn written_end(&self, from: u64) -> u64 {
         let from = from.clamp(self.first, self.end());
         let locations = self.locations.range((from - self.first) as usize..);
@@ -300,7 +300,7 @@ impl Index {
         self.locations.get(at).copied()
     }
 
-    /// Index of the last entry in the segments up to number `segment`, or else of the last purged one.
+    /// Index of the last entry in segment number `segment` or an earlier segment. If they have no entries, the last purged index.
     pub(super) fn last_in(&self, segment: u32) -> Option<u64> {
         // Entries are written in order, so those without a segment come last.
         let entries = self

@@ -1,4 +1,4 @@
-//! Format of the records in a segment. Pure.
+//! Format of the records in a segment. Does no I/O.
 //!
 //! ```text
 //! 0   u32  CRC32C of (nonce, segment, offset) and of everything below

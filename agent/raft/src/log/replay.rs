@@ -26,7 +26,7 @@ pub(super) struct RecoveredLog {
     pub(super) header: Header,
     /// Offset after the last valid record of the last segment.
     pub(super) end: u64,
-    /// Highest batch number found, including the torn end.
+    /// Highest batch number found, including that of a torn write at the end of the log.
     pub(super) batch: u64,
 }
 
@@ -109,7 +109,8 @@ impl Replay {
         }
     }
 
-    /// Continues with the next segment, after checking that the current one ends where its header says.
+    /// Replays the current segment and moves on to the next. Checks that the current segment ends at the offset that the next
+    /// segment's header records.
     fn next(&mut self, (segment, header): (Segment, Header)) -> Result<(), Error> {
         let (end, used) = self.replay_current()?;
         let expected = header.previous.map(|previous| previous.end);
@@ -141,8 +142,8 @@ impl Replay {
             });
         }
 
-        // The remaining records cannot show that the last segment was cut short. The end of an earlier segment is in the
-        // header of the next one.
+        // Check the file length, because the remaining records cannot reveal that the last segment was truncated. Earlier
+        // segments need no such check: the next segment's header records where they end.
         self.current.check_length(&self.header)?;
         let (end, max_index) = self.replay_current()?;
         let batch = self.check_tail(&end)?;

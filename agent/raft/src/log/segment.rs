@@ -222,7 +222,7 @@ pub(super) fn number(name: &OsStr) -> Option<u32> {
     (digits.len() == 10).then_some(number)
 }
 
-/// Extends a file that is shorter than `len` bytes with zeros. They need not take disk space.
+/// Extends a file with zeros if it is shorter than `len` bytes. The result may be a sparse file.
 pub(super) fn extend(file: &dyn File, len: u64) -> io::Result<()> {
     if file.len()? < len {
         file.set_len(len)?;
@@ -290,7 +290,7 @@ impl Segment {
         })
     }
 
-    /// Sets [`Header::has_full_length`] in a segment of an earlier release, whose header is `header`.
+    /// Sets [`Header::has_full_length`] in a segment that an earlier release wrote. `header` is the segment's header.
     pub(super) fn upgrade(&self, header: &mut Header) -> Result<(), Error> {
         if self.len()? < header.limit {
             tracing::warn!(

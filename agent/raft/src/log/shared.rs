@@ -21,7 +21,7 @@ use super::writer::{Completion, QueueItem};
 /// broken.
 const QUEUED_BYTES: usize = 64 * 1024 * 1024;
 
-/// Lock order: `queue` before `index` before `files`.
+/// The log's shared state. Lock order: `queue`, then `index`, then `files`.
 pub(super) struct Shared {
     queue: Mutex<Queue>,
     index: Mutex<Index>,
@@ -272,7 +272,7 @@ impl Shared {
         self.damaged.fetch_max(number, Ordering::Relaxed);
     }
 
-    /// Whether this segment is damaged, or precedes one that is.
+    /// Whether segment `number` is damaged, or precedes a damaged segment.
     pub(super) fn is_given_up(&self, number: u32) -> bool {
         number <= self.damaged.load(Ordering::Relaxed)
     }
@@ -304,7 +304,7 @@ impl Queue {
     }
 
     fn push(&mut self, record: Record) {
-        // A new commit index replaces a commit index at the end of the queue.
+        // If the last queued record is also a commit index, overwrite it.
         if let (Record::Committed(_), Some(QueueItem::Record(last @ Record::Committed(_)))) =
             (&record, self.items.back_mut())
         {

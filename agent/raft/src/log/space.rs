@@ -29,7 +29,8 @@ impl DiskSpace {
         self.current.as_ref().or(self.next.as_ref())
     }
 
-    /// Whether even accepted records, votes included, wait for space. None of them has been acknowledged.
+    /// Whether even the records that are already queued, including votes, are waiting for disk space. None of them has been
+    /// acknowledged.
     pub fn is_blocked(&self) -> bool {
         self.current.is_some()
     }
@@ -82,8 +83,8 @@ impl SpaceReporter {
 }
 
 impl Error {
-    /// The exhausted resource, if that caused the error before anything was synced, so that the operation can be retried. A
-    /// failed sync must not be retried.
+    /// Returns the exhausted resource if a shortage caused this error before anything was synced. Only then can the operation be
+    /// retried: a failed sync must not be retried.
     pub(super) fn shortage(&self) -> Option<Shortage> {
         match self {
             Self::CreateSegment { source, .. }

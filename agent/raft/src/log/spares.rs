@@ -21,7 +21,8 @@ pub(crate) struct Spares {
 }
 
 impl Spares {
-    /// Finds the files of `bytes` bytes that an earlier process left in `folder`, at most `limit`. Removes others.
+    /// Finds the spare files that an earlier process left in `folder`. Keeps at most `limit` files whose size is `bytes`, and
+    /// removes the other spare files.
     pub(super) fn find(
         disk: Arc<dyn Disk>,
         folder: &Path,

@@ -36,13 +36,13 @@ impl LogReader {
         attempt().or_else(|_| attempt())
     }
 
-    /// Records that the entries from `start` on could not be read for a follower.
+    /// Records that the entries from `start` on could not be read for replication to a follower.
     pub(super) fn record_failed_read(&self, start: u64) {
         *self.shared.failed_read.lock() = Some(start);
         self.shared.read_failure.notify_one();
     }
 
-    /// Whether a follower's read from `start` has just failed. Returns `true` once per failure.
+    /// Whether reading the entries from `start` on for a follower has just failed. Returns `true` once per failure.
     pub(crate) fn take_failed_read(&self, start: u64) -> bool {
         let mut failed = self.shared.failed_read.lock();
         failed.take_if(|index| *index == start).is_some()

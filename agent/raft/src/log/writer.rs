@@ -187,7 +187,7 @@ impl Writer {
                 let allocation = Allocation::after(self.segment_batches, self.segment_batch_bytes);
                 self.allocator.prepare(allocation);
             }
-            // On a full disk, the rest of the segment is needed for the purge record that frees space.
+            // Find out now whether the disk is full, while this segment still has room for the purge record that frees space.
             if self.end > self.header.limit / 4 * 3 {
                 self.allocator.wait_for_reservation();
             }
@@ -383,7 +383,7 @@ impl Writer {
         let mut full_header = std::mem::replace(&mut self.header, header);
         full_header.has_successor = true;
         if let Err(error) = full.segment.replace_header(&full_header) {
-            // All records of that segment are synced, and the log is complete without the flag.
+            // Only warn: all records of the full segment are synced, and the log is valid without its `has_successor` flag.
             tracing::warn!(target: "raft", %error, "cannot mark a log segment as complete");
         }
 
@@ -435,7 +435,7 @@ impl Writer {
     }
 }
 
-/// Where the writer continues: the end of the log that was found, or of a new one.
+/// The position at which the writer starts: the end of the existing log, or the start of a new log's first segment.
 pub(super) struct LogEnd {
     segments: VecDeque<SegmentUse>,
     /// Header of the last segment.
@@ -482,7 +482,7 @@ impl LogEnd {
     }
 }
 
-/// Converts an offset or a length. Segments and entries are well below 4 GiB, see [`Options`].
+/// Converts an offset or a length to `u32`. It fits, because segments and entries are well below 4 GiB (see [`Options`]).
 fn narrow(number: u64) -> u32 {
     u32::try_from(number).expect("segments end below 4 GiB")
 }

@@ -14,9 +14,10 @@ pub(super) struct WaitList {
 
 #[derive(Default)]
 struct Memo {
-    /// The log index from which the topic has not changed in any published version.
+    /// The topic is the same in all published versions of the store from this log index on.
     unchanged_since: Option<u64>,
-    /// A [`Store::reaped_index`], and the cached indexes, which are valid for unchanged versions with that reaped index.
+    /// The cached indexes, with the [`Store::reaped_index`] at which they were computed. They stay valid until the topic or the
+    /// reaped index changes.
     known: Option<(u64, Indexes)>,
 }
 
@@ -28,12 +29,14 @@ impl Memo {
 }
 
 impl WaitList {
-    /// Records the log index of the current version, unless the list has had a waiter before.
+    /// Starts tracking changes from `index`, the log index of the current store. Does nothing if the list has had a waiter
+    /// before.
     pub(super) fn begin_at(&self, index: u64) {
         self.memo.lock().unchanged_since.get_or_insert(index);
     }
 
-    /// Must be called before the version with this log index is published.
+    /// Records that the topic changes at this log index, and clears the cache. Call it before that version of the store is
+    /// published.
     pub(super) fn record_change(&self, index: u64) {
         *self.memo.lock() = Memo {
             unchanged_since: Some(index),
@@ -54,7 +57,8 @@ impl WaitList {
             return indexes;
         }
 
-        // The indexes of a prefix without keys also change with other keys, but such a prefix is never slow and so never cached.
+        // The indexes of an empty prefix also change when unrelated keys change. They are never cached, because computing them is
+        // never slow.
         let indexes = store.indexes(query);
         if store.has_slow_index(query) {
             let mut memo = self.memo.lock();

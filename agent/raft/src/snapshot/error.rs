@@ -141,7 +141,8 @@ impl Error {
         }
     }
 
-    /// The exhausted resource, if that caused the error, so that the operation can be retried. A failed sync must not be retried.
+    /// Returns the exhausted resource if a shortage caused this error and the operation can be retried. A failed sync must not be
+    /// retried.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         match self {
             Self::Sync { .. } => None,

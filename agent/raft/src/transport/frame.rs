@@ -6,7 +6,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 /// Largest frame in bytes. The largest frames are append requests.
 pub const MAX_FRAME: usize = 64 << 20;
 
-/// Bytes that are allocated at a time, so that an announced length alone cannot make a node allocate [`MAX_FRAME`].
+/// Bytes that are allocated at a time while a frame is read. A peer thus cannot make this node allocate [`MAX_FRAME`] bytes just
+/// by announcing that length.
 const READ_STEP: usize = 1 << 20;
 
 /// Reads one frame. `None` if the other side closed the connection between two frames.

@@ -21,7 +21,7 @@ const MAGIC: [u8; 3] = *b"ccr";
 pub struct Negotiated {
     /// The connection. The next bytes are the first frame.
     pub stream: BoxStream,
-    /// The version: every message on this connection has a format that it allows.
+    /// The negotiated protocol version. Every message on this connection must use a format of this version.
     pub version: u8,
 }
 

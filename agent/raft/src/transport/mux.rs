@@ -46,15 +46,16 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 /// Size of the buffers of a connection.
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// A server reads the first requests of a connection through a small buffer. This saves memory, because thousands of clients send
-/// hardly more requests than that.
+/// Number of requests that a server reads through a small buffer before it allocates the full one. This saves memory, because
+/// thousands of client connections hardly send more requests than this.
 const FIRST_REQUESTS: u64 = 64;
 const FIRST_BUFFER_BYTES: usize = 512;
 
 /// Bytes of a request before its body.
 const REQUEST_HEAD: usize = 13;
 
-/// Call number of the message that asks for another connection. Calls start at 1, and older versions ignore it.
+/// Call number of the response that asks the caller to open a new connection. Real calls start at 1, and older versions ignore
+/// this response.
 const REPLACE: u64 = 0;
 
 /// Method number of a ping, which has no body. Older releases would close the connection on any other method number.
@@ -64,8 +65,8 @@ pub(super) const PING_METHOD: u8 = 0;
 /// queries, which can be retried.
 pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(40);
 
-/// A dropped call is cancelled on the server if more than this time is left until its deadline. Other calls soon end by
-/// themselves. Only blocking queries have longer timeouts, so a write completes even if its caller is gone.
+/// When a caller drops a call with more than this time left until its deadline, the call is cancelled on the server. Other calls
+/// soon end by themselves. Only blocking queries have such long timeouts, so a write is never cancelled.
 const CANCELLED_TIME_MIN: Duration = Duration::from_secs(30);
 
 struct Outgoing {
@@ -211,7 +212,7 @@ impl Caller {
     }
 }
 
-/// Removes the waiter of a call when the call ends or is dropped, and cancels a long one that has no response.
+/// A guard that removes a call's waiter when the call ends or is dropped. It also cancels an unanswered long call on the server.
 struct PendingCall<'a> {
     caller: &'a Caller,
     number: u64,
@@ -271,7 +272,7 @@ async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receive
     }
 }
 
-/// Fails a write after [`WRITE_TIME_MAX`]. Most are done at once, and need no timer.
+/// Fails a socket write that takes longer than [`WRITE_TIME_MAX`]. Most writes complete at once, so they start no timer.
 async fn in_time(writing: impl Future<Output = io::Result<()>>) -> io::Result<()> {
     tokio::select! {
         biased;
@@ -405,7 +406,7 @@ async fn serve_requests<H: Handler>(
     let mut read = BufReader::with_capacity(FIRST_BUFFER_BYTES, read);
     let mut requests = 0_u64;
     let mut is_enlarged = false;
-    // Tasks by call number, until their end is noticed below.
+    // The request tasks by call number. A finished task stays here until the loop below joins it.
     let mut running: BTreeMap<u64, AbortHandle> = BTreeMap::new();
     let (violation, mut violations) = mpsc::channel(1);
     loop {

@@ -20,11 +20,11 @@ use agent_env::{Net, Random};
 /// Time limit for opening a connection, after which another server is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Minimum call timeout whose expiry marks the connection as broken. A shorter timeout, such as that of a last attempt before a
-/// deadline, proves nothing.
+/// A timed-out call marks its connection as broken only if its timeout was at least this long. A shorter timeout, such as that of
+/// a last attempt before a deadline, proves nothing about the connection.
 const SHORTEST_CONCLUSIVE_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// How long an abandoned server may still respond to earlier calls, in case it is alive after all.
+/// Grace period for the pending calls to a server that gossip reports as gone, in case the server is alive after all.
 const LAST_RESPONSE_TIME: Duration = Duration::from_secs(1);
 
 /// Connections to servers, one per address. They are opened when first needed and replaced when broken.
@@ -33,7 +33,7 @@ pub struct Pool {
     versions: Arc<Versions>,
     purpose: Purpose,
     connections: Mutex<BTreeMap<SocketAddr, Arc<Connection>>>,
-    /// Connections that take no new calls, but on which some may still wait.
+    /// Connections that accept no new calls, but may still have pending ones.
     retired: Mutex<Vec<(SocketAddr, Weak<Connection>)>>,
     reconnects: Reconnects,
 }
@@ -46,7 +46,8 @@ struct Connection {
     is_judged: AtomicBool,
     /// Whether a call has used it since the last [`Pool::close_idle`].
     is_used: AtomicBool,
-    /// Whether the server is gone. A process that accepts the connection after that is not the same server.
+    /// Whether gossip has reported the server as gone. If the connection is accepted after that, a different server has the
+    /// address.
     is_abandoned: AtomicBool,
     /// Cancelled when further calls must use another connection.
     replaced: CancellationToken,
@@ -100,7 +101,7 @@ impl Pool {
         let connect = connection
             .caller
             .get_or_try_init(|| self.connect(address, connection.replaced.clone()));
-        // Other calls may be trying to connect first, one after the other.
+        // Apply the deadline here too, because this call may queue behind the connection attempts of other calls.
         let caller = timeout_at(deadline, connect).await.unwrap_or_else(|_| {
             let source = io::ErrorKind::TimedOut.into();
             Err(Error::Connect { address, source })
@@ -200,8 +201,8 @@ impl Pool {
         self.reconnects.reset(address);
     }
 
-    /// Ends the calls that wait for a server, because gossip says that its process is gone. Their connections may
-    /// stay open: a frozen machine closes none, and neither does a broken network.
+    /// Fails the pending calls to a server that gossip reports as gone. Their connections might otherwise stay open, because
+    /// neither a frozen machine nor a broken network closes a TCP connection.
     pub fn abandon(&self, address: SocketAddr) {
         let current = self.connections.lock().remove(&address);
         if let Some(connection) = &current {
@@ -228,7 +229,7 @@ impl Pool {
         });
     }
 
-    /// Uses a new connection for further calls to a server that has stopped responding. Calls that wait continue to wait.
+    /// Sends further calls to an unresponsive server over a new connection. Pending calls keep waiting on the old one.
     pub fn retire_connection(&self, address: SocketAddr) {
         let current = self.connections.lock().get(&address).cloned();
         if let Some(connection) = current {
@@ -268,7 +269,8 @@ impl Pool {
         }
     }
 
-    /// Pings the retired connections to a server that responds on a new one. A firewall may have dropped their state.
+    /// Pings a server's retired connections once it responds on a new connection. A firewall may have dropped the state of the
+    /// old connections.
     fn check_retired(&self, address: SocketAddr) {
         if self.purpose != Purpose::Call {
             return;
@@ -289,7 +291,7 @@ impl Pool {
 impl Connection {
     /// Whether this is the first outcome of a call on this connection.
     fn is_first_outcome(&self) -> bool {
-        // Read first, because writing would slow down other calls.
+        // Load before swapping, because an atomic write on every call would slow down concurrent calls.
         !self.is_judged.load(Ordering::Relaxed) && !self.is_judged.swap(true, Ordering::Relaxed)
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use agent_env::{Backoff, Random};
 
-/// Initial and maximum backoff after a failure, without jitter. So there are at most six attempts in the first second, and one or
+/// Initial and maximum backoff after a failure, without jitter. They allow at most six attempts in the first second, and one or
 /// two in each later second.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);

@@ -13,7 +13,7 @@ pub use agent_types::formats::VersionRange;
 /// The protocol versions that this binary speaks. `docs/contributing.md` describes how a release changes them.
 pub const CURRENT: VersionRange = VersionRange::new(3, 3);
 
-/// The versions of an agent that announces none, as those of release 0.1.0.
+/// The protocol versions that are assumed for an agent that announces none, as release 0.1.0 does.
 pub const UNANNOUNCED: VersionRange = VersionRange::new(2, 2);
 
 type Lookup<T> = Box<dyn Fn(SocketAddr) -> Option<T> + Send + Sync>;

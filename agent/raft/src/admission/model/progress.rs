@@ -7,7 +7,7 @@ use super::log::Entries;
 use super::rules::{FastHash, Rules};
 use super::world::{COPY, Checked, RECOVERY_TERM, Role, Server, Violation, World, require};
 
-/// Campaigns after which a server has passed every term within the bounds.
+/// Maximum number of election attempts. They raise a server's term above every term that the search bounds allow.
 const CAMPAIGNS_MAX: usize = 6;
 
 /// Hashes of the groups of servers that are known to make progress.
@@ -26,7 +26,7 @@ impl Progress {
         for (pair, third) in [([0, 1], 2), ([0, 2], 1), ([1, 2], 0)] {
             let mut world = *world;
             world.servers[third] = Server::default();
-            // The steps of the search check all other properties.
+            // Disable the checks of the other properties here, because the main search already covers them.
             (world.may_fork, world.has_disk_fault, world.led_terms) = (true, true, 1);
             if pair.iter().any(|at| log(*at).starts_with(world.committed))
                 && self.0.insert(FastHash::default().hash_one(world))
@@ -43,14 +43,14 @@ impl Progress {
 }
 
 impl World {
-    /// Whether `leader` can be elected by `other`, and commit its log there.
+    /// Whether `leader` can win the vote of `other`, and then replicate and commit its whole log on `other`.
     fn can_commit(mut self, rules: &mut Rules, leader: usize, other: usize) -> Checked<bool> {
         self.hello(rules, leader, other, true)?;
         self.hello(rules, other, leader, true)?;
         if self.servers[other].role == Role::Leader {
             self.supervise(rules, other)?;
         }
-        // Heartbeats prevent an election.
+        // If `other` is still a leader whose heartbeats `leader` accepts, no election starts.
         if self.servers[other].role == Role::Leader
             && self.offer(rules, other, leader, Entries::default(), 0)?
         {

@@ -28,7 +28,7 @@ pub(super) enum Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     Crash,
-    /// The epochs and the commit index revert to those of the backup, because Raft does not wait for them to be synced.
+    /// A power loss. Raft does not wait for the epochs and the commit index to be synced, so both revert to the backup's values.
     PowerLoss,
     Rollback,
     /// The disk is rolled back to the time when server 0 was the only voter.
@@ -247,8 +247,8 @@ impl World {
         self.disconnect(at);
     }
 
-    /// Runs the roll call of a restarted server. A rollback is only safe if the roll call reaches servers that know of the last
-    /// commit and the last leader.
+    /// Runs the roll call, in which a restarted server asks the others for their epochs. A disk rollback is only safe if the
+    /// servers that respond know of the last commit and the last leader.
     fn call_roll(&mut self, rules: &mut Rules, at: usize, heard: &[usize]) -> Checked {
         let lists = || {
             heard

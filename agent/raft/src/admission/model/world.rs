@@ -12,25 +12,26 @@ pub(super) const RECOVERY_TERM: u8 = 20;
 
 /// A violated property.
 ///
-/// The first four are checked unless a copy runs, a server was recovered, or a rolled-back server did not hear of the last
-/// commit and leader.
+/// The first four properties are not checked in three cases: a process runs on a copied disk, a server went through a quorum
+/// recovery, or a rolled-back server did not learn of the last commit and the last leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Violation {
     LostWrite,
     TwoLeaders,
     IncompleteLeader,
     FalseAlarm,
-    /// A server replaces an applied entry or continues another log. Also checked after a fork, unless a power loss has
-    /// erased epochs.
+    /// A server overwrites an applied entry, or appends entries of a different history to its log. This property is checked even
+    /// after a fork, unless a power loss has erased epochs.
     MixedHistories,
-    /// A vote that Raft would grant is withheld. Checked with intact disks.
+    /// The rules refuse a vote that Raft would grant. Checked only if no disk was rolled back or copied.
     BlockedElection,
-    /// A majority with all committed entries or a recovered server cannot commit, or a former voter cannot rejoin. Checked
-    /// unless the history has forked or a copy runs.
+    /// Liveness fails: a majority that has all committed entries cannot commit, a recovered server cannot commit, or a former
+    /// voter cannot rejoin. Not checked after a fork, or while a process runs on a copied disk.
     Stuck,
-    /// Returning voters that know of a recovery elect a leader. Always checked.
+    /// Former voters restart, learn of a quorum recovery, and still elect their own leader. Always checked.
     SecondCluster,
-    /// A recovery deposes the latest leader (checked with intact disks), or makes its followers forget commits.
+    /// A quorum recovery on another server deposes the latest leader, or makes that leader's followers forget commits. The former
+    /// is checked only if no disk was rolled back or copied.
     StoppedByRecovery,
 }
 
@@ -85,7 +86,7 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct Server {
     pub(super) disk: Disk,
-    /// 0 if no process runs.
+    /// Identifies the server's running process; 0 if the server is stopped.
     pub(super) incarnation: u8,
     pub(super) role: Role,
     /// One bit for each server that has admitted this leader's connection.
@@ -112,7 +113,7 @@ impl Server {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct World {
     pub(super) servers: [Server; 4],
-    /// The committed entries of the first history.
+    /// The committed entries of the original history, as opposed to those of a fork.
     pub(super) committed: Entries,
     /// One bit for each term that has had a leader.
     pub(super) led_terms: u64,
@@ -122,7 +123,8 @@ pub(super) struct World {
     /// Whether one of the documented exceptions to the guarantees applies, so that a fork is allowed.
     pub(super) may_fork: bool,
     pub(super) has_forked: bool,
-    /// Whether a server has kept entries and lost their epochs. Only the comparison of states then finds every fork.
+    /// Whether a server has kept log entries but lost the epochs that describe them. The epochs can then miss a fork, and only a
+    /// comparison of the servers' states is sure to find it.
     pub(super) has_lost_epochs: bool,
 }
 
@@ -159,7 +161,8 @@ impl World {
         Ok(verdict)
     }
 
-    /// Returns whether the hello is admitted. With `after_silence`, the receiver has not heard from a leader for long.
+    /// Sends a hello, and returns whether it is admitted. `after_silence` means that the receiver has not heard from a leader for
+    /// a long time.
     pub(super) fn hello(
         &mut self,
         rules: &mut Rules,
@@ -295,7 +298,8 @@ impl World {
         }
     }
 
-    /// Returns whether a leader has a connection, which it opens if necessary. A recovered server adds the others as learners.
+    /// Opens a leader's connection to a follower if necessary, and returns whether it is open. A recovered server adds the other
+    /// servers as learners.
     pub(super) fn connect(&mut self, rules: &mut Rules, from: usize, to: usize) -> Checked<bool> {
         let Server {
             disk, connections, ..
@@ -310,7 +314,8 @@ impl World {
         Ok(is_open)
     }
 
-    /// Sends the entries of `log` after the index `previous`. Returns whether the rules and Raft accept their leader.
+    /// Sends the entries of `log` after the index `previous`. Returns whether the admission rules and Raft both accept the sender
+    /// as the leader.
     pub(super) fn offer(
         &mut self,
         rules: &mut Rules,
@@ -456,7 +461,7 @@ impl World {
         )
     }
 
-    /// With intact disks, only a later leader of the same voters deposes a leader.
+    /// Checks that a leader is deposed only by a later leader of the same set of voters, unless a disk was rolled back or copied.
     fn check_deposal(&self, at: usize) -> Checked {
         let term = self.servers[at].disk.vote.term;
         let is_latest = (self.led_terms % (1 << RECOVERY_TERM)).ilog2() == u32::from(term);
