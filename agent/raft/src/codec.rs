@@ -251,7 +251,7 @@ impl TryFrom<WireSnapshotMeta> for SnapshotMeta {
 /// Encodes a stand-alone `Wire` value: the version byte, then postcard.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     // postcard can only fail on maps of unknown length, and these types contain none.
-    postcard::to_extend(value, vec![VERSION]).expect("plain data always has a postcard form")
+    postcard::to_extend(value, vec![VERSION]).expect("postcard can serialize every wire type")
 }
 
 /// Decodes a value that was encoded with [`encode`].
@@ -475,7 +475,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), versioned: bool) {
+        fn decoding_random_bytes_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), versioned: bool) {
             if versioned && !bytes.is_empty() {
                 bytes[0] = VERSION;
             }

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn confirmations_of_other_terms_and_older_ones_are_ignored() {
+    fn confirmations_from_another_term_or_with_an_earlier_send_time_are_ignored() {
         let contacts = Contacts::default();
         let start = Instant::now();
         let later = start + Duration::from_millis(5);

@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_of_a_server_end_when_its_history_turns_out_to_differ() {
+    async fn connections_of_a_server_are_closed_when_its_history_has_diverged() {
         let (gate, address) = gate_and_address();
         let hello_with_leader = |leader| {
             let mut epochs = Epochs::default();

@@ -73,7 +73,9 @@ impl Contact {
 /// Why the sender of a message is not accepted.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum VerifyError {
-    #[error("raft server {id} is known at {address}, and the sender does not answer there")]
+    #[error(
+        "the sender claims to be raft server {id}, but does not answer at that server's address {address}"
+    )]
     NotAtAddress { id: RaftId, address: SocketAddr },
     #[error(transparent)]
     Refused(#[from] Refusal),

@@ -67,7 +67,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The file is not valid.
-    #[error("{path} is not a raft identity of this version: {reason}")]
+    #[error("{path} is not a valid raft identity file: {reason}")]
     Malformed {
         /// The file.
         path: PathBuf,
@@ -76,7 +76,7 @@ pub enum Error {
     },
     /// A newer release has written the file.
     #[error(
-        "{path} is not a raft identity of this version: version {version} is newer than this binary"
+        "cannot read the raft identity {path}: format version {version} is newer than this binary supports"
     )]
     Version {
         /// The file.
@@ -85,7 +85,7 @@ pub enum Error {
         version: u64,
     },
     /// There is Raft data but no identity.
-    #[error("{0} is missing although there is raft data beside it")]
+    #[error("{0} is missing although its directory contains raft data")]
     Missing(PathBuf),
     /// The directory belongs to another cluster.
     #[error("this server belongs to cluster {own}, not to {other}")]
@@ -141,7 +141,7 @@ impl Identity {
                 // The log was deleted, or a crash came before it was written. An id must not be reused with an empty log; with a
                 // new id the server only has to be added again.
                 if content.cluster_id.is_some() {
-                    tracing::warn!(target: "raft", "no raft data beside {}: taking a new raft id", path.display());
+                    tracing::warn!(target: "raft", "found {} but no raft data: generating a new raft id", path.display());
                 }
                 content.raft_id = new_id(env);
                 save(env, &path, &content)?;
@@ -247,7 +247,10 @@ impl Identity {
         let _guard = self.changing.lock();
         let read = |path: &Path| read_uncached(&*self.env.disk, path);
         if load(&self.env, &self.path, read)? != *self.content.lock() {
-            return Err(malformed(&self.path, "it has changed since it was written"));
+            return Err(malformed(
+                &self.path,
+                "the file has changed since this server wrote it",
+            ));
         }
         Ok(())
     }
@@ -434,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn raft_id_is_new_at_each_start_until_it_is_promised() {
+    fn raft_id_changes_at_each_start_until_the_server_promises_to_join_a_cluster() {
         let env = Env::real();
         let dir = folder();
         let start = || Identity::open(&env, dir.path(), false).unwrap();
@@ -474,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn another_cluster_is_refused_and_changes_nothing() {
+    fn joining_a_second_cluster_is_refused_and_leaves_the_identity_unchanged() {
         let env = Env::real();
         let dir = folder();
         let identity = Identity::open(&env, dir.path(), false).unwrap();
@@ -496,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn promise_can_only_be_released_by_its_initiator() {
+    fn only_the_initiator_can_release_a_promise_to_join_a_cluster() {
         let env = Env::real();
         let dir = folder();
         let identity = Identity::open(&env, dir.path(), false).unwrap();

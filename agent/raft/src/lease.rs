@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn confirmation_is_enough_only_for_a_working_leader_that_has_applied_its_log() {
+    fn read_bypasses_openraft_only_on_an_active_leader_that_has_applied_its_whole_log() {
         let lease = Lease::new(LENGTH);
         let now = now();
         let mut idle = leader();

@@ -281,7 +281,9 @@ impl OtherServer {
     async fn open(&self, purpose: Purpose) -> RpcResult<Negotiated> {
         let attempt = self.shared.reconnects.start_when_due(|| self.address());
         let attempt = tokio::time::timeout(self.shared.timeout, attempt).await;
-        let attempt = attempt.map_err(|_| refused("other attempts to connect have failed"))?;
+        let attempt = attempt.map_err(|_| {
+            refused("timed out in the reconnect backoff after failed connection attempts")
+        })?;
         let opened = self.shared.open(self.target, attempt.address(), purpose);
         let opened = opened.await;
         attempt.end(opened.is_ok());
@@ -655,7 +657,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             sent = self.server.send_snapshot(&vote, &snapshot.snapshot) => Ok(SnapshotResponse::new(sent?.into())),
             // openraft resends the snapshot at once.
             () = replaced.cancelled() => {
-                let why = io::Error::other("the settings of connections have changed");
+                let why = io::Error::other("the connection settings have changed");
                 Err(broken(why).into())
             }
         }

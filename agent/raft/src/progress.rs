@@ -36,8 +36,8 @@ impl fmt::Display for Stage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Stage::Sync => "the disk is stalled: the Raft log cannot be synced",
-            Stage::Commit => "no quorum stores new log entries, so nothing is committed",
-            Stage::Apply => "committed entries have stopped being applied",
+            Stage::Commit => "new log entries do not reach a quorum, so nothing is committed",
+            Stage::Apply => "committed entries are not being applied",
         })
     }
 }
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn peer_stalls_only_while_it_lacks_entries_and_stores_none() {
+    fn peer_counts_as_stalled_only_while_it_is_behind_and_stores_no_entries() {
         let mut progress = Progress::default();
         let start = Instant::now();
         let peer = |id, completed, has_work| {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn stage_stalls_only_while_it_has_work_and_completes_none() {
+    fn stage_counts_as_stalled_only_while_its_pending_work_makes_no_progress() {
         let mut progress = Progress::default();
         let start = Instant::now();
         let mut stage_at = |second, samples| {

@@ -136,7 +136,7 @@ pub enum PeersError {
     #[error("{0:?} has never been in this server's Raft configuration")]
     UnknownServer(PeerEntry),
     /// The list omits this server.
-    #[error("it does not list this server")]
+    #[error("the file does not list this server")]
     OmitsThisServer,
     /// openraft rejects the configuration. The text is openraft's.
     #[error("{0}")]
@@ -205,7 +205,7 @@ pub(super) async fn recover(
     if let Some(wanted) = condition.filter(|wanted| *wanted != end) {
         tracing::warn!(
             target: "consul",
-            "ignoring {}: it was written for a log that ends at {}-{}, and this one ends at {}-{}; if the quorum is still lost, run `agent operator raft recover` again",
+            "ignoring {}: it was written for a log that ends at {}-{}, but this server's log ends at {}-{}; if the quorum is still lost, run `agent operator raft recover` again",
             path.display(), wanted.0, wanted.1, end.0, end.1
         );
         move_aside(env, &path, "ignored")?;
@@ -317,7 +317,7 @@ async fn recover_only_voter(
     if found != (request.last_log_term, request.last_log_index) {
         tracing::info!(
             target: "consul",
-            "quorum_recovery is for a log that ends at {}-{}, this one ends at {}-{}: not applied",
+            "quorum_recovery is for a log that ends at {}-{}, but this server's log ends at {}-{}: not applied",
             request.last_log_term, request.last_log_index, found.0, found.1
         );
         return Ok(());
@@ -576,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_has_lost_its_data_is_recovered_with_its_new_raft_id() {
+    fn recovery_uses_the_new_raft_id_of_a_server_that_has_lost_its_data() {
         let by_id = r#"{"id":"00000000-0000-0000-0000-000000000002","address":"127.0.0.2:8300"}"#;
         for entry in [by_id, r#""127.0.0.2:8300""#] {
             let listed = parse(format!(r#"["127.0.0.1:8300", {entry}]"#).into()).unwrap();
@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn both_formats_identify_known_servers() {
+    fn peers_json_of_raft_protocol_2_or_3_identifies_known_servers() {
         let ids = r#"[{"id":"00000000-0000-0000-0000-000000000001","address":"127.0.0.9:8300"},
                       {"id":"00000000-0000-0000-0000-000000000002","address":"127.0.0.2:8300","non_voter":true}]"#;
         let respelled = ids.replace("non_voter", "NonVoter").replace("id", "ID");

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_voter_delays_the_roll_call_until_join_and_listen_time_have_ended() {
+    fn absent_voter_delays_the_roll_call_until_joining_ends_and_the_listen_time_passes() {
         assert!(!after(LISTEN_TIME / 2, &[Responded, Absent]).is_complete());
         let mut call = after(LISTEN_TIME, &[Responded, Absent]);
         assert!(call.is_complete());

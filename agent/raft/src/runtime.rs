@@ -68,7 +68,7 @@ impl AsyncRuntime for TokioRuntime {
     /// Only openraft's tests create runtimes.
     fn new(_threads: usize) -> Self {
         let runtime = Builder::new_current_thread().enable_all().build();
-        Self(runtime.expect("the system has room for another runtime"))
+        Self(runtime.expect("the system has enough resources for another tokio runtime"))
     }
 
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {

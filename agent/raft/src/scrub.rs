@@ -429,7 +429,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_without_read_permission_is_replaced_only_for_a_follower() {
+    fn file_without_read_permission_is_replaced_only_if_a_follower_needs_it() {
         for (cause, is_replaced) in [(Cause::Check, false), (Cause::Follower, true)] {
             let mut findings = Findings::default();
             let denied = io::ErrorKind::PermissionDenied.into();

@@ -663,7 +663,7 @@ mod tests {
     }
 
     #[test]
-    fn received_snapshot_is_the_latest_only_after_it_is_published() {
+    fn received_snapshot_becomes_the_latest_snapshot_only_when_it_is_published() {
         let bytes = Store::default().encode();
         let (first, second) = bytes.split_at(10);
         let frames = [section(first), section(second), end(2)];

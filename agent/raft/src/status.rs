@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_peer_is_staler_than_its_slow_replacement() {
+    fn stalest_peer_is_the_dead_server_and_not_its_slow_replacement() {
         for (old, new) in [(2, 3), (3, 2)] {
             for (old_silence, new_silence, failed) in [
                 (Some(5), Some(0), "new"),
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_silent_only_if_all_its_peers_are() {
+    fn address_counts_as_silent_only_if_no_peer_responds_at_it() {
         let address = PeerNode::default().addr;
         for (seconds, is_silent) in [(0, false), (1, true)] {
             let status = with_replacement((2, Some(5)), (3, Some(seconds)));
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn no_quorum_of_successors_if_a_needed_voter_is_silent_behind_full_or_stalled() {
+    fn quorum_of_successors_excludes_silent_lagging_full_and_stalled_voters() {
         assert!(leader_of_three().has_quorum_of_successors());
         let changes: [fn(&mut Status); 4] = [
             |status| status.contacts.extend([(3, Duration::from_secs(1))]),

@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn no_raft_message_makes_the_decoders_panic() {
+    fn decoding_a_mutated_raft_message_never_panics() {
         let mut sent = Vec::new();
         encode_append(&append(), 0, &mut sent);
         let mut route = Vec::new();
@@ -546,7 +546,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn decoding_random_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let _ = decode_append(bytes.clone().into());
             let _ = Route::take(&mut bytes.into());
         }

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn batch_waits_a_few_turns_for_more_requests_unless_it_has_only_one() {
+    async fn batch_of_several_requests_yields_to_collect_more_but_a_single_request_does_not() {
         // Initial requests, yields during which another request arrives, and expected batch size.
         for (first, more, expected) in [
             (1, 9, 1),
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_than_the_maximum_of_batches_are_in_flight() {
+    fn number_of_batches_in_flight_is_limited() {
         let queue = BatchQueue::new(2);
         assert!(queue.add('a', 1));
         assert_eq!(queue.next(), Some(vec!['a']));

@@ -209,12 +209,12 @@ impl Fixture {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pre_vote_refusal_that_names_the_former_leader_does_not_end_the_round() {
+async fn election_succeeds_although_a_pre_vote_refusal_names_the_former_leader() {
     Fixture::follower().await.lead().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn late_responses_to_votes_and_heartbeats_still_count() {
+async fn leader_is_elected_and_confirmed_despite_slow_vote_and_heartbeat_responses() {
     let server = Fixture::follower().await;
     server
         .script
@@ -253,7 +253,7 @@ async fn append_success_is_ignored_after_a_later_conflict() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshot_of_entries_in_the_log_is_confirmed_only_once_they_are_synced() {
+async fn snapshot_that_covers_logged_entries_is_acknowledged_only_after_they_are_synced() {
     let server = Fixture::follower().await;
     server.disk.set_sync_suspended(true);
     let request = AppendEntriesRequest {

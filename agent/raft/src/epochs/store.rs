@@ -191,7 +191,7 @@ fn checksum(epochs: &Epochs) -> io::Result<u32> {
 
 fn decode(bytes: &[u8]) -> io::Result<Epochs> {
     if let Some(version) = newer_json_version(bytes, VERSION) {
-        let text = format!("version {version} is newer than this binary");
+        let text = format!("format version {version} is newer than this binary supports");
         return Err(io::Error::other(text));
     }
 

@@ -24,7 +24,7 @@ fn assert_fork(a: &Epochs, b: &Epochs, fork: Fork) {
 }
 
 #[test]
-fn a_server_that_is_behind_learns_what_is_committed() {
+fn merging_adds_the_commits_that_a_lagging_server_lacks() {
     let behind = epochs(&[(1, 11, 1, 40)]);
     let current = epochs(&[(1, 11, 1, 90), (3, 33, 91, 95)]);
     assert_eq!(behind.merged(&current).as_ref(), Ok(&current));
@@ -33,7 +33,7 @@ fn a_server_that_is_behind_learns_what_is_committed() {
 }
 
 #[test]
-fn a_copy_that_elected_its_own_leader_is_a_fork() {
+fn fork_is_detected_when_a_copied_server_elects_its_own_leader() {
     let copy = epochs(&[(1, 11, 1, 90), (2, 99, 91, 92)]);
     assert_fork(&epochs(&[(1, 11, 1, 91)]), &copy, Fork::Entries(91));
     // Both were stopped at the same index, so terms and indexes agree.
@@ -42,14 +42,14 @@ fn a_copy_that_elected_its_own_leader_is_a_fork() {
 }
 
 #[test]
-fn a_fork_is_found_without_an_index_that_both_lists_have() {
+fn fork_is_detected_even_if_the_index_ranges_do_not_overlap() {
     let a = epochs(&[(6, 1, 200, 300)]);
     let b = epochs(&[(7, 2, 91, 95)]);
     assert_fork(&a, &b, Fork::Entries(91));
 }
 
 #[test]
-fn an_entry_in_the_place_of_a_committed_one_is_a_fork() {
+fn entry_that_conflicts_with_a_committed_entry_is_a_fork() {
     let known = epochs(&[(2, 11, 10, 19), (5, 55, 20, 29)]);
     for fits in [id(1, 9), id(2, 5), id(2, 19), id(5, 99), id(6, 30)] {
         assert_eq!(known.check_entry(fits), Ok(()), "{fits:?}");
@@ -96,7 +96,7 @@ fn recovery_of_another_server_does_not_change_the_epochs_of_a_running_cluster() 
 }
 
 #[test]
-fn the_list_is_bounded_and_keeps_the_latest_terms() {
+fn epoch_list_is_bounded_and_keeps_the_latest_terms() {
     let terms: Vec<_> = (1..1000).map(|term| (term, term, term, term)).collect();
     let long = epochs(&terms);
     assert_eq!(long.terms.len(), EPOCHS_MAX);
@@ -104,7 +104,7 @@ fn the_list_is_bounded_and_keeps_the_latest_terms() {
 }
 
 #[test]
-fn new_term_must_be_saved_but_more_entries_of_a_known_term_need_not() {
+fn new_term_triggers_a_save_but_further_commits_in_a_known_term_do_not() {
     let saved = epochs(&[(1, 11, 1, 40)]);
     assert!(!saved.differs_in_substance(&epochs(&[(1, 11, 1, 50)])));
     assert!(saved.differs_in_substance(&epochs(&[(1, 11, 1, 40), (2, 22, 41, 41)])));
@@ -112,7 +112,7 @@ fn new_term_must_be_saved_but_more_entries_of_a_known_term_need_not() {
 
 proptest! {
     #[test]
-    fn parts_of_one_history_never_contradict_each_other(
+    fn partial_views_of_the_same_history_are_never_reported_as_a_fork(
         steps in prop::collection::vec((0..3_u64, any::<[bool; 4]>()), 1..60),
     ) {
 let mut a = Epochs::default();

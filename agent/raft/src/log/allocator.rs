@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn reserved_segment_is_not_written_and_a_filled_one_is_synced_in_pieces() {
+    fn reserving_a_segment_writes_no_zeros_but_filling_syncs_them_in_chunks() {
         // The file is created, extended, synced and renamed.
         let reserved = 4;
         let writes = 16;

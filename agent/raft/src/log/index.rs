@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn truncating_and_purging_at_and_beyond_the_ends() {
+    fn truncate_and_purge_accept_indexes_at_and_beyond_the_ends_of_the_log() {
         let mut index = index_of(&[(1, 0), (1, 1), (2, 2)], 1 << 20);
         assert!(!index.truncate(Some(id(2, 2))));
         assert!(!index.truncate(Some(id(2, 5))));
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn key_log_ids_are_the_last_of_each_term() {
+    fn last_of_terms_returns_the_last_log_id_of_each_term() {
         let index = index_of(&[(0, 0), (1, 1), (1, 2), (2, 3)], 0);
         assert_eq!(
             index.last_of_terms(id(0, 0), id(2, 3)),

@@ -177,7 +177,7 @@ impl Record {
             Self::Mark => {}
         }
         let body = u32::try_from(out.len() - start - HEADER_BYTES)
-            .expect("an entry is far below 4 GiB: the store refuses longer ones");
+            .expect("the log store refuses entries anywhere near 4 GiB");
         out[start + 4..start + 8].copy_from_slice(&body.to_le_bytes());
         out[start + 8..start + 16].copy_from_slice(&batch.to_le_bytes());
         out[start + 16] = self.kind();
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn no_record_makes_the_decoders_panic() {
+    fn decoding_a_mutated_record_never_panics() {
         let seeds = records().into_iter().map(|record| {
             let mut bytes = Vec::new();
             record.encode(7, &mut bytes);
@@ -330,12 +330,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_is_refused_without_panic(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
+        fn random_bytes_are_refused_without_panic(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
             prop_assert_eq!(Header::verify(&bytes, AT), None);
         }
 
         #[test]
-        fn garbage_body_never_panics(kind in ENTRY..=MARK, body in proptest::collection::vec(any::<u8>(), 0..100)) {
+        fn decoding_a_random_record_body_never_panics(kind in ENTRY..=MARK, body in proptest::collection::vec(any::<u8>(), 0..100)) {
             let mut bytes = vec![0; HEADER_BYTES];
             bytes.extend_from_slice(&body);
             bytes[4..8].copy_from_slice(&u32::try_from(body.len()).unwrap().to_le_bytes());

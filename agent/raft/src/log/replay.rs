@@ -119,7 +119,9 @@ impl Replay {
             return Err(Error::corrupt(
                 &self.current.path,
                 end.offset.min(expected),
-                format!("no valid record, but this segment's records go to offset {expected}"),
+                format!(
+                    "no valid record, but this segment's records should end at offset {expected}"
+                ),
             ));
         }
         if header.state != *self.index.state() {

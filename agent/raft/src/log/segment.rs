@@ -150,7 +150,7 @@ impl Header {
             bytes[FLAGS_OFFSET] |= SUCCESSOR;
         }
 
-        bytes = postcard::to_extend(&wire, bytes).expect("plain data always has a postcard form");
+        bytes = postcard::to_extend(&wire, bytes).expect("postcard can serialize a segment header");
         let body =
             u32::try_from(bytes.len() - PREFIX_BYTES).expect("numbers only, below 200 bytes");
         bytes[12..16].copy_from_slice(&body.to_le_bytes());
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_and_newer_headers_are_reported_with_file_or_version() {
+    fn header_error_names_the_damaged_file_or_the_newer_version() {
         let path = Path::new("/d/0000000003.wal");
         let used = PREFIX_BYTES + 20;
         for at in (0..used).filter(|at| !(8..10).contains(at)) {

@@ -42,7 +42,7 @@ async fn sent(requests: Vec<AppendEntriesRequest<TypeConfig>>) -> Vec<(u64, usiz
 }
 
 #[tokio::test]
-async fn confirmation_time_is_the_send_time_of_the_same_request() {
+async fn confirmation_is_recorded_with_the_send_time_of_its_own_request() {
     let (near, mut far) = tokio::io::duplex(1 << 16);
     let (input, requests) = mpsc::channel(4);
     let requests = futures::stream::unfold(requests, |mut requests| async {
@@ -88,7 +88,7 @@ async fn commit_index_is_sent_after_the_delay_if_no_entries_follow() {
 }
 
 #[tokio::test]
-async fn probe_is_not_replaced_by_a_request_at_another_position() {
+async fn log_probe_is_not_coalesced_with_a_request_at_another_log_position() {
     let requests = vec![append(5, 0, 1), append(2, 1, 1), append(3, 0, 2)];
     assert_eq!(sent(requests).await, [(5, 0, 1), (2, 1, 1), (3, 0, 2)]);
 }

@@ -148,7 +148,7 @@ fn write_wakes_only_its_key_and_prefixes() {
 }
 
 #[test]
-fn a_query_that_waits_for_two_changes_counts_once() {
+fn query_with_a_second_uncounted_wait_is_counted_as_one_waiting_query() {
     let shared = SharedStore::new(Store::default());
     let query = get("a");
     let other = Query::Sessions;
@@ -179,7 +179,7 @@ fn watch_on_an_absent_key_ignores_other_writes() {
 }
 
 #[test]
-fn a_deletion_wakes_and_an_equal_write_does_not() {
+fn deletion_wakes_blocking_queries_but_rewriting_the_same_value_does_not() {
     let mut store = Store::default();
     let index = set(&mut store, "a", "1");
     let shared = SharedStore::new(store.clone());
@@ -196,7 +196,7 @@ fn a_deletion_wakes_and_an_equal_write_does_not() {
 }
 
 #[test]
-fn catalog_queries_are_woken_by_their_rows() {
+fn catalog_query_is_woken_only_by_changes_of_the_data_that_it_reads() {
     let mut store = Store::default();
     register(&mut store, "n", CheckStatus::Passing);
     let index = register(&mut store, "m", CheckStatus::Passing);
@@ -236,7 +236,7 @@ fn replaced_store_wakes_every_query_even_with_lower_indexes() {
 }
 
 #[test]
-fn state_after_a_noop_is_kept_when_later_commands_share_its_batch() {
+fn checkpoint_is_the_state_at_the_noop_even_if_later_commands_share_its_batch() {
     let shared = SharedStore::new(Store::default());
     let mut store = Store::default();
     set(&mut store, "a", "before");

@@ -111,7 +111,7 @@ async fn with_recovery<T>(disk: &FailingDisk, work: impl Future<Output = T>) -> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshots_are_taken_and_opened_after_a_shortage_and_leave_no_other_files() {
+async fn saving_and_opening_a_snapshot_are_retried_after_a_shortage_without_leftover_files() {
     for (operation, errno) in [
         ("create", EMFILE),
         ("create", ENOSPC),

@@ -57,7 +57,7 @@ fn newest_snapshot_is_loaded_after_a_restart() {
 }
 
 #[test]
-fn two_newest_snapshots_are_kept_and_open_ones_stay_readable() {
+fn pruning_keeps_the_two_newest_snapshots_and_open_files_stay_readable() {
     let disk = MemoryDisk::new();
     let store = open(&disk);
     let first = store.save(&meta(1, 1), body(1)).unwrap();
@@ -215,7 +215,7 @@ fn full_disk_does_not_affect_the_previous_snapshot() {
 }
 
 #[test]
-fn works_on_a_real_disk() {
+fn snapshot_round_trips_on_a_real_disk() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("raft/snapshots");
     let store = SnapshotStore::open(Arc::new(RealDisk), &path).unwrap();

@@ -57,7 +57,7 @@ pub async fn open(
         }
         Err(io::Error::new(
             io::ErrorKind::ConnectionReset,
-            format!("it closed the connection, and may not speak protocol version {own}"),
+            format!("the server closed the connection, and may not speak protocol version {own}"),
         ))
     };
     tokio::time::timeout(timeout, connect)
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn server_that_was_just_replaced_by_an_older_version_is_reached() {
+    async fn connection_falls_back_to_a_lower_version_after_the_server_is_downgraded() {
         let range = VersionRange::new;
         let (version, attempts) = connect(range(2, 3), Some(range(2, 3)), range(2, 2)).await;
         assert_eq!((version.unwrap(), attempts), (2, 2));

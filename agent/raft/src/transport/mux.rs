@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn caller_that_does_not_read_its_responses_loses_the_connection() {
+    async fn connection_is_closed_if_the_caller_does_not_read_its_responses() {
         let (mut near, far) = tokio::io::duplex(1024);
         let serving = tokio::spawn(serve(connection(far), Arc::new(Echo), pending()));
         write_frame(&mut near, &[&request(1, 60_000, &[0; 4096])])

@@ -107,7 +107,7 @@ impl Pool {
             Err(Error::Connect { address, source })
         })?;
         if connection.is_abandoned.load(Ordering::Relaxed) {
-            let source = io::Error::other("the server is gone from this address");
+            let source = io::Error::other("gossip reports that the server at this address is gone");
             return Err(Error::Connect { address, source });
         }
         let body = encode(caller.version());
@@ -150,7 +150,8 @@ impl Pool {
         if self.purpose != Purpose::Raft
             && let Err(pause) = self.reconnects.start(address)
         {
-            let why = format!("the last attempt has failed, and the next one is due in {pause:?}");
+            let why =
+                format!("the last connection attempt failed; the next one is due in {pause:?}");
             let source = io::Error::other(why);
             return Err(Error::Connect { address, source });
         }
@@ -348,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connection_is_retired_only_after_a_timeout_that_was_long_enough() {
+    async fn connection_is_retired_after_a_long_call_timeout_but_not_after_a_short_one() {
         let pool = pool(ms(0));
         let connections = || pool.connections.lock().len();
         for (timeout, expected) in [(ms(10), 1), (ms(1000), 0)] {
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_connection_without_recent_and_waiting_calls_is_idle() {
+    async fn connection_is_closed_as_idle_only_without_recent_or_pending_calls() {
         let pool = pool(ms(0));
         let open_after_closing = || {
             pool.close_idle();
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_sent_to_an_address_that_was_abandoned_while_connecting() {
+    async fn call_is_not_sent_if_its_server_is_reported_gone_while_connecting() {
         let pool = pool(ms(700));
         let call = pool.call(ADDRESS, 0, empty, ms(30_000));
         let (answer, ()) = tokio::join!(biased; call, async { pool.abandon(ADDRESS) });

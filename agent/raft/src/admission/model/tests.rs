@@ -90,7 +90,7 @@ fn no_property_is_broken_with_one_fault() {
 #[test]
 #[ignore = "make soak"]
 #[rustfmt::skip]
-fn no_property_is_broken_within_the_wide_bounds() {
+fn no_property_is_violated_in_the_larger_soak_test_searches() {
     assert_no_violation(&[
         Bounds { campaigns: 3, ..ONE_ELECTION },
         Bounds { campaigns: 3, writes: 0, rollbacks: 1, ..ONE_ELECTION },
@@ -116,7 +116,7 @@ fn each_rule_is_necessary() {
 }
 
 #[test]
-fn search_finds_a_missing_rule() {
+fn search_finds_a_violation_when_a_rule_is_disabled() {
     let bounds = Bounds {
         rollbacks: 1,
         ..ONE_ELECTION

@@ -53,7 +53,7 @@ fn entries_are_readable_before_they_are_durable() {
 }
 
 #[test]
-fn records_queued_during_a_sync_share_the_next_one() {
+fn records_queued_during_a_sync_are_written_with_a_single_further_sync() {
     run(async {
         let disk = MemoryDisk::new();
         disk.set_sync_latency(Duration::from_millis(5));
@@ -211,7 +211,7 @@ fn appends_wait_on_a_full_disk_until_there_is_space() {
 }
 
 #[test]
-fn closing_on_a_full_disk_fails_waiting_appends_and_keeps_acknowledged_ones() {
+fn closing_on_a_full_disk_fails_pending_appends_but_keeps_acknowledged_entries() {
     run(async {
         let disk = MemoryDisk::new();
         let mut store = open(&disk, &options(4096)).unwrap();

@@ -105,7 +105,7 @@ fn missing_segment_is_reported() {
 }
 
 #[test]
-fn segment_with_the_name_of_another_is_reported() {
+fn segment_whose_file_name_has_the_wrong_number_is_reported() {
     run(async {
         let Log { disk, .. } = closed_log().await;
         disk.rename(&segment_path(3), &segment_path(2)).unwrap();
@@ -160,7 +160,7 @@ fn shortened_segment_is_reported_with_its_length() {
 
 /// An empty spare file stands in for a new file on a file system that cannot reserve space.
 #[test]
-fn segment_has_its_full_length_although_no_space_was_reserved() {
+fn segment_gets_its_full_length_on_a_file_system_that_cannot_reserve_space() {
     run(async {
         let disk = MemoryDisk::new();
         let mut store = open(&disk, &options(1024)).unwrap();
@@ -191,7 +191,7 @@ fn grown_by_earlier_release(disk: &MemoryDisk) -> MemoryDisk {
 }
 
 #[test]
-fn short_segment_of_an_earlier_release_opens_and_is_checked_from_then_on() {
+fn short_segment_of_an_earlier_release_is_accepted_but_later_truncation_is_reported() {
     run(async {
         let Log { disk, entries } = closed_log().await;
         let disk = grown_by_earlier_release(&disk);

@@ -20,7 +20,7 @@ async fn after_power_loss(disk: &FailingDisk, store: LogStore) -> Vec<Entry> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_segment_waits_for_descriptors_and_inodes() {
+async fn segment_creation_is_retried_while_file_descriptors_or_inodes_are_exhausted() {
     for (operation, errno, has_spares, shortage) in [
         ("create", EMFILE, false, Shortage::Descriptors),
         ("create", ENOSPC, false, Shortage::DiskSpace),
