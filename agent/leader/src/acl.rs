@@ -9,23 +9,23 @@ use agent_state::{Acl, AclCommand, AclGrants, AclToken, GLOBAL_MANAGEMENT, Store
 /// Maximum number of expired tokens that one command deletes.
 const EXPIRED_BATCH_MAX: usize = 256;
 
-/// The leader's ACL work.
+/// The leader's ACL tasks: creating the initial management token, and deleting expired tokens.
 #[derive(Debug)]
 pub struct AclDuty {
     enabled: bool,
     initial_management: agent_types::Secret,
-    /// Whether this datacenter replicates policies from the primary. The token is then created only if ACLs are already in use
-    /// here.
+    /// Whether this datacenter replicates policies from the primary. If so, the initial management token is created only if ACLs
+    /// are already in use here.
     follows_primary: bool,
     /// Whether there is no need to wait for the initial management token any longer.
     settled: watch::Sender<bool>,
 }
 
 impl AclDuty {
-    /// Uses the ACL settings of this server.
+    /// Creates the ACL tasks from this server's ACL settings.
     pub fn new(settings: &config::Acl, replication: AclReplication) -> std::sync::Arc<Self> {
         let initial_management = match replication {
-            // The token is created in the primary datacenter and replicated.
+            // With token replication, the primary datacenter creates the token, and it is replicated from there.
             AclReplication::Tokens => agent_types::Secret::default(),
             _ => settings.tokens.initial_management.clone(),
         };
@@ -74,7 +74,7 @@ impl AclDuty {
         })
     }
 
-    /// Warns if the configured initial management token is among tokens that are being deleted.
+    /// Logs a warning if `accessors`, the tokens that are being deleted, include the configured initial management token.
     pub fn warn_of_deletion(&self, acl: &Acl, accessors: &[uuid::Uuid]) {
         if acl
             .token_of(&self.initial_management.0)
@@ -87,9 +87,9 @@ impl AclDuty {
         }
     }
 
-    /// Creates the configured initial management token if it is missing. Each leader checks this once, and again after a snapshot
-    /// was restored. So an administrator can delete the token, and an administrator who has lost all tokens can start a server
-    /// with a new one.
+    /// Returns the command that creates the configured initial management token, if that token is missing. Each leader checks
+    /// this only once, and again after a snapshot restore. A deleted token therefore stays deleted under the current leader, and
+    /// an administrator who has lost all tokens can start a server that is configured with a new one.
     ///
     /// `checked_restore` is state that the caller keeps between calls. It is `None` at the start of a leadership.
     pub fn initial_token(

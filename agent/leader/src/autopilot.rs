@@ -1,4 +1,4 @@
-//! Health of the servers as autopilot defines it. Pure.
+//! Computes the health of the servers, as autopilot defines it. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,7 +57,8 @@ impl Stability {
     }
 }
 
-/// The live servers among `members` that are neither voters, nor healthy learners that wait for the stabilization time.
+/// The live servers among `members` that do not vote and are not about to. A healthy learner that is only waiting for the
+/// stabilization time is about to vote.
 pub fn servers_not_voting<'a>(
     members: &'a [std::sync::Arc<Member>],
     peers: &[ServerHealth],
@@ -128,7 +129,8 @@ fn is_healthy(server: &ServerHealth, status: &agent_raft::Status, config: &Autop
             .is_some_and(|age| age <= config.last_contact_threshold)
         && server.last_term == status.last_term
         && trailing <= config.max_trailing_logs
-        // A follower can block commits while it trails by only a few entries.
+        // During a write stall, a follower that lacks the next entry to commit is unhealthy, even if it trails by only a few
+        // entries.
         && status.stall.is_none_or(|stall| match stall.stage {
             Stage::Commit => server.last_index > status.commit_index,
             Stage::Sync | Stage::Apply => !server.leader,

@@ -15,11 +15,11 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// Successful changes of one subject that may follow each other without a pause. A new node that takes over a name needs
-/// two, and its server's `consul` service may need another.
+/// Number of consecutive successful changes to one subject that are allowed without a pause. A new node that takes over a name
+/// needs two changes, and if it is a server, its `consul` service may need a third.
 const FREE_CHANGES: u32 = 4;
 
-/// Time after the end of a pause after which a subject without a further change counts as settled.
+/// A subject counts as settled, and its backoff is forgotten, if it needs no further change for this long after its pause ends.
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
 /// The target of a change by the leader. Each subject has its own backoff.
@@ -35,7 +35,7 @@ pub(super) enum Subject {
     ExpiredTokens,
     /// Enabling virtual IPs.
     VirtualIps,
-    /// Enabling checks that follow sessions.
+    /// Enabling session checks, whose status depends on a session.
     SessionChecks,
     /// A config entry of `config_entries.bootstrap`.
     ConfigEntry {
@@ -65,7 +65,7 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    /// Whether each change affects different rows, so that any number of changes may follow each other without a pause.
+    /// Whether each change to this subject affects different rows. Such changes may follow each other without a pause.
     fn is_stream(&self) -> bool {
         matches!(
             self,
@@ -134,11 +134,11 @@ impl fmt::Display for Subject {
     }
 }
 
-/// The backoff state of one leadership.
+/// The backoff of each subject. A new leader starts without any.
 #[derive(Debug, Default)]
 pub(super) struct Backoff(BTreeMap<Subject, Attempts>);
 
-/// The current run of changes to one subject. The run ends when the subject has settled.
+/// The consecutive attempts to change one subject. They are forgotten when the subject has settled.
 #[derive(Debug)]
 struct Attempts {
     count: u32,
@@ -165,15 +165,16 @@ impl Attempts {
 }
 
 impl Backoff {
-    /// Whether a subject has to wait.
+    /// Whether changes to a subject are paused by its backoff.
     pub(super) fn is_paused(&self, subject: &Subject, now: Instant) -> bool {
         let attempts = self.0.get(subject);
         attempts.is_some_and(|attempts| now < attempts.paused_until)
     }
 
-    /// The servers of the Raft configuration that have to wait.
+    /// The servers of the Raft configuration whose changes are paused by their backoff.
     pub(super) fn paused_servers(&self, now: Instant) -> BTreeSet<RaftId> {
-        // Every reconciliation calls this, and a mass start adds thousands of members.
+        // Scan only the range of servers: every reconciliation calls this, and the map can hold thousands of members when many
+        // agents start at once.
         let first = Subject::Server {
             id: 0,
             name: String::new(),
@@ -205,8 +206,8 @@ impl Backoff {
         is_new
     }
 
-    /// Records that a change was made. Returns `true` once when too many changes have been made in a row, which means that
-    /// something else undoes them and should be logged.
+    /// Records a successful change. Returns `true` the first time that a subject has been changed too often in a row. That means
+    /// that something else keeps undoing the change, which the caller should log.
     pub(super) fn made(&mut self, subject: Subject, now: Instant) -> bool {
         if subject.is_stream() {
             self.0.remove(&subject);

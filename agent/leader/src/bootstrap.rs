@@ -1,4 +1,4 @@
-//! Decides whether a server forms a new cluster. Pure; `node::formation` executes the decision.
+//! Decides whether a server forms a new cluster. Does no I/O; `node::formation` executes the decision.
 
 use uuid::Uuid;
 
@@ -39,14 +39,14 @@ pub enum Decision {
     Wait(Reason),
     /// Form a cluster of this server alone.
     FormAlone,
-    /// Ask these servers (by node id, this one excluded) for their promise, then form a cluster of all.
+    /// Ask these other servers, given by node id, to promise to join the new cluster. Then form it with them.
     FormWith(Vec<Uuid>),
 }
 
 /// What a server waits for before it can take part in a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reason {
-    /// This server has no bootstrap flag, so a leader must add it, or another server must ask for its promise.
+    /// This server has no bootstrap flag. It waits until a leader adds it, or another server asks it to join a new cluster.
     ToBeAdded,
     /// Not every address to join has been tried yet.
     Answers,
@@ -57,16 +57,17 @@ pub enum Reason {
         /// The expected number.
         expected: u32,
     },
-    /// The server with this name has the lowest id of those with the flag, and forms the cluster.
+    /// The server with this name will form the cluster, because it has the lowest node id among the servers with
+    /// `-bootstrap-expect`.
     Initiator(String),
-    /// A server expects another number, or runs with `-bootstrap`.
+    /// Another server has a different `-bootstrap-expect` value, or runs with `-bootstrap`.
     Conflict {
         /// Name of the server.
         member: String,
         /// That server's bootstrap flag, as on the command line.
         carries: String,
     },
-    /// The servers with these names have one Raft id, so they would be one voter.
+    /// The servers with these names share one Raft id, so they would count as a single voter.
     SharedRaftId(Vec<String>),
 }
 
@@ -112,7 +113,8 @@ pub fn decide(situation: &Situation<'_>) -> Decision {
         Bootstrap::Alone if !situation.everybody_was_asked => Decision::Wait(Reason::Answers),
         Bootstrap::Alone => Decision::FormAlone,
         Bootstrap::Expect(expected) => match expect(situation.own, expected.get(), &servers) {
-            // Enough servers without data may have met before a server with data has answered.
+            // Keep waiting: enough empty servers have met, but a join address that was not tried yet may lead to a server with
+            // data.
             Decision::FormWith(_) if !situation.everybody_was_asked => {
                 Decision::Wait(Reason::Answers)
             }
@@ -193,7 +195,7 @@ fn conflicting_flag(server: &Member, expected: u32) -> Option<String> {
 }
 
 /// The sort key that makes all servers choose the same initiator: servers with `-bootstrap-expect` first, then by id. Only
-/// servers with that flag can be the initiator, and up to release 0.6.0 only they promise.
+/// servers with that flag can be the initiator. Up to release 0.6.0, they were also the only ones that promised to join.
 pub(crate) fn formation_order(server: &Member) -> (bool, Uuid) {
     (!server.tags.contains_key("expect"), server.id)
 }

@@ -1,4 +1,4 @@
-//! Reconciles the catalog with gossip: decides which row to write next. Pure.
+//! Reconciles the catalog with gossip: decides which row to write next. Does no I/O.
 
 mod queue;
 
@@ -163,7 +163,8 @@ fn register(
     };
     let command = Command::Register(Box::new(Register {
         node,
-        // The agent itself may have written its node, with metadata, since this was decided.
+        // Do not overwrite the node row: before this command is applied, the node's agent may write that row itself, with its
+        // metadata.
         skip_node_update: !is_known || same_node,
         services: service.into_iter().collect(),
         checks: vec![check],
@@ -172,12 +173,13 @@ fn register(
     Some(NodeChange::new(&member.name, command, event))
 }
 
-/// Whether a row of the catalog with a member's name belongs to a node with another id.
+/// Whether the catalog node `known`, which has the member's name, has a different node id than the member.
 fn is_other_node(known: &Node, member: &Member) -> bool {
     known.id.is_some_and(|id| id != member.id)
 }
 
-/// Marks the former node of a name as failed, which lets a node with another id take over the name.
+/// Marks the catalog node that previously had a member's name as failed, so that the member, which has another node id, can take
+/// over the name.
 ///
 /// Names are unique in gossip, so the former node is gone: it lost its data directory, or its row comes from the snapshot of
 /// another cluster. Its sessions end, like those of any failed node.

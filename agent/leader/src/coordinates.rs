@@ -12,8 +12,8 @@ use agent_types::coordinate::Coordinate;
 pub(super) const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of coordinates in one command.
 const BATCH_MAX: usize = 128;
-/// Maximum number of pending coordinates, more than Consul writes at once. Further updates are dropped, and agents resend them
-/// later.
+/// Maximum number of pending coordinates. It is higher than the number that Consul writes at once. Further updates are dropped,
+/// and agents resend them later.
 const PENDING_MAX: usize = 5 * BATCH_MAX;
 
 /// Coordinates to be written, by node name.

@@ -41,7 +41,7 @@ mod setup;
 /// Maximum time between two reconciliations.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time for which a change may wait for the quorum before that counts as an outage.
+/// If a change waits longer than this for the quorum, the leader assumes that the quorum was lost.
 const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
 /// Polling interval while the quorum is lost.
@@ -50,7 +50,7 @@ const OUTAGE_PAUSE: Duration = Duration::from_millis(100);
 /// Pause after a change that could not be proposed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Interval at which expired tokens are deleted. They are rejected from their expiry on in any case.
+/// Interval at which expired tokens are deleted. An expired token is rejected even before it is deleted.
 const TOKEN_EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The dependencies and configuration of the leader's tasks.
@@ -105,7 +105,7 @@ enum Task {
     InitialToken,
     /// Virtual IPs, configured entries, certificate authority.
     Mesh,
-    /// Enabling checks that follow sessions.
+    /// Enabling session checks, whose status depends on a session.
     SessionChecks,
     /// The Raft configuration.
     Servers,
@@ -145,13 +145,13 @@ struct LeadershipState {
     next_task: usize,
     /// Backoff for refused changes.
     backoff: Backoff,
-    /// How long each learner has been fit to vote.
+    /// How long each learner has been caught up and responding.
     learners: StableLearners,
     /// The change of the Raft configuration that is in progress.
     server_change: ServerChange,
     /// History entries that are not written yet.
     history: HistoryRecorder,
-    /// Positions of the config entries of `entries` that are done.
+    /// Indexes into [`Duties::entries`] of the config entries that need no further write.
     entries_done: BTreeSet<usize>,
     /// Time of the next search for transparent proxies.
     proxy_search_at: Instant,
@@ -163,7 +163,7 @@ struct LeadershipState {
     first_token: Option<u64>,
     /// Nodes that are to be compared with gossip.
     nodes: catalog::Queue,
-    /// Changes of members that are not in `nodes` yet.
+    /// Gossip events that have not been added to `nodes` yet.
     events: broadcast::Receiver<Event>,
 }
 
@@ -220,7 +220,7 @@ impl LeadershipState {
         }
         let outcome = result?;
         self.record(subject, None);
-        // Another change may have come first. The next reconciliation sees its result.
+        // `false` means that another change was applied first. The next reconciliation will see that change.
         Ok(outcome != Outcome::Bool(false))
     }
 
@@ -244,7 +244,7 @@ impl LeadershipState {
     fn next_time(&mut self) -> Instant {
         let now = Instant::now();
         self.backoff.forget_settled(now);
-        // Wait for a minimum time. An overdue expiry either just became due or is backing off, and would cause a busy loop.
+        // Wait at least `RETRY_PAUSE`. An expiry can stay overdue while it backs off, which would otherwise cause a busy loop.
         let expiry = self.expiry.next_time().max(now + RETRY_PAUSE);
         let pause = self.backoff.next_end(now).unwrap_or(expiry);
         expiry.min(pause).min(now + RECONCILE_INTERVAL)
@@ -306,8 +306,8 @@ impl Duties {
                     tokio::time::sleep(RECONCILE_INTERVAL).await;
                     continue;
                 }
-                // Leadership is lost, or a quorum has not confirmed it yet. Always wait for the whole pause: each refusal
-                // changes the status that would end the wait.
+                // Leadership is lost, or a quorum has not confirmed it yet. Sleep instead of waiting for a status change, because
+                // each refused proposal changes the status and would end that wait at once.
                 Err(_) => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                     continue;
@@ -321,7 +321,7 @@ impl Duties {
             tokio::select! {
                 _ = members.changed() => {}
                 alive = status.roles_changed() => if !alive { return },
-                // Log progress matters only while a server catches up, or a removal waits for a voter.
+                // Wake on replication progress only while a server is catching up, or a removal waits for a voter to respond.
                 alive = progress.changed(), if awaits_response => if !alive { return },
                 () = state.server_change.finished() => {}
                 () = tokio::time::sleep_until(next_time) => {}
@@ -330,7 +330,8 @@ impl Duties {
         }
     }
 
-    /// Measures the time until this leader has applied every write that was acknowledged before. Nothing waits for it.
+    /// Starts a background task that measures how long this leader takes to apply all previously acknowledged writes. It only
+    /// records a metric, and no other work waits for it.
     fn measure_barrier(&self) -> AbortOnDropHandle<()> {
         let consensus = self.consensus.clone();
         let timings = self.timings.clone();
@@ -361,7 +362,7 @@ impl Duties {
         let configured = self.shared.load().autopilot().cloned();
         let autopilot = configured.as_ref().unwrap_or(&self.autopilot);
         let policy = Policy::of(autopilot);
-        // Updated at least every second, to have the times of health changes.
+        // Update the health on every reconciliation, at least once a second, so that the time of each change is recorded.
         self.stability
             .lock()
             .update(status, &members, autopilot, self.env.clock.unix_ms());

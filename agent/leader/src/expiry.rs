@@ -10,7 +10,7 @@ use super::coordinates::{self, PendingCoordinates};
 use super::session_timers::SessionTimers;
 use agent_state::{Command, DelayedKey, Store};
 
-/// Lifetime of a deleted key's tombstone, which blocking queries on its prefix need.
+/// Lifetime of a deleted key's tombstone. Blocking queries on a prefix need the tombstone to notice the deletion.
 const TOMBSTONE_AGE: Duration = Duration::from_secs(15 * 60);
 
 /// Time between two searches for old tombstones, so that one command removes many.
@@ -20,7 +20,7 @@ const TOMBSTONE_INTERVAL: Duration = Duration::from_secs(30);
 /// log entry.
 const DELAYED_KEYS_BYTES_MAX: usize = 256 << 10;
 
-/// Expiry times during one leadership.
+/// The expiry deadlines that the current leader tracks.
 pub(super) struct Expiry {
     timers: Arc<SessionTimers>,
     /// End of each lock delay by the leader's clock, counted from when the leader first saw it.

@@ -1,8 +1,8 @@
 //! Keeps commands out of the log that would stop an older server. Every proposal of the leader passes this gate.
 //!
-//! A live server has the features that it announces. A Raft peer that is down may return with the previous release, so it blocks
-//! the features that are new in this release, unless gossip remembers that it had them. It does not block older features, because
-//! upgrades never skip a release.
+//! A live server supports the features that it announces in gossip. A Raft peer that is down may return with the previous
+//! release. It therefore blocks the features that are new in this release, unless its last gossip tags announced them. It does
+//! not block older features, because upgrades never skip a release.
 
 use std::sync::Arc;
 
@@ -57,7 +57,8 @@ impl FeatureGate {
         !self.0.load().contains(&feature)
     }
 
-    /// Returns the future of [`Consensus::propose`], which nothing else may call. Not `async`, to keep that future small.
+    /// Proposes a command if all servers support it. This must be the only caller of [`Consensus::propose`]. The function is not
+    /// `async`, to keep the returned future small.
     ///
     /// # Errors
     /// [`Error::Refused`] if a server may lack the command's feature.

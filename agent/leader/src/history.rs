@@ -22,8 +22,8 @@ use agent_types::repair::{REPAIR_TAG, Repair};
 /// milliseconds.
 const PENDING_MAX: usize = 100;
 
-/// Maximum age of a repair that is still recorded. A server announces its last repair until it restarts, and by then the history
-/// may have dropped the entry.
+/// Maximum age of a repair that is still added to the history. A server announces its last repair until it restarts. Without this
+/// limit, an old repair would be added again after the history has dropped its entry.
 const REPAIR_AGE_MAX_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// What the leader knows when it looks for new entries.
@@ -56,15 +56,15 @@ enum Reason {
 pub(super) struct HistoryRecorder {
     /// Last log index at the beginning of the leadership.
     began_at: Option<u64>,
-    /// The latest change of each server by this leader, until it is recorded.
+    /// For each server, why this leader last promoted or removed it. Kept until the history entry is created.
     reasons: BTreeMap<RaftId, Reason>,
     /// Entries that are not written yet, oldest first.
     pending: VecDeque<Arc<HistoryEntry>>,
 }
 
 impl HistoryRecorder {
-    /// Remembers why the leader makes a change of the Raft configuration. `leader` is its own last log index, `matched`
-    /// that of the other servers.
+    /// Remembers why the leader is changing the Raft configuration. `leader` is the leader's last log index, and `matched` has
+    /// the last log index of each other server.
     pub(super) fn note(&mut self, change: &Change, leader: u64, matched: &BTreeMap<RaftId, u64>) {
         let (id, reason) = match change {
             Change::Promote { id, .. } => {
@@ -81,7 +81,7 @@ impl HistoryRecorder {
     pub(super) fn observe(&mut self, observed: &Observed<'_>) {
         let Observed { status, store, .. } = observed;
         let began_at = *self.began_at.get_or_insert(status.last_index);
-        // Until the state includes the former leader's writes, that leader's entries would appear to be missing.
+        // Wait until the former leader's writes are applied. Otherwise its history entries would appear to be missing.
         if status.joint || !status.membership_committed || store.last_index() < began_at {
             return;
         }
@@ -93,7 +93,7 @@ impl HistoryRecorder {
             self.reasons.clear();
             return;
         }
-        // Usually there is nothing to add, and so nothing to copy.
+        // Copy the history only if entries are pending, which is rare.
         let mut history = if self.pending.is_empty() {
             Cow::Borrowed(written)
         } else {
@@ -175,12 +175,12 @@ impl HistoryRecorder {
         })
     }
 
-    /// The log positions with which a server became a voter.
+    /// Describes the last log indexes of the leader and of a server at the time of that server's promotion.
     fn positions(&self, observed: &Observed<'_>, id: RaftId, name: &str) -> String {
         let status = observed.status;
         let (leader, server) = match self.reasons.get(&id) {
             Some(Reason::CaughtUp { leader, server }) => (*leader, *server),
-            // A former leader promoted it.
+            // The server is the current leader, so a former leader promoted it.
             _ if id == status.id => {
                 return format!("last log index {} on {name}", status.last_index);
             }
@@ -332,7 +332,7 @@ impl Observed<'_> {
             member.tags.contains_key("bootstrap")
                 && raft_cluster_of(member).is_none_or(|cluster| cluster == self.cluster)
         };
-        // After a restart, gossip finds the other servers one after another.
+        // Require that gossip knows every peer, because after a restart it finds the other servers only gradually.
         let is_known_without_flag = |peer: &PeerNode| {
             let mut members = self.members.iter();
             members.any(|member| member.id == peer.node_id && !has_flag(member))

@@ -1,4 +1,4 @@
-//! Reconciles the Raft configuration with gossip: decides which server to add, promote or remove next. Pure.
+//! Reconciles the Raft configuration with gossip: decides which server to add, promote or remove next. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +16,7 @@ use agent_state::Autopilot;
 /// Autopilot settings for changes of the Raft configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
-    /// Whether failed servers are removed when the cluster then tolerates more further failures.
+    /// Whether to remove failed servers if their removal increases the cluster's failure tolerance.
     pub cleanup_dead_servers: bool,
     /// Minimum number of voters that must remain after failed servers are removed; 0 for no minimum.
     pub min_quorum: u32,
@@ -90,7 +90,7 @@ impl StableLearners {
         now: Instant,
     ) -> BTreeSet<RaftId> {
         let ready = |id: &RaftId| !view.voters.contains(id) && view.caught_up(*id, policy);
-        // While little is written, a learner that is cut off still counts as caught up.
+        // Also require responses: if there are few writes, an unreachable learner would still count as caught up.
         (self.0).retain(|id, _| ready(id) && !view.silent.contains(id));
         let learners = view.peers.keys().copied().filter(ready);
         learners
@@ -244,8 +244,8 @@ fn runs_as_client(view: &View<'_>, peer: &PeerNode) -> bool {
     member.is_some_and(|member| member.tags.get("role") == Some("node"))
 }
 
-/// Whether a server that is alive replaces peer `id`: it is the same node with another Raft id, or it has the name of a
-/// peer that is gone. Names are unique in the pool, so this covers a server that lost its whole data directory,
+/// Whether a live server replaces peer `id`. That is the case if it is the same node with a new Raft id, or if it has the name of
+/// a peer that is gone. Names are unique in the pool, so the second case covers a server that lost its whole data directory,
 /// including its node id.
 fn replaces(
     server: &Server<'_>,
@@ -294,10 +294,10 @@ fn tolerance(alive: usize, voters: usize) -> Option<usize> {
     alive.checked_sub(voters / 2 + 1)
 }
 
-/// Removes a failed voter only if the cluster tolerates more further failures after the removal of all failed ones.
+/// Removes a failed server. A failed voter is removed only if removing all failed voters increases the failure tolerance.
 ///
-/// One failed voter of three stays: a cluster of two tolerates no more failures than two of three, and the third may
-/// return. Consul removes it at once, which can cost the quorum. A failed learner may always be removed.
+/// A single failed voter out of three therefore stays. Two voters tolerate no failure, the same as two live voters out of three,
+/// and the third may still return. Consul removes it at once, which can cost the quorum. A failed learner may always be removed.
 fn removal_of_failed(view: &View<'_>, servers: &[Server<'_>], policy: &Policy) -> Option<Change> {
     if !policy.cleanup_dead_servers {
         return None;
@@ -306,7 +306,7 @@ fn removal_of_failed(view: &View<'_>, servers: &[Server<'_>], policy: &Policy) -
         .peers
         .keys()
         .copied()
-        // Skip live servers: one that is back with another node id also has a failed member under its old id.
+        // Skip live servers. A server that returned with a new node id is also listed as a failed member under its old id.
         .filter(|id| !is_alive(view, servers, *id))
         .filter(|id| {
             servers

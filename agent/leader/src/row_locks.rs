@@ -1,7 +1,8 @@
 //! Keeps the authorization of a write valid until the write is applied (safety rule 23).
 //!
-//! The leader authorizes a write against its applied state, which lacks the writes in flight. So each write first locks
-//! its [`RowUses`]: exclusively where it changes the owner of a row, and shared where it only relies on that owner.
+//! The leader authorizes a write against its applied state, which does not include the writes in flight. So each write first
+//! locks the rows in its [`RowUses`]. It takes an exclusive lock if it changes a row's owner, and a shared lock if its
+//! authorization only depends on that owner.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -13,7 +14,7 @@ use agent_acl::{RowKey, RowUse, RowUses};
 use agent_raft::{Consensus, Error, Precondition, SharedStore};
 use agent_state::Command;
 
-/// Number of entries below which unused locks stay in the table.
+/// Minimum size of the lock table before unused locks are removed from it.
 const SWEEP_ENTRIES_MIN: usize = 64;
 
 /// The locks of the rows that writes in flight use.
@@ -55,7 +56,7 @@ impl RowLocks {
         consensus.linearize(false).await?;
         loop {
             let guards = self.acquire(&uses).await;
-            // The writes that held the locks may have changed which rows this command uses.
+            // Check the rows again: the writes that held the locks may have changed which rows this command uses.
             let current = RowUses::of(&shared.load(), command);
             if current == uses {
                 let locks = Box::new(guards);

@@ -144,7 +144,7 @@ impl Timers {
 
 /// Lifetime of a session without a renewal; `None` for no limit.
 fn lifetime(session: &Session) -> Option<Duration> {
-    // The API has validated the text.
+    // The API has validated the TTL, so parsing does not fail.
     let ttl = duration::parse(&session.ttl).ok()?;
     (!ttl.is_zero()).then_some(ttl * TTL_FACTOR)
 }

@@ -1,4 +1,4 @@
-//! Decides which nodes the leader compares with gossip next. Pure.
+//! Decides which catalog nodes the leader compares with gossip next. Does no I/O.
 //!
 //! The leader compares the members that have changed, and every second also a slice of all other nodes, because the catalog can
 //! change without gossip. In a small datacenter, one slice covers all nodes.
@@ -13,15 +13,16 @@ use super::{NodeChange, change_of};
 use agent_gossip::{Event, MemberList, interval_factor};
 use agent_state::Store;
 
-/// Number of members, and of catalog nodes, in one slice. A pass over 20,000 takes 40 s; Consul compares all once a minute.
+/// Number of members, and of catalog nodes, in one slice. A full pass over 20,000 nodes takes 40 s; Consul compares all nodes
+/// once a minute.
 pub(super) const SLICE: usize = 512;
 const SLICE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of changes that are proposed together.
 const CHANGES_MAX: usize = 64;
 
-/// How long a new leader waits for nodes that gossip has not found yet; longer if there are more than a slice. Members
-/// contact one failed server every 10 seconds.
+/// How long a new leader keeps catalog nodes that gossip has not found yet. It waits longer if there are more nodes than fit into
+/// one slice. The value gives members time to reconnect: each contacts one failed server every 10 seconds.
 pub(super) const RETURN_TIME: Duration = Duration::from_secs(30);
 
 /// The nodes that are to be compared, by name in lower case.
@@ -40,7 +41,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// For a server that became the leader at `now`.
+    /// Creates the queue of a server that became the leader at `now`.
     pub fn new(members: &MemberList, now: Instant) -> Self {
         let mut queue = Self {
             due: BTreeSet::new(),
@@ -63,8 +64,8 @@ impl Queue {
         self.due.insert(name);
     }
 
-    /// Adds the members that have changed since the last call. Used when events were lost, which happens many times in a mass
-    /// start.
+    /// Adds the members that have changed since the last call. Used when gossip events were lost, which happens often when many
+    /// agents start at once.
     pub fn add_changed(&mut self, members: &MemberList) {
         let before = std::mem::replace(&mut self.added, members.clone());
         let changed = members
@@ -119,7 +120,7 @@ impl Queue {
 
         // Removals go last, so that a renamed member can take over its old node before that is removed.
         changes.append(&mut removals);
-        // Some nodes need several steps.
+        // Compare the changed nodes again, because some need more than one change.
         self.due
             .extend(changes.iter().map(|change| change.node.clone()));
         changes

@@ -1,5 +1,5 @@
 //! Initializes the state of a new cluster: cluster id, autopilot configuration, management token, virtual IPs, config entries and
-//! CA. Also enables checks that follow sessions.
+//! CA. Also enables session checks.
 
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ impl Duties {
             return Ok(true);
         }
 
-        // If this datacenter later becomes a secondary, either its own CA or this record shows that its config entries were not
-        // replicated.
+        // Record that this datacenter is a primary. If it later becomes a secondary, the record shows that its config entries are
+        // its own and were not replicated. With the mesh enabled, its own CA already shows that.
         if !self.is_secondary
             && !self.connect.enabled
             && self.shared.load().primary().is_none()
@@ -154,7 +154,7 @@ impl Duties {
         Ok(true)
     }
 
-    /// Enables checks that follow sessions, once such a check exists. Returns whether it tried to.
+    /// Enables session checks, whose status depends on a session, once such a check exists. Returns whether it tried to.
     ///
     /// This is not done earlier, because servers of 0.1.0 cannot read the state afterwards.
     pub(super) async fn begin_session_checks(
@@ -171,8 +171,8 @@ impl Duties {
         Ok(true)
     }
 
-    /// The position of the next config entry of `config_entries.bootstrap`. An entry that conflicts does not block the others,
-    /// and is retried, because a later entry may resolve the conflict.
+    /// The index of the next entry of `config_entries.bootstrap` to write. An entry that conflicts does not block the others. It
+    /// is retried, because a later entry may resolve the conflict.
     fn next_bootstrap_entry(
         &self,
         state: &LeadershipState,
@@ -188,7 +188,7 @@ impl Duties {
         subjects.find(|(_, subject)| !state.backoff.is_paused(subject, now))
     }
 
-    /// Writes a config entry unless it exists. Returns whether it exists then.
+    /// Writes a config entry unless it exists. Returns whether the entry exists afterwards.
     async fn write_bootstrap_entry(
         &self,
         entry: &ConfigEntry,

@@ -1,4 +1,4 @@
-//! Entries about the processes of the voters: their releases, restarts and failures. Pure.
+//! History entries about the processes of the voters: their releases, restarts and failures. Does no I/O.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl Observed<'_> {
             .filter(|entry| entry.raft_id == id)
             .take_while(|entry| entry.event != HistoryEvent::Joined);
         let recorded = since_joining.find_map(|entry| entry.run());
-        // The gossip of a new leader may be behind the history.
+        // Never record an older state than the history has, because a new leader's gossip may lag behind it.
         let position = |run: &ServerRun| (run.generation, run.stage);
         if recorded.as_ref().map(position) >= Some(position(&run)) {
             return None;
@@ -44,7 +44,7 @@ impl Observed<'_> {
     }
 }
 
-/// The run of a member, unless the member is leaving the cluster.
+/// The state of a member's current process; `None` if the member is leaving the cluster.
 fn run_of(member: &Member, unix_ms: u64) -> Option<ServerRun> {
     let stage = match (member.status, member.tags.get(STOPPED_TAG)) {
         (Status::Leaving | Status::Left, _) => return None,
