@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_initial_token_without_its_policy_stays_revoked_under_a_new_leader() {
+    fn new_leader_does_not_restore_the_policy_that_was_removed_from_the_initial_token() {
         let mut store = Store::default();
         let duty = duty("s");
         let step = next(&duty, &store, &mut None).unwrap();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_configured_token_is_awaited() {
+    fn initial_token_is_waited_for_only_if_one_is_configured() {
         assert!(duty("").is_settled());
         let duty = duty("s");
         assert!(!duty.is_settled());

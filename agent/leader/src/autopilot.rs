@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_alone_makes_a_server_unhealthy() {
+    fn server_is_unhealthy_if_any_single_health_condition_fails() {
         let config = Autopilot::default();
         type Change = fn(&mut agent_raft::Status, &mut Vec<Arc<Member>>);
         let changes: [Change; 5] = [
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn stable_since_is_when_the_health_last_changed() {
+    fn stable_since_is_the_time_of_the_last_health_change() {
         let (mut status, members) = three_servers();
         let config = Autopilot::default();
         let mut stability = Stability::default();

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_that_takes_long_each_time_is_reported_once() {
+    fn repeated_refusal_is_reported_once_even_if_each_attempt_outlasts_the_pause() {
         let mut backoff = Backoff::default();
         let mut now = Instant::now();
         let mut reports = 0;
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_pauses_only_its_own_subject_and_is_reported_once() {
+    fn refused_change_pauses_only_its_own_subject_and_each_reason_is_reported_once() {
         let mut backoff = Backoff::default();
         let now = Instant::now();
         assert!(backoff.refused(member(), "taken", now));
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_with_time_between_them_have_no_pause() {
+    fn infrequent_changes_are_never_paused() {
         let mut backoff = Backoff::default();
         let mut now = Instant::now();
         for _ in 0..100 {
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn any_number_of_rows_may_expire_at_once() {
+    fn consecutive_expiry_commands_are_never_paused() {
         let mut backoff = Backoff::default();
         let now = Instant::now();
         for _ in 0..100 {

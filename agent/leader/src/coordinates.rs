@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_are_bounded_and_the_latest_coordinate_of_a_node_is_written() {
+    fn batches_are_bounded_and_hold_only_the_latest_coordinate_of_each_node() {
         let pending = PendingCoordinates::default();
         let moved = Coordinate {
             height: 0.5,

@@ -232,7 +232,7 @@ mod tests {
 
     /// This keeps one deleted row from blocking the expiry of the others.
     #[test]
-    fn expiry_is_accepted_for_rows_that_are_gone() {
+    fn expiry_commands_succeed_even_if_their_rows_no_longer_exist() {
         let mut store = store_with_lock_delays(&["a"]);
         let delayed = store.lock_delays().map(|(key, _)| key).collect();
         let coordinate = NodeCoordinate {

@@ -103,7 +103,7 @@ mod tests {
     use agent_state::{Deregister, Node, Register, Service, Stamped, Store};
 
     #[test]
-    fn write_waits_only_while_another_changes_one_of_its_rows() {
+    fn write_waits_only_for_writes_that_change_one_of_its_rows() {
         let rows = Register {
             node: Node {
                 node: "n".into(),

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_restarts_the_ttl_but_not_of_an_expired_session() {
+    fn renewal_restarts_the_ttl_unless_the_session_has_expired() {
         let mut fixture = Fixture::new();
         let session = fixture.session(1, "10s");
         fixture.expired(Duration::ZERO);
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn each_leadership_restarts_the_ttls_and_only_the_leader_renews() {
+    fn session_timers_run_only_on_the_leader_and_restart_with_each_leadership() {
         let mut fixture = Fixture::new();
         let session = fixture.session(1, "10s");
         fixture.expired(Duration::ZERO);

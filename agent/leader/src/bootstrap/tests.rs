@@ -101,7 +101,7 @@ fn the_server_with_the_lowest_id_forms_the_expected_cluster() {
 }
 
 #[test]
-fn live_servers_with_one_raft_id_form_no_cluster() {
+fn live_servers_that_share_a_raft_id_form_no_cluster() {
     let server = |n, id| member(n, &[("expect", "3"), ("raft_id", id)]);
     let mut members = vec![server(1, "7"), server(2, "8"), server(3, "8")];
     assert_eq!(
@@ -142,7 +142,7 @@ fn no_cluster_is_formed_with_too_few_servers_or_conflicting_flags() {
 }
 
 #[test]
-fn servers_without_the_flag_count_but_come_last() {
+fn servers_without_bootstrap_expect_count_as_expected_servers_but_are_chosen_last() {
     let flag = [("expect", "3")];
     let members = [
         member(1, &[]),
@@ -172,7 +172,7 @@ fn servers_without_the_flag_count_but_come_last() {
 }
 
 #[test]
-fn a_server_with_another_flag_or_with_data_does_not_promise() {
+fn server_with_a_conflicting_flag_or_raft_data_refuses_to_join_a_new_cluster() {
     let members = [member(1, &[])];
     assert_eq!(check_promise(&situation(expects(3), &members), 3), Ok(()));
     for mode in [Bootstrap::Alone, expects(5)] {
@@ -189,7 +189,7 @@ fn a_server_with_another_flag_or_with_data_does_not_promise() {
 }
 
 #[test]
-fn a_server_without_the_flag_promises_only_if_it_has_found_no_cluster() {
+fn server_without_bootstrap_expect_joins_a_new_cluster_only_if_it_found_no_other() {
     let cluster = Uuid::from_u128(77);
     let members = [
         member(1, &[]),

@@ -147,7 +147,7 @@ fn a_new_member_keeps_the_metadata_that_its_agent_has_written() {
 }
 
 #[test]
-fn the_health_of_a_member_follows_gossip() {
+fn serf_health_check_follows_the_gossip_status_of_its_member() {
     let mut store = Store::default();
     settle(&mut store, &[member(1, "consul", Status::Alive)]);
     for (status, health) in [
@@ -197,7 +197,7 @@ fn members_of_another_datacenter_are_not_registered() {
 }
 
 #[test]
-fn a_member_takes_its_name_over_from_a_node_that_is_gone() {
+fn member_takes_over_the_name_of_a_catalog_node_that_is_gone() {
     let former = member(1, "consul", Status::Alive);
     for status in [Status::Alive, Status::Failed] {
         // The row says that the former node is alive, as in the snapshot of another cluster.
@@ -222,7 +222,7 @@ fn a_member_takes_its_name_over_from_a_node_that_is_gone() {
 }
 
 #[test]
-fn a_member_takes_its_name_over_from_a_node_without_gossip_health() {
+fn member_takes_over_the_name_of_a_catalog_node_without_a_serf_health_check() {
     let mut store = Store::default();
     apply(&mut store, external("n1", Some(70)));
     settle(&mut store, &[member(1, "node", Status::Alive)]);
@@ -246,7 +246,7 @@ fn two_members_can_swap_their_names() {
 }
 
 #[test]
-fn dead_members_with_one_name_do_not_replace_each_other_for_ever() {
+fn dead_members_with_the_same_name_do_not_keep_replacing_each_other() {
     for other in [Status::Failed, Status::Left] {
         let failed = member(1, "node", Status::Failed);
         let other = with_id(&member(1, "node", other), 50);
@@ -255,7 +255,7 @@ fn dead_members_with_one_name_do_not_replace_each_other_for_ever() {
 }
 
 #[test]
-fn a_paused_member_does_not_hold_up_the_others() {
+fn member_in_backoff_does_not_delay_the_other_members() {
     let members = [
         member(1, "node", Status::Alive),
         member(2, "node", Status::Alive),
@@ -350,7 +350,7 @@ fn changed_members_are_compared_at_once_and_the_others_in_slices() {
 }
 
 #[test]
-fn members_and_nodes_that_together_exceed_a_slice_take_two_calls() {
+fn slice_is_split_over_two_calls_if_members_plus_nodes_exceed_its_size() {
     let named = |letter: char| {
         (0..SLICE - 1).map(move |number| {
             Arc::new(Member {
@@ -379,7 +379,7 @@ fn members_and_nodes_that_together_exceed_a_slice_take_two_calls() {
 }
 
 #[test]
-fn client_keeps_its_own_service_with_the_id_of_the_servers() {
+fn service_with_the_id_consul_is_kept_if_a_client_registered_it() {
     let mut store = Store::default();
     settle(&mut store, &[member(1, "consul", Status::Alive)]);
     let client = [member(1, "node", Status::Alive)];

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn hanging_change_runs_in_the_background_and_is_refused_after_the_timeout() {
+    async fn hanging_change_does_not_block_the_caller_and_fails_after_the_timeout() {
         let mut change = ServerChange::default();
         assert!(change.take_result().is_none() && !change.is_running());
         change.start(Subject::JointConfiguration, pending());
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_result_can_be_awaited_and_is_taken_once() {
+    async fn result_of_a_finished_change_is_returned_only_once() {
         let mut change = ServerChange::default();
         change.start(Subject::JointConfiguration, ready(Ok(())));
         change.finished().await;

@@ -192,7 +192,7 @@ fn manual_bootstrap_is_recorded_step_by_step() {
 }
 
 #[test]
-fn only_a_server_with_the_flag_is_named_as_the_founder() {
+fn history_names_the_server_with_bootstrap_expect_as_the_founder() {
     let mut leader = Leader::with_cluster_id(&[2, 1, 3], false);
     leader.gossip(3, MemberStatus::Alive, &["expect"]);
     let founded = "s3 formed the cluster with -bootstrap-expect 3";
@@ -200,7 +200,7 @@ fn only_a_server_with_the_flag_is_named_as_the_founder() {
 }
 
 #[test]
-fn servers_that_expected_each_other_are_voters_from_the_start() {
+fn servers_formed_with_bootstrap_expect_are_recorded_as_voters_from_the_start() {
     let mut leader = Leader::with_cluster_id(&[2, 1, 3], false);
     assert_eq!(
         leader.write(),
@@ -277,7 +277,7 @@ fn a_cluster_that_was_formed_without_a_history_never_gets_one() {
 }
 
 #[test]
-fn the_manual_bootstrap_has_not_ended_while_gossip_may_still_find_the_flag() {
+fn end_of_manual_bootstrap_is_not_recorded_while_a_server_may_still_have_the_flag() {
     let mut leader = Leader::with_cluster_id(&[1], true);
     leader.write();
     leader.join(2);
@@ -297,7 +297,7 @@ fn the_manual_bootstrap_has_not_ended_while_gossip_may_still_find_the_flag() {
 }
 
 #[test]
-fn a_repair_is_recorded_once_when_its_server_votes() {
+fn repair_is_recorded_once_after_the_repaired_server_becomes_a_voter() {
     let mut leader = Leader::with_cluster_id(&[1], false);
     leader.write();
     leader.join(2);
@@ -349,7 +349,7 @@ fn stopped_server_is_recorded_as_failed_only_after_the_restart_window() {
 
 /// A leader of 0.6.0 reads an entry about a run as "is a voter", and would then never record the promotion.
 #[test]
-fn a_learner_gets_no_entry_about_its_run() {
+fn process_of_a_learner_is_recorded_only_after_its_promotion() {
     let mut leader = Leader::with_cluster_id(&[1], true);
     leader.write();
     leader.join(2);

@@ -154,7 +154,7 @@ fn a_new_server_is_a_learner_until_it_has_caught_up() {
 }
 
 #[test]
-fn the_stabilization_time_starts_again_while_a_learner_does_not_respond() {
+fn stabilization_time_restarts_while_a_learner_does_not_respond() {
     let mut cluster = Cluster::of(2);
     cluster.voters.remove(&2);
     let mut learners = StableLearners::default();
@@ -207,7 +207,7 @@ fn a_server_that_is_back_as_a_client_is_removed() {
 }
 
 #[test]
-fn a_server_that_left_is_removed_and_one_failed_of_three_stays() {
+fn left_server_is_removed_but_a_single_failed_voter_of_three_is_kept() {
     for (status, expected) in [
         (Status::Left, true),
         (Status::Leaving, true),
@@ -228,7 +228,7 @@ fn a_server_that_left_is_removed_and_one_failed_of_three_stays() {
 }
 
 #[test]
-fn two_failed_of_five_are_removed_unless_min_quorum_forbids_it() {
+fn two_failed_voters_of_five_are_removed_unless_min_quorum_forbids_it() {
     let mut cluster = Cluster::of(5);
     cluster.status(2, Status::Failed).status(3, Status::Failed);
     assert!(matches!(
@@ -344,7 +344,7 @@ fn server_with_a_copied_raft_directory_does_not_replace_the_original() {
 }
 
 #[test]
-fn a_server_that_lost_only_its_node_id_keeps_its_place() {
+fn server_with_a_new_node_id_but_the_same_raft_id_is_updated_instead_of_removed() {
     let mut cluster = Cluster::of(3);
     // As a learner, a failed server would be removed at once.
     cluster.voters.remove(&3);

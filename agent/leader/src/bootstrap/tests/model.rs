@@ -157,7 +157,7 @@ fn count_clusters(state: &State) -> usize {
 }
 
 #[test]
-fn servers_form_one_cluster_if_any_of_them_has_the_flag() {
+fn servers_form_one_cluster_if_any_of_them_has_bootstrap_expect() {
     for (servers, expected) in [(3, 2), (3, 3), (4, 3)] {
         for model in Model::all(servers, &[Bootstrap::Never, expects(expected)]) {
             let clusters = usize::from(model.has_flag());
@@ -184,7 +184,7 @@ fn servers_that_expect_different_majorities_never_form_two_clusters() {
 }
 
 #[test]
-fn empty_servers_form_no_cluster_beside_an_expected_server_with_data() {
+fn empty_servers_join_a_surviving_server_instead_of_forming_a_new_cluster() {
     for model in Model::all(3, &[Bootstrap::Never, expects(3)]) {
         for survivor in 0..3 {
             let mut first = vec![Disk::Empty; 3];
@@ -200,7 +200,7 @@ fn empty_servers_form_no_cluster_beside_an_expected_server_with_data() {
 /// This is a known limitation of `-bootstrap-expect`, in Consul too. The test also shows that the search can find a second
 /// cluster.
 #[test]
-fn twice_the_expected_servers_can_form_two_clusters() {
+fn twice_as_many_servers_as_bootstrap_expect_can_form_two_clusters() {
     let modes = [expects(2), Bootstrap::Never].repeat(2);
     let states = Model { modes }.explore(vec![Disk::Empty; 4]);
     assert!(states.iter().any(|state| count_clusters(state) == 2));
