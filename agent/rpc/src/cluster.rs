@@ -147,7 +147,7 @@ impl PoolKeys {
         pool
     }
 
-    /// Why an operation must not be applied to this pool, judged by the keys of the members that have answered.
+    /// The reason to refuse a keyring operation in this pool, if any. It is based on the keys of the members that have answered.
     pub fn refusal(&self, op: &KeyringOp) -> Option<String> {
         let has =
             |keys: &BTreeMap<String, usize>, key: &str| keys.get(key.trim()).copied().unwrap_or(0);

@@ -1,7 +1,7 @@
 //! Errors of requests between agents.
 //!
-//! For some causes the wire has only text, because agents of 0.4.0 know no variant for them. That text is parsed here,
-//! once, so the constants of this file are part of the protocol.
+//! Agents of 0.4.0 have no variant for some causes, so those causes are sent as text only. This file parses that text, so its
+//! string constants are part of the protocol.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -80,7 +80,7 @@ pub enum Error {
     #[error("RPC rate limit exceeded")]
     CallRateExceeded,
     // The variants below are sent as `Refused`. Add variants with their own wire form above them.
-    /// The quota of the state has refused the write.
+    /// The write was refused because the state has reached its quota.
     #[error("{}{}", QUOTA_EXCEEDED, .detail)]
     #[serde(skip)]
     QuotaExceeded {
@@ -191,7 +191,7 @@ impl Error {
         matches!(self, Self::Denied(why) if why.kind == DenialKind::BearerRejected)
     }
 
-    /// The error of a write that the quota of the state refuses.
+    /// The error of a write that is refused because the state has reached its quota.
     pub fn quota_exceeded(detail: &str) -> Self {
         let detail = detail.to_owned();
         Self::QuotaExceeded { detail }

@@ -51,18 +51,18 @@ use agent_state::{Outcome, Query, Session};
 use agent_types::Secret;
 use agent_types::coordinate::Coordinate;
 
-/// Version of the wire format. It is the first byte of each message, so that a server can name the version that it does not
-/// support.
+/// Version of the wire format. It is the first byte of each message, so that a server can report an unsupported version by its
+/// number.
 pub const VERSION: u8 = 1;
 
 /// Size above which the response to a read is decoded on the thread pool.
 const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// An optional byte after a request, which tells the receiver how to apply its limits. Releases ignore marks that they do not
-/// know.
+/// An optional byte after a request that tells the receiver which rate limits still apply. A receiver ignores marks that it does
+/// not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// A server of the receiver's datacenter has counted the request, and applied the limits of clients. Since 0.4.0.
+    /// A server in the receiver's datacenter has already counted the request and applied the per-client limits. Since 0.4.0.
     Counted = 1,
     /// The sending agent makes the request for itself, so no rate limit applies. Since 0.5.0.
     Unlimited = 2,
@@ -85,9 +85,9 @@ pub enum Request {
     RemovePeer(PeerRef),
     /// Transfers leadership, to the server with this node id if one is given.
     TransferLeader(Option<Uuid>),
-    /// Asks for a promise to take part in this cluster and no other (`-bootstrap-expect`).
+    /// Asks the receiver to promise to join this new cluster and no other (`-bootstrap-expect`).
     Promise(Promise),
-    /// Releases a promise: the sender never formed that cluster and never will.
+    /// Releases the receiver from its promise, because the sender has not formed that cluster and never will.
     Release(Promise),
     /// Asks the initiator whether the promise still holds, or the cluster has been formed.
     Confirm(Promise),
@@ -109,7 +109,7 @@ pub enum Request {
         /// Number of the piece, from 0. The server drops the snapshot after the last one.
         number: u32,
     },
-    /// Returns the index up to which every acknowledged write is included (Raft's ReadIndex). Answered by the leader.
+    /// Returns a log index that includes every acknowledged write (Raft's ReadIndex). Answered by the leader.
     ReadIndex {
         /// Whether a quorum must confirm the leadership even while the lease is valid.
         quorum: bool,
@@ -171,15 +171,16 @@ pub enum Request {
     },
     /// Returns this server's local status, which needs no leader. Only for servers with the gossip tag `release`.
     Status {
-        /// Whether to include catalog counts. Only these need a token, which a server without data cannot resolve.
+        /// Whether to include catalog counts. The request needs a token only if this is set, and a server without data cannot
+        /// resolve a token.
         catalog: bool,
     },
     /// Returns the status of the proxies.
     Proxies {
-        /// Whether the receiver adds what the other servers know.
+        /// Whether the receiver also collects the proxy status from the other servers.
         all_servers: bool,
     },
-    /// Gives a server the status of the proxies that a client serves.
+    /// Reports to a server the status of the proxies that a client agent serves.
     ReportProxies {
         /// Node name of the client.
         agent: String,
@@ -196,7 +197,7 @@ pub enum Request {
         /// Whether to list the largest parts of the state, even if the state is far from its quota.
         is_detailed: bool,
     },
-    /// Returns the receiver's memory limit, from which the quota is computed.
+    /// Returns the receiver's memory limit. The leader computes the state quota from it.
     ServerLimits,
     /// Returns the replication errors of a secondary datacenter. Answered by a leader with the gossip tag `ft_primary`.
     ReplicationProblems,
@@ -218,7 +219,8 @@ pub enum Request {
     },
 }
 
-/// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
+/// A server's promise to join a new cluster. With `-bootstrap-expect`, every server must promise before one of them forms the
+/// cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
     /// Id of the future cluster.
@@ -326,7 +328,7 @@ impl Request {
     /// Method number of all these requests in the transport; the variant tells them apart.
     pub const METHOD: u8 = 0;
 
-    /// Whether the answer depends on the receiver's cluster. The other requests are for servers that may have none yet.
+    /// Whether the receiver must belong to a cluster to answer. The other requests also go to servers that have no cluster yet.
     pub fn needs_cluster(&self) -> bool {
         !matches!(
             self,
@@ -339,12 +341,13 @@ impl Request {
         matches!(self, Self::Read(_, options) if options.min_index > 0)
     }
 
-    /// The secret ID of the token whose permissions the answer depends on; empty for the anonymous token.
+    /// The secret ID of the token that must be resolved to answer this request; empty for the anonymous token. `None` if the
+    /// answer depends on no token.
     pub fn token_to_resolve(&self) -> Option<&str> {
         match self {
             Self::WithToken { request, .. } if matches!(**request, Self::Peers) => None,
             Self::WithToken { token, .. } | Self::TokenRules(token) => Some(&token.0),
-            // Servers send these to each other, and must not wait for the primary datacenter.
+            // Servers send these requests to each other. They must not wait for the primary datacenter to resolve a token.
             Self::Peers
             | Self::RaftConfiguration(_)
             | Self::ReadIndex { .. }
@@ -409,7 +412,7 @@ impl Request {
         })
     }
 
-    /// Whether this is a read whose answer grows with the state.
+    /// Whether this is a read that can return many rows, so that its answer grows with the state.
     pub fn is_read_of_many(&self) -> bool {
         match self {
             Request::Read(query, _) => {

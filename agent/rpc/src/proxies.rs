@@ -48,7 +48,7 @@ pub struct ProxyStatus {
 pub enum ProxyState {
     /// The proxy's token is unknown, or lacks write permission for its service.
     Refused,
-    /// The proxy has no stream, although it had one before or its checks pass.
+    /// The proxy has no stream, although it had one earlier or its health checks pass.
     Disconnected,
     /// The proxy has rejected a part of its current configuration.
     Rejecting,

@@ -32,7 +32,7 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    /// A read at any server. It waits for an index above `min_index`, unless that is 0.
+    /// Options for a stale read, which any server can answer. It blocks until the index is above `min_index`, unless that is 0.
     pub fn stale_after(min_index: u64, wait: Duration) -> Self {
         Self {
             consistency: Consistency::Stale,

@@ -40,7 +40,7 @@ pub enum ReplicationProblem {
         "the primary datacenter is a new cluster: restore a snapshot of the previous primary there, or run `agent join -wan -accept-primary {0}` to replace the replicated data with the data of the new primary"
     )]
     NewPrimary(SocketAddr),
-    /// ACLs filter the list of config entries.
+    /// The replication token's ACLs hide some of the primary's config entries.
     #[error(
         "the primary datacenter hides config entries or intentions from acl.tokens.replication"
     )]

@@ -16,7 +16,7 @@ pub enum StateRequest {
     /// Returns the receiver's [`Findings`].
     Findings,
     /// Like [`StateRequest::Findings`], and also tells the receiver to fetch the leader's findings. The request does not carry
-    /// the findings itself, because any agent can send a request.
+    /// the findings itself, because any agent could send it and so forge them.
     Finished,
     /// Rereads the receiver's files, and repairs them. Since 0.7.0.
     VerifyFiles,
@@ -107,7 +107,7 @@ pub type Findings = BTreeMap<RaftId, Finding>;
 /// A conclusive verdict on a server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The leader's term, and its count of comparisons. A later comparison has a greater pair.
+    /// The leader's term, and the number of the comparison under that leader. The pair orders findings from older to newer.
     pub sequence: (u64, u64),
     /// The log index at which the states were compared.
     pub index: u64,

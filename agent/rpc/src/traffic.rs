@@ -22,20 +22,20 @@ const EXACT_PER_SECOND: u64 = 256;
 const SLICE_SECONDS: u64 = 10;
 const FULL_SLICES: u64 = 6;
 
-/// Number of names at which a table of a slice drops its quieter half.
+/// Maximum number of names in a table of one time slice. At this size, the less busy half is dropped.
 const NAMES_MAX: usize = 256;
 
 /// Maximum length of a name in bytes. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 128;
 
-/// A value for each list of a [`TrafficReport`], in their order.
+/// One value for each list of a [`TrafficReport`], in the order of its fields.
 type PerList<T> = [T; 5];
 type Tables = PerList<BTreeMap<Box<str>, TrafficCounts>>;
 
 /// The counts of one agent.
 pub struct Traffic {
     start: Instant,
-    /// The current second in the upper half, and the number of its requests in the lower one.
+    /// The current second in the upper 32 bits, and the number of requests in that second in the lower 32 bits.
     arrivals: AtomicU64,
     counts: Mutex<Counts>,
 }
@@ -60,7 +60,7 @@ pub enum Subject<'a> {
     Service(&'a str),
 }
 
-/// A request in progress that is counted when this is dropped.
+/// A sampled request that is in progress. It is counted when this value is dropped.
 pub struct Sample {
     traffic: Arc<Traffic>,
     weight: u64,
@@ -96,7 +96,8 @@ impl Traffic {
             self.arrivals.store(arrival + 1, Ordering::Relaxed);
         }
         let weight = ((arrival & u64::from(u32::MAX)) / EXACT_PER_SECOND + 1).next_power_of_two();
-        // Sample by hash instead of every nth request, or clients that alternate would be counted always or never.
+        // Sample by hash instead of taking every nth request. Otherwise, of two clients that alternate, one could always be
+        // counted and the other never.
         let mixed = arrival.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mixed = (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32;
         (mixed & (weight - 1) == 0).then(|| {

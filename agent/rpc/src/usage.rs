@@ -87,7 +87,7 @@ pub struct TrafficReport {
 pub struct TrafficRow {
     /// The token, address, route, key prefix or service. In parentheses if it is a placeholder for a name that cannot be shown.
     pub name: String,
-    /// The description of a token, or the node with an address.
+    /// For a token, its description. For an address, the node that has it.
     pub description: String,
     /// The counters of these requests.
     pub counts: TrafficCounts,

@@ -1,4 +1,4 @@
-//! Replies to blocking queries on lists. They carry only the difference to the requesting agent's copy.
+//! Replies to blocking queries on lists. They carry only the changes relative to the copy that the requesting agent has.
 
 use std::sync::Arc;
 use std::time::Duration;
