@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn causes_are_decoded_from_the_texts_of_release_0_4_0() {
+    fn error_texts_of_release_0_4_0_are_decoded_to_typed_errors() {
         let refused = 6;
         let denied = 12;
         let decode = |variant: u8, text: &str| {

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_feature_is_in_use_once_the_state_has_its_data() {
+    fn feature_counts_as_in_use_once_the_state_contains_its_data() {
         let mut store = Store::default();
         let is_feature = |name: &&String| name.starts_with("ft_");
         let unused = in_use(&store);

@@ -449,11 +449,11 @@ impl Request {
         };
         match bytes.first() {
             Some(&other) if other != VERSION => Err(transport::Error::Foreign(format!(
-                "a request in format version {other}, this node reads {VERSION}"
+                "received a request in format version {other}, but this node reads {VERSION}"
             ))),
             _ => decode(bytes).ok_or_else(|| {
                 transport::Error::Protocol(
-                    "the request does not decode: another version?".to_owned(),
+                    "the request does not decode: the sender may run another version".to_owned(),
                 )
             }),
         }

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn busiest_client_is_found_among_many_with_bounded_memory() {
+    async fn busiest_client_is_reported_among_many_while_memory_stays_bounded() {
         let traffic = Traffic::new();
         for number in 0..200_000 {
             match number % 4 {
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_counts_for_a_minute_and_a_blocking_query_while_it_waits() {
+    async fn request_is_reported_for_a_minute_but_a_blocking_query_for_as_long_as_it_waits() {
         let traffic = Traffic::new();
         drop(request(&traffic, 1, "a"));
         let mut query = request(&traffic, 1, "a").unwrap();
