@@ -1,4 +1,4 @@
-//! Changes of a stopped agent's data directory that give it a new identity.
+//! Gives the data directory of a stopped agent a new identity.
 //!
 //! A change is prepared in `clone.tmp`, and committed by renaming that directory to `clone.new`. Then the former files move into
 //! `before-clone-TIME`, and the new ones into their place. After a crash, the directory is therefore unchanged, or [`finish`]
@@ -51,7 +51,7 @@ pub async fn last_entry(env: &Env, directory: &Path) -> io::Result<Option<Positi
     }
 }
 
-/// Writes the files of a new identity beside the present ones, which stay in effect until [`commit`].
+/// Writes the files of a new identity next to the current files. The current files stay in effect until [`commit`].
 pub async fn prepare(env: &Env, directory: &Path, role: Role) -> io::Result<()> {
     let new = directory.join(UNFINISHED);
     if new.exists() {
@@ -113,7 +113,7 @@ fn identity_files(env: &Env, directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Renames durably.
+/// Renames a file or directory, and syncs so that the rename survives a crash.
 pub fn rename(env: &Env, from: &Path, to: &Path) -> io::Result<()> {
     env.disk.rename(from, to)?;
     let mut parents = [to, from].into_iter().filter_map(Path::parent);

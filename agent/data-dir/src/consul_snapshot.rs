@@ -10,8 +10,8 @@ use agent_state::{AclCommand, AclToken, Command, ImportedAcl, Stamped, Store};
 
 pub use agent_consul_snapshot::is_archive;
 
-/// Reason for rows that are restored although this version cannot use them. Leaving out a policy could drop a `deny` rule, so the
-/// policy is kept and requests that use it are refused.
+/// The reason that is reported for rows which are restored although this version cannot use them. For example, an unusable policy
+/// is kept, and requests that use it are refused, because leaving it out could drop a `deny` rule.
 const WITHOUT_EFFECT: &str = "restored, but this version cannot use it";
 
 /// A converted Consul snapshot, ready to be restored.
@@ -121,8 +121,8 @@ pub fn add_token(store: &mut Store, token: AclToken) {
 }
 
 impl ConsulSnapshot {
-    /// Adds the initial management token of the servers' configuration, unless the snapshot has it. The leader creates a
-    /// missing one, but only some time after a restore.
+    /// Adds the initial management token from the servers' configuration, unless the snapshot has it. The leader would create a
+    /// missing token too, but only some time after the restore.
     pub fn add_initial_token(&mut self, token: AclToken) {
         // If the snapshot has no ACLs, the cluster keeps its own, so no token is needed.
         if !self.store.acl().is_empty() {
@@ -130,8 +130,7 @@ impl ConsulSnapshot {
         }
     }
 
-    /// The report for the client with this token, after the snapshot is restored. `acl` says whether ACLs are enabled in this
-    /// cluster.
+    /// Builds the restore report for the client that sent `token`. `acl` says whether ACLs are enabled in this cluster.
     pub fn report(&self, token: &str, acl: bool) -> RestoreReport {
         let mut notes = vec![
             "Nodes of the other cluster whose agents are not in this cluster are removed within a minute, and their sessions are invalidated."

@@ -1,6 +1,7 @@
 //! Replaces damaged Raft data with an empty directory that can only join the same cluster.
 //!
-//! The new directory is prepared first. A server that had no `raft/` after a crash could form a second cluster.
+//! The new directory is prepared before the damaged one is moved. Otherwise a crash could leave the server without `raft/`, and
+//! it could then form a second cluster.
 
 use std::io;
 use std::path::{Path, PathBuf};

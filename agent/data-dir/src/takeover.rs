@@ -32,11 +32,11 @@ pub const FORMER: &str = "before-takeover";
 /// The gossip snapshots in `serf/`. The LAN snapshot is last, because moving it completes a takeover.
 const GOSSIP_SNAPSHOTS: [&str; 2] = ["remote.snapshot", "local.snapshot"];
 
-/// File with the time at which the Consul server last ran. Consul refuses to start after `server_rejoin_age_max`, a week by
-/// default.
+/// File with the time at which the Consul server last ran. Consul refuses to start if that is longer ago than
+/// `server_rejoin_age_max`, which is a week by default.
 const LAST_SEEN: &str = "server_metadata.json";
 
-/// Term of the state that the former leader starts with. An elected leader writes its entries in a later one.
+/// Raft term of the initial state on the server that was Consul's leader. Entries of an elected leader have a later term.
 pub const FOUNDING_TERM: u64 = 1;
 
 /// Maximum number of members from Consul's gossip snapshot that a client without `retry_join` tries to join.
@@ -120,7 +120,7 @@ pub async fn at_start(env: &Env, config: &Config) -> Result<Vec<SocketAddr>, Err
     }
     tracing::info!(target: "agent", "took over the data directory of Consul, with {registrations}");
     Ok(match plan {
-        // `retry_join` may name only servers that start later.
+        // Join the servers of the plan, because `retry_join` may name only servers that start later.
         Some(plan) => plan.others().map(|server| server.gossip).collect(),
         None if config.retry_join.is_empty() => {
             [prepared_servers(config), remembered.unwrap_or_default()].concat()
@@ -166,8 +166,8 @@ pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
     Ok(aside)
 }
 
-/// Whether a stopped server may have a log entry from an elected leader. Once a write has been acknowledged, a majority of the
-/// servers has such an entry.
+/// Whether the log of a stopped server may contain an entry from an elected leader. If the new cluster has acknowledged any
+/// write, this is true on a majority of the servers.
 pub async fn may_have_writes(env: &Env, directory: &Path) -> bool {
     let last = crate::clone::last_entry(env, directory).await;
     !last.is_ok_and(|last| last.is_none_or(|last| last.term <= FOUNDING_TERM))

@@ -1,4 +1,4 @@
-//! Nodes of Consul whose agents have not joined the new cluster yet. Pure.
+//! Catalog nodes from Consul whose agents have not joined the new cluster yet. Does no I/O.
 //!
 //! These nodes keep their service instances and sessions until a deadline. The deadline is stored in the node metadata, which
 //! each agent overwrites when it joins.
@@ -9,15 +9,16 @@ use jiff::Timestamp;
 
 use agent_state::{Answer, CheckStatus, Command, Node, Query, Register, SERF_HEALTH, Store};
 
-/// Metadata key by which these nodes are listed, with the value `true`.
+/// Node metadata key that marks a node as waiting for its agent. Its value is `true`.
 const AWAITED: &str = "consul-awaited";
 /// Metadata key of the deadline, in RFC 3339 format.
 const DEADLINE: &str = "consul-awaited-until";
 
-/// Time allowed for swapping all hosts. The instances of a missing host are not health-checked, so it must not be much longer.
+/// Time allowed for replacing Consul on all hosts. It must not be much longer, because the service instances of a missing host
+/// are not health-checked meanwhile.
 const WAIT_SECONDS: u64 = 15 * 60;
 
-/// The commands that mark the nodes of all living agents.
+/// The commands that mark every node whose agent was alive in Consul as waiting for that agent.
 pub(super) fn marks(store: &Store, unix_ms: u64) -> Vec<Command> {
     let deadline = time(unix_ms / 1000 + WAIT_SECONDS).to_string();
     let is_alive = |node: &&str| {

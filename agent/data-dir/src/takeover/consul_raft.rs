@@ -11,9 +11,9 @@ use super::{Error, failed};
 use crate::RAFT;
 use agent_env::FileLock;
 
-/// The file of the log store `boltdb`, with the log in it. Consul prefers it if it exists.
+/// The BoltDB file of Consul's `boltdb` log store, which also contains the log. Consul uses this store if the file exists.
 pub(super) const BOLT_DB: &str = "raft.db";
-/// The file of the log store `wal`, with the log's segments beside it.
+/// The BoltDB file of Consul's `wal` log store. The log's segments are in the same directory.
 const WAL_META: &str = "wal/wal-meta.db";
 
 const TERM_KEY: &[u8] = b"CurrentTerm";
@@ -25,7 +25,7 @@ const PAGE_SIZE_AT: usize = 24;
 const ROOT_AT: usize = 32;
 const TRANSACTION_AT: usize = 64;
 const META_BYTES: usize = 80;
-/// BoltDB uses the page size of the operating system.
+/// Maximum accepted page size of a BoltDB file. The actual size varies, because BoltDB uses the operating system's page size.
 const PAGE_BYTES_MAX: u32 = 1 << 20;
 
 /// The Raft data of a Consul server.
@@ -33,7 +33,7 @@ pub struct ConsulRaft {
     database: PathBuf,
 }
 
-/// One of the first two pages of a BoltDB file, which transactions write in turn.
+/// A BoltDB meta page. The first two pages of the file are meta pages, and transactions write them alternately.
 struct Meta {
     page_bytes: u32,
     root_page: u64,
@@ -78,7 +78,7 @@ impl ConsulRaft {
         read().map_err(failed("read", &self.database))
     }
 
-    /// A number that changes with each entry that is appended to the log.
+    /// A fingerprint of Consul's log: a number that changes whenever an entry is appended.
     pub fn fingerprint(&self) -> Result<u64, Error> {
         let read = || {
             let mut segments = Vec::new();

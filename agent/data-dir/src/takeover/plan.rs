@@ -19,7 +19,7 @@ const SNAPSHOT: &str = "consul.snap";
 const SERVERS: &str = "servers.json";
 const REHEARSED: &str = "rehearsed";
 
-/// Consul's cluster at `agent takeover prepare` or `swap`.
+/// The takeover plan: Consul's servers and Raft term at the time of `agent takeover prepare` or `swap`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// Node ID of this server.
@@ -30,7 +30,7 @@ pub struct Plan {
     pub followers: Vec<Server>,
     /// The leader's Raft term.
     pub term: u64,
-    /// Why the saved snapshot is complete. Set on the leader, by `agent takeover save`.
+    /// The guarantee that the saved snapshot lacks no write. `agent takeover save` sets it on the leader.
     pub saved: Option<Fence>,
     /// Raft IDs of the followers when the snapshot was saved. A follower that has run Consul again since then has a new ID.
     #[serde(default)]
@@ -61,14 +61,15 @@ pub struct Server {
 pub enum Fence {
     /// The leader has no quorum, because its followers run this agent.
     NoQuorum,
-    /// The leader is the only voter, so its log must still have this fingerprint when it has stopped.
+    /// The leader is the only voter. After Consul has stopped, its log must still have this fingerprint.
     SameLog(u64),
 }
 
 impl Plan {
     /// ID of the new cluster: the same on all servers that were prepared under one leader.
     ///
-    /// The ID is a version 4 UUID, like those of upgraded clusters, so that no default quota refuses data that Consul accepted.
+    /// The ID is a version 4 UUID, like the IDs of upgraded clusters. Such clusters enforce no default quota, so data that Consul
+    /// accepted is not refused.
     pub fn cluster(&self) -> Uuid {
         let mut hash = Sha256::new_with_prefix(self.term.to_be_bytes());
         for server in self.servers() {
@@ -118,7 +119,7 @@ pub fn blocks_quorum(count: usize, voters: usize) -> bool {
     count >= voters.div_ceil(2)
 }
 
-/// Records that `agent takeover prepare` has succeeded, with the errors that `-force` has accepted.
+/// Records that `agent takeover prepare` has succeeded, along with the errors that `-force` overrode.
 pub fn note_rehearsal(env: &Env, directory: &Path, accepted: &[String]) -> Result<(), Error> {
     let text = serde_json::json!(accepted).to_string();
     write(env, directory, REHEARSED, text.as_bytes())

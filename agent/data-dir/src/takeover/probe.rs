@@ -1,4 +1,4 @@
-//! Asks a former follower of Consul whether it waits for the data of a takeover.
+//! Asks a former Consul follower, which now runs this agent, whether it is waiting for the data of a takeover.
 //!
 //! The request goes to the server port without TLS, because `agent takeover save` has no server certificate. It names the
 //! new cluster and the node, and the response is the node's Raft ID. A server responds only until it has data.
@@ -24,14 +24,15 @@ use agent_env::{BoxStream, Env};
 use agent_raft::{PeerNode, RaftId};
 use agent_tls::Tls;
 
-/// Prefix of the request and the response. Neither TLS nor the server protocols of Consul and this agent begin with a `t`.
+/// Prefix of the request and the response. It is unambiguous, because neither TLS nor the server protocol of Consul or of this
+/// agent begins with a `t`.
 const MAGIC: &[u8; 8] = b"takeover";
 
 /// How long the followers may take to start.
 const START_TIME_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// The information that a swapped server returns about itself.
+/// The information that a server reports about itself after this agent has replaced Consul on it.
 pub struct Responder {
     /// The server's node ID.
     pub node_id: Uuid,
@@ -65,7 +66,8 @@ pub async fn waiting_followers(
     }
 }
 
-/// Whether enough other voters have been swapped and wait for the data that the remaining Consul servers have no quorum.
+/// Whether the remaining Consul servers have lost their quorum, because enough other voters now run this agent and wait for the
+/// data.
 pub(super) async fn others_block_elections(env: &Env, plan: &Plan) -> bool {
     let voters = plan.servers().count() - plan.non_voters.len();
     let others = plan.followers.iter();
@@ -105,7 +107,7 @@ pub async fn intercept(
     tls: &Tls,
     own: impl FnOnce() -> Responder,
 ) -> io::Result<Option<BoxStream>> {
-    // Larger reads bypass the buffer.
+    // Buffer a single byte, to peek at it. Later, larger reads bypass the buffer.
     let mut stream = BufReader::with_capacity(1, stream);
     match stream.fill_buf().await?.first() {
         None => {

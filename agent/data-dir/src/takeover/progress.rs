@@ -1,7 +1,8 @@
 //! Asks the server port of a host whether Consul or this agent listens there, and how far the takeover has progressed.
 //!
-//! Consul logs an error for each request that it does not understand, and armed clients poll for days. So a client first opens a
-//! connection and closes it without sending anything. Consul ignores that, and a swapped server responds with a [`Greeting`].
+//! Consul logs an error for each request that it does not understand, and clients that wait for a takeover poll for days. So a
+//! client first opens a connection and closes it without sending anything. Consul ignores that, whereas this agent responds with
+//! a [`Greeting`].
 //!
 //! The request has `MAGIC`, a byte that says whether TLS follows, the server's node ID and a nonce. The response has the
 //! [`Progress`] as JSON, with an HMAC for each gossip key of the server.
@@ -27,7 +28,7 @@ pub(super) const MAGIC: &[u8; 8] = b"takeask1";
 /// Time limit for a response. A slower server counts as not responding.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The state of a swapped server.
+/// The takeover progress of a server on which this agent has replaced Consul.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// ID of the new cluster.
@@ -97,7 +98,7 @@ pub async fn greeting(env: &Env, address: SocketAddr) -> io::Result<Greeting> {
     timeout(RESPONSE_TIME_MAX, exchange).await?
 }
 
-/// Asks a server, and verifies it with the TLS settings and the gossip keys of `config`.
+/// Asks what runs on a server's host, and authenticates the response with the TLS settings and the gossip keys of `config`.
 pub async fn see(env: &Env, config: &Config, server: &Server) -> Seen {
     let seen = async {
         if greeting(env, server.address).await? == Greeting::Consul {

@@ -1,5 +1,5 @@
-//! Replaces the Raft data of a Consul server: on the leader with its last snapshot, on a follower with an empty log that
-//! can only join the new cluster.
+//! Replaces the Raft data of a Consul server. The leader gets the state from Consul's last snapshot. A follower gets an empty
+//! log, and an identity that can only join the new cluster.
 
 use std::fs;
 use std::io;
@@ -17,7 +17,8 @@ use agent_state::{Command, Outcome, RestoreCommand, Stamped, Store};
 /// Directory with the new Raft data, until it replaces Consul's.
 pub(super) const UNFINISHED: &str = "raft.takeover";
 
-/// The plan, if the directory has Raft data of Consul that is to be replaced. Completes an interrupted replacement.
+/// Returns the takeover plan if the directory has Consul Raft data that still must be replaced. Also completes an interrupted
+/// replacement.
 pub(super) fn pending_plan(env: &Env, directory: &Path) -> Result<Option<Plan>, Error> {
     let new = directory.join(UNFINISHED);
     let raft = directory.join(RAFT);
@@ -74,10 +75,10 @@ pub(super) async fn replace_raft(env: &Env, config: &Config, plan: &Plan) -> Res
     rename(env, &new, &directory.join(RAFT))
 }
 
-/// Checks that a follower whose Consul is in term `found` has not helped to elect a later leader.
+/// Checks that this follower has not helped to elect a later Consul leader. `found` is the term in its Consul Raft data.
 ///
-/// A follower that is swapped late starts elections once the leader has lost its quorum. None of these elections can have
-/// succeeded if enough other followers have stopped in the term of the plan.
+/// A follower on which Consul is replaced late starts elections once the leader has lost its quorum, which raises its term. None
+/// of these elections can have succeeded if enough other followers stopped Consul in the plan's term.
 pub async fn check_term(env: &Env, plan: &Plan, found: u64) -> Result<(), Error> {
     if found == plan.term || probe::others_block_elections(env, plan).await {
         return Ok(());
