@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_change_is_completed_after_a_crash_at_any_step() {
+    async fn interrupted_identity_change_is_completed_after_a_crash_at_any_step() {
         let env = Env::real();
         let id = Uuid::from_u128(7);
         for done in 1..=renames().len() {

@@ -162,7 +162,7 @@ mod tests {
     const WITH_ACLS: &[u8] = include_bytes!("../../../tests/consul-snapshots/with-acls.snap");
 
     #[test]
-    fn everything_in_a_snapshot_of_consul_can_be_used() {
+    fn consul_snapshot_with_acls_and_a_ca_converts_without_unusable_items() {
         let snapshot = read(WITH_ACLS).expect("readable");
         let is_unusable = |item: &LeftOutItem| {
             item.reason == WITHOUT_EFFECT || item.kind.starts_with("ConnectCA")
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_initial_management_token_is_among_the_restored_ones() {
+    fn initial_management_token_is_added_to_a_snapshot_with_acls_that_lacks_it() {
         let token = |secret: &str| AclToken {
             accessor: uuid::Uuid::from_u128(1),
             secret: secret.to_owned(),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_provider_is_left_out() {
+    fn ca_with_an_unknown_provider_is_not_restored() {
         let mut rows = convert(WITH_ACLS).expect("readable").rows;
         let (config, roots) = rows.ca.take().expect("an authority");
         assert!(ca::adopt(&config, &roots).is_ok());

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_power_loss_at_any_step_keeps_the_data_and_the_cluster() {
+    fn power_loss_at_any_step_loses_neither_the_damaged_data_nor_the_cluster_id() {
         let data_dir = Path::new("/data");
         let cluster = Uuid::from_u128(7);
         for operations in 0.. {

@@ -83,7 +83,7 @@ To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}
         "Consul could still accept writes, because these servers are not waiting for its data: {0}. Replace Consul there, or see in their logs why they do not start, and try again. {CANCEL}"
     )]
     NotWaiting(String),
-    #[error("{0} has no data of Consul that was taken over: nothing was changed")]
+    #[error("{0} contains no Consul data that was taken over: nothing was changed")]
     NotTakenOver(PathBuf),
     #[error(transparent)]
     Registrations(#[from] consul_files::Error),

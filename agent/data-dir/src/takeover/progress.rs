@@ -127,7 +127,7 @@ async fn ask(env: &Env, config: &Config, server: &Server) -> io::Result<Progress
     stream.read_exact(&mut bytes).await?;
 
     let response: Option<Response> = serde_json::from_slice(&bytes)?;
-    let response = response.ok_or_else(|| io::Error::other("it has another node ID"))?;
+    let response = response.ok_or_else(|| io::Error::other("the server has another node ID"))?;
     let message = signed_message(&challenge, response.progress);
     let has_signed = |key| {
         let mut signatures = response.signatures.iter();
@@ -137,7 +137,9 @@ async fn ask(env: &Env, config: &Config, server: &Server) -> io::Result<Progress
     if keys.is_empty() || keys.iter().any(has_signed) {
         Ok(response.progress)
     } else {
-        Err(io::Error::other("it has none of this host's gossip keys"))
+        Err(io::Error::other(
+            "the server has none of this host's gossip keys",
+        ))
     }
 }
 

@@ -84,7 +84,7 @@ fn server(number: u8) -> Server {
 }
 
 #[tokio::test]
-async fn unprepared_server_starts_only_if_it_has_a_cluster_of_its_own() {
+async fn server_without_a_takeover_plan_starts_only_if_it_already_has_its_own_cluster() {
     let host = Host::new(true);
     assert!(matches!(host.start().await, Err(Error::NotPrepared(_))));
     assert!(!host.path().join(FORMER).exists());
@@ -127,7 +127,7 @@ async fn follower_starts_only_if_consul_has_stopped_in_the_prepared_term() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_needs_a_snapshot_and_waiting_followers() {
+async fn former_leader_starts_only_with_a_saved_snapshot_and_waiting_followers() {
     let host = Host::new(true);
     host.prepare(1, 3, None);
     assert!(matches!(host.start().await, Err(Error::NotSaved)));
@@ -203,7 +203,7 @@ async fn follower_responds_only_to_a_leader_with_the_same_plan() {
 }
 
 #[tokio::test]
-async fn late_follower_starts_if_the_waiting_voters_prevent_an_election() {
+async fn follower_in_a_later_term_starts_if_waiting_voters_rule_out_a_consul_election() {
     let host = Host::new(true);
     let mut plan = host.prepare(5, 5, None);
     serve(&mut plan, 3, &host.config).await;
@@ -302,7 +302,7 @@ fn snapshot_of_an_earlier_attempt_is_kept() {
 }
 
 #[test]
-fn nodes_of_agents_are_awaited_for_fifteen_minutes() {
+fn node_is_kept_for_fifteen_minutes_while_its_agent_has_not_joined() {
     let store = server::first_state(SNAPSHOT, 0).unwrap();
     let node = store.gossip_nodes_after("").next().unwrap();
     assert!(awaited::is_awaited(&store, node, 899_000));
@@ -311,7 +311,7 @@ fn nodes_of_agents_are_awaited_for_fifteen_minutes() {
 }
 
 #[tokio::test]
-async fn registrations_are_copied_once_and_undo_writes_back_their_current_state() {
+async fn undo_writes_the_current_registrations_back_after_takeover_copied_them_once() {
     let host = Host::new(false);
     for (name, file) in [
         (
@@ -366,7 +366,7 @@ async fn registrations_are_copied_once_and_undo_writes_back_their_current_state(
 }
 
 #[tokio::test]
-async fn no_service_is_taken_over_without_its_check() {
+async fn takeover_fails_if_a_check_has_an_unknown_type() {
     let host = Host::new(false);
     host.write(
         "checks/1",
@@ -376,7 +376,7 @@ async fn no_service_is_taken_over_without_its_check() {
 }
 
 #[tokio::test]
-async fn client_looks_for_the_prepared_servers_until_it_has_a_cluster() {
+async fn client_joins_the_prepared_servers_until_it_belongs_to_a_cluster() {
     let host = Host::new(false);
     let servers = [server(1).gossip];
     undo(&Env::real(), host.path()).unwrap();
