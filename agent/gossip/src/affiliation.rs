@@ -1,4 +1,4 @@
-//! Which cluster a member belongs to, and whether two pools may merge (safety rule 10). Pure.
+//! Determines which cluster a member belongs to, and whether two gossip pools may merge (safety rule 10). Does no I/O.
 //!
 //! A datacenter has one cluster. Two pools that name different clusters for one datacenter stay apart.
 
@@ -14,7 +14,8 @@ use super::identity::Identity;
 /// Tag of a server with Raft data: the id of its cluster.
 pub const CLUSTER: &str = "cluster";
 
-/// Tag of all other members that belong to a cluster: clients, new servers, and servers in the WAN pool.
+/// Tag with the cluster id of every member that belongs to a cluster but has no [`CLUSTER`] tag: clients, new servers, and
+/// servers in the WAN pool.
 pub const MEMBER_OF: &str = "member_of";
 
 /// Tag of a server that has applied a restore since its start: the log index of the last restore.
@@ -31,7 +32,7 @@ pub fn cluster_of(tags: &Tags) -> Option<Uuid> {
         .ok()
 }
 
-/// The cluster whose snapshot the cluster of a server with these tags has restored.
+/// Reads from a server's tags the ID of the other cluster whose snapshot that server's cluster has restored.
 pub fn restored_from(tags: &Tags) -> Option<Uuid> {
     tags.get(RESTORED_FROM)?.parse().ok()
 }
@@ -50,7 +51,7 @@ pub(crate) fn are_foreign(a: &Tags, b: &Tags) -> bool {
     clusters.is_some_and(|(a, b)| a != b) && a.get("dc") == b.get("dc")
 }
 
-/// The size and age of a server's cluster. It helps operators tell which of two clusters is the stray one.
+/// The size and age of a server's cluster. When two clusters conflict, it helps operators tell which one was formed by mistake.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Number of voters; 0 if nothing is known.
@@ -64,7 +65,7 @@ pub struct Summary {
 /// Which of two conflicting clusters should be discarded, identified by the name of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outsider {
-    /// A client none of whose servers is alive.
+    /// A client whose cluster has no live server.
     Orphan {
         /// Name of the client.
         node: String,
@@ -85,13 +86,13 @@ pub enum Outsider {
 /// A member and its tags.
 pub(crate) type Tagged<'a> = (&'a Identity, &'a Tags);
 
-/// One side of an exchange.
+/// The gossip pool on one side of a state exchange.
 pub(crate) struct Pool<'a> {
-    /// The member that represents this pool in the exchange.
+    /// The member that takes part in the exchange on behalf of this pool.
     pub(crate) speaker: Tagged<'a>,
     /// The pool's live servers.
     pub(crate) servers: Vec<Tagged<'a>>,
-    /// What the speaker knows about its own cluster.
+    /// What `speaker` knows about its own cluster.
     pub(crate) summary: Summary,
 }
 
@@ -112,12 +113,13 @@ pub(crate) struct Clash<'a> {
 }
 
 impl<'a> Pool<'a> {
-    /// The two clusters that keep this pool and `theirs` apart, if any.
+    /// Finds two different clusters with the same datacenter in this pool and in `theirs`. Such a conflict prevents a merge.
     pub(crate) fn clash_with(&self, theirs: &Self) -> Option<Clash<'a>> {
         let mut other = theirs.clusters();
         self.clusters().into_iter().find_map(|(datacenter, own)| {
             let other = other.remove(&datacenter)?;
-            // Pools of earlier releases may have several clusters.
+            // A pool of an earlier release may have several clusters in a datacenter. One shared cluster is enough to allow the
+            // merge.
             if own.keys().any(|cluster| other.contains_key(cluster)) {
                 return None;
             }
@@ -128,8 +130,8 @@ impl<'a> Pool<'a> {
         })
     }
 
-    /// The cluster that a new member of this pool joins. It must have a live server, and must be the speaker's cluster if the
-    /// speaker has one.
+    /// The cluster that a new member of this pool joins. That cluster must have a live server. If `speaker` belongs to a cluster,
+    /// no other cluster is returned.
     pub(crate) fn cluster(&self) -> Option<Uuid> {
         let mut served = self
             .servers
@@ -152,7 +154,8 @@ impl<'a> Pool<'a> {
             .then_some(own)
     }
 
-    /// The clusters of each datacenter, each with one member. The speaker's own cluster is the only one in its datacenter.
+    /// The clusters of each datacenter, each with one of its members. If `speaker` belongs to a cluster, other clusters in its
+    /// datacenter are left out.
     fn clusters(&self) -> BTreeMap<Option<&'a str>, BTreeMap<Uuid, Tagged<'a>>> {
         let mut found: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for &(who, tags) in &self.servers {
@@ -235,7 +238,7 @@ impl Clash<'_> {
         )
     }
 
-    /// The side that should be discarded, if that is clear. Never the larger one.
+    /// The side that should be discarded, or `None` if that is not clear. The larger cluster is never chosen.
     pub(crate) fn outsider(&self) -> Option<Outsider> {
         let pairs = [(&self.theirs, &self.ours), (&self.ours, &self.theirs)];
         let name = |side: &Side<'_>| side.member.0.name.to_string();

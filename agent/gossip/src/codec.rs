@@ -43,7 +43,8 @@ pub(crate) const PAYLOAD_MAX: usize =
 
 /// Length of a frame's header: magic, version, kind, payload length.
 pub(crate) const FRAME_HEAD: usize = FRAME_MAGIC.len() + 1 + 1 + 4;
-/// Maximum payload of a frame in bytes. It fits about sixty thousand members, for releases that cannot compare in pages.
+/// Maximum payload of a frame in bytes. It fits about sixty thousand members, because older releases cannot compare member lists
+/// in pages and send the whole list in one frame.
 pub(crate) const FRAME_MAX: usize = 16 << 20;
 /// Maximum length of a node name in bytes: its length is one byte on the wire.
 pub(crate) const NAME_MAX: usize = 255;
@@ -181,11 +182,11 @@ pub(crate) fn decode_frame_head(head: &[u8; FRAME_HEAD]) -> Result<(FrameKind, u
 /// Sender and intended receiver of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hello {
-    /// Random number of the process. Distinguishes a node that contacted itself from a copy with the same node id.
+    /// A random ID of the sending process. It distinguishes a node that contacted itself from a copy with the same node id.
     pub(crate) instance: u64,
     /// The sender.
     pub(crate) identity: Identity,
-    /// The intended receiver; `None` if only an address is known. Prevents a merge with another pool's node that has
+    /// The intended receiver; `None` if only an address is known. This prevents a merge with a node of another pool that has
     /// taken over a former member's address.
     pub(crate) to: Option<Uuid>,
     /// The sender's pool.
@@ -195,18 +196,18 @@ pub(crate) struct Hello {
 /// What a node knows of one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// SWIM's part: identity, incarnation and state.
+    /// The member's SWIM state: identity, incarnation and liveness.
     pub(crate) member: Member<Identity>,
     /// How long the member has been dead; zero while it is alive.
     pub(crate) down_for: Duration,
-    /// The newest intent about the member, with its generation.
+    /// The newest leave intent for the member, with the generation that it applies to.
     pub(crate) intent: Option<(u64, Intent)>,
     /// The member's tags.
     pub(crate) record: Option<Record>,
 }
 
 impl Entry {
-    /// An entry with only SWIM's part.
+    /// Creates an entry that has only the member's SWIM state.
     pub(crate) fn of(member: Member<Identity>) -> Self {
         Self {
             member,
@@ -230,7 +231,7 @@ impl Entry {
     }
 }
 
-/// Digest of a node's state: sums of hashes, independent of the order.
+/// Digest of a node's state. It consists of sums of hashes, so it does not depend on the order of the entries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
     /// Hash sum over all members.
@@ -253,7 +254,7 @@ pub(crate) struct Exchange {
     /// Digest of the sender's state. In a [`FrameKind::Sync`] request, it asks for only the parts that differ.
     pub(crate) digest: Option<Digest>,
     /// Summary of the sender's cluster, sent in a join and its response since release 0.3.0. On the wire it follows the digest,
-    /// so it requires one.
+    /// so `digest` must be set too.
     pub(crate) summary: Option<Summary>,
     /// Paging state, sent since release 0.4.0. On the wire it follows the summary: see [`Exchange::with_paging`].
     pub(crate) paging: Option<Paging>,
@@ -432,7 +433,7 @@ fn read_page(mut reader: Reader<'_>) -> Result<Page> {
 pub(crate) enum Item {
     /// The tags of a member.
     Record(Uuid, Record),
-    /// Generation and version of a record that is too large for a datagram.
+    /// Announces the generation and version of a record that is too large for a datagram. Receivers fetch the record over TCP.
     Notice(Uuid, u64, u64),
     /// A member is leaving, has left or is to be removed, as of this generation.
     Intent(Uuid, u64, Intent),

@@ -14,7 +14,7 @@ use super::identity::Identity;
 use super::{Member, Tags};
 use agent_types::alarm::{Alarm, AlarmKind};
 
-/// How long a conflict is reported after it was last seen: two attempts of `retry_join`, and a little more.
+/// How long a conflict is reported after it was last seen. Slightly longer than two `retry_join` intervals.
 const RETENTION: Duration = Duration::from_secs(65);
 
 /// Maximum number of conflicts that are kept. More would add no useful information.
@@ -61,7 +61,8 @@ impl Conflict {
 #[derive(Default)]
 pub(crate) struct Conflicts {
     alarms: Recent<(AlarmKind, Uuid), Conflict>,
-    /// A name in use raises no alarm: the replacement of a server is refused until the old one has failed.
+    /// Servers that were refused because their name is in use. This raises no alarm, because it is normal: a replacement server
+    /// is refused until the old one is declared failed.
     refused_servers: Recent<Uuid, Arc<Member>>,
 }
 

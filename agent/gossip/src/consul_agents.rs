@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 use super::{MemberList, Status};
 
-/// Only the latest addresses are kept. An agent that still runs tries again every 30 seconds.
+/// Maximum number of addresses that are kept; the oldest are dropped. A dropped agent that still runs tries again within 30
+/// seconds.
 const ADDRESSES_MAX: usize = 64;
 
 /// Each address with the time of its last contact.

@@ -44,19 +44,19 @@ mod suspicion;
 /// Maximum number of datagrams handled in a row before due timers run. Datagrams go first, so that a response waiting in the
 /// socket is seen before its timeout fires.
 const BURST: u32 = 64;
-/// Pools up to this size gossip changes at once. In larger pools that would cause a flood when many members change together, and
-/// the next gossip round comes soon anyway.
+/// Maximum size of a pool that gossips changes immediately. In a larger pool, that would flood the network when many members
+/// change together, and the next gossip round comes soon anyway.
 const SMALL_POOL: usize = 16;
 /// How long changes are collected before the snapshot is written.
 const SNAPSHOT_DELAY: Duration = Duration::from_millis(250);
 /// Pause after a socket error.
 const SOCKET_PAUSE: Duration = Duration::from_millis(10);
-/// Start value of this node's clock. Far from zero, so that events before the start have a time too.
+/// Start value of this node's clock. It is far above zero, so that events from before the start can be given a time too.
 const EPOCH: Duration = Duration::from_secs(1 << 32);
 
 /// A command to the driver, from a handle, a stream or one of its own tasks.
 pub(crate) enum Command {
-    /// Returns a request for an exchange.
+    /// Builds the request for a state exchange, and returns it.
     Request {
         kind: FrameKind,
         to: Option<Uuid>,
@@ -96,7 +96,7 @@ pub(crate) enum Command {
     AnnounceLeaving { reply: oneshot::Sender<()> },
     /// Announces that this node has left, and stops taking part.
     Leave { reply: oneshot::Sender<()> },
-    /// Second half of `Leave`, once other members know.
+    /// The second step of `Leave`. It runs once other members have been told of the leave.
     Depart { reply: oneshot::Sender<()> },
     /// Forces a failed member into the left state, or removes it. Returns whether a member has this name.
     ForceLeave {
@@ -126,7 +126,7 @@ pub(crate) enum Command {
         purpose: ExchangePurpose,
         result: Result<Exchange, JoinError>,
     },
-    /// The old addresses of these moves have been probed.
+    /// Reports the results of probing the old addresses of members that claim to have moved.
     Probed {
         moves: Vec<moves::Move>,
         /// The exchange that waits for the probes.
@@ -137,7 +137,7 @@ pub(crate) enum Command {
         id: Uuid,
         reply: oneshot::Sender<bool>,
     },
-    /// Only replies, which shows that the driver runs.
+    /// A liveness probe: the reply shows that the driver is running.
     Probe { reply: oneshot::Sender<()> },
     /// Result of writing a snapshot.
     SnapshotWritten(std::io::Result<()>),
@@ -204,7 +204,7 @@ pub(crate) struct Driver {
     started: Instant,
     /// Members whose published state may be out of date.
     touched: BTreeSet<Uuid>,
-    /// Members whose record is being fetched.
+    /// Members whose record (their tags) is being fetched.
     fetching: BTreeSet<Uuid>,
     /// Whether another member is being asked for all missing records.
     fetching_all: bool,
@@ -212,21 +212,21 @@ pub(crate) struct Driver {
     token: TimerToken,
     /// Suspects that are being checked over TCP.
     checking: BTreeSet<Uuid>,
-    /// Deaths that others have reported, whose check waits until the running checks have finished.
+    /// Deaths that other members have reported. They are checked once the running checks have finished.
     unchecked: BTreeMap<Uuid, (Identity, Incarnation)>,
     comparisons: compare::Comparisons,
     retention: reap::Retention,
-    /// Updates that wait for a probe of the member's old address.
+    /// Updates that give a member a new address. They are held back until its old address has been probed.
     held: BTreeMap<Uuid, Entry>,
-    /// When this node returned after being declared dead.
+    /// The times at which this node rejoined after being declared dead.
     rejoins: Vec<Instant>,
     /// The pool size for which foca is currently configured.
     sized_for: Size,
     known_members: BTreeMap<Uuid, KnownMember>,
     known_servers: KnownServers,
-    /// The servers that this node knew when it left, until it meets a server again.
+    /// The servers that this node knew when it left the pool. Kept until it meets a server again.
     former_servers: KnownServers,
-    /// The clusters that this client has left to follow a restore, the oldest first.
+    /// The clusters that this client has left in order to join a cluster that restored their snapshot, the oldest first.
     former_clusters: Vec<Uuid>,
     writer: Writer,
     snapshot_due: bool,
@@ -323,7 +323,8 @@ impl Driver {
             writer,
             snapshot_due: false,
             snapshot_failed: false,
-            // Startup has written the first snapshot, or tried to. Publishing this node schedules the next one.
+            // Start at 1, because startup has already written the first snapshot or tried to. Publishing this node schedules the
+            // next.
             snapshots: 1,
         };
         let now = driver.now();
@@ -342,7 +343,7 @@ impl Driver {
     pub(crate) async fn run(mut self) {
         let stopped = self.run_until_stopped().await;
         if self.snapshot_due {
-            // Also waits for a write in progress, which must not overwrite the file of the next start.
+            // This also waits for any write in progress, which could otherwise overwrite the snapshot file of the next start.
             let snapshot = self.snapshot();
             if let Err(e) = self.writer.write(self.snapshots + 1, &snapshot).await {
                 tracing::warn!(target: "serf", "cannot write the gossip snapshot: error={e}");
@@ -520,7 +521,8 @@ impl Driver {
         }
     }
 
-    /// Whether a datagram comes from a network that is not allowed, another cluster, or a living member's id at another address.
+    /// Whether a datagram must be dropped. That is the case if it comes from a network that is not allowed, from another cluster,
+    /// or from a node that uses a living member's id at another address.
     fn is_refused(&self, data: &[u8]) -> bool {
         sender_of(data).is_ok_and(|sender| {
             let mut metadata = self.metadata.lock();
@@ -541,7 +543,8 @@ impl Driver {
                     Timer::ProbeRandomMember(_) => {
                         self.health.record_delay(late, self.settings.probe_timeout);
                     }
-                    // foca would otherwise make a member that has refuted the suspicion start a new generation.
+                    // Drop the timer if the member has refuted the suspicion. foca would otherwise force that member into a new
+                    // generation.
                     Timer::ChangeSuspectToDown {
                         member_id,
                         incarnation,

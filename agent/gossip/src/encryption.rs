@@ -48,8 +48,9 @@ const TAG_BYTES: usize = 16;
 pub(super) const DATAGRAM_OVERHEAD: usize = HEAD_BYTES + TAG_BYTES;
 /// Largest datagram that is decrypted.
 const DATAGRAM_BYTES_MAX: usize = 2048;
-/// Maximum number of senders whose datagram numbers are remembered. Beyond that, the least recently heard quarter is forgotten,
-/// and their old datagrams would be accepted again. An idle member hears from this many senders in two hours.
+/// Maximum number of senders whose datagram numbers are remembered. At this limit, the quarter of the senders that were heard
+/// least recently is forgotten, so replays of their old datagrams would be accepted. An idle member takes two hours to hear from
+/// this many senders.
 const SENDERS_MAX: usize = 16 * 1024;
 
 /// Encryption settings of a pool.
@@ -66,7 +67,8 @@ pub struct Encryption {
 }
 
 impl Encryption {
-    /// Returns the keyring file if it exists and is unreadable, lacks the configured key, or no key is configured.
+    /// Returns the path of the keyring file if the file exists and conflicts with the configuration: it is unreadable, it lacks
+    /// the configured key, or no key is configured.
     pub fn conflicting_file(&self, env: &Env) -> Option<&PathBuf> {
         let file = self.file.as_ref().filter(|file| env.disk.exists(file))?;
         let bytes = env.disk.read(file).ok();
@@ -388,7 +390,7 @@ fn try_open(key: &LessSafeKey, number: u64, head: &[u8], body: &mut [u8]) -> boo
 }
 
 impl Senders {
-    /// Whether a sender's number is new. Marks it as received.
+    /// Whether this datagram number of a sender is new. Also marks the number as received.
     fn admit(&mut self, name: [u8; ID_BYTES], number: u64) -> bool {
         if !self.by_name.contains_key(&name) && self.by_name.len() >= SENDERS_MAX {
             let mut times: Vec<u64> = self.by_name.values().map(|sender| sender.at).collect();

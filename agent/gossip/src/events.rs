@@ -16,7 +16,7 @@ use super::{Event, Member, Status};
 
 /// SWIM's state of a member, and the time at which it entered that state.
 ///
-/// Times count from long before the start, so that earlier events have a time too.
+/// Times are measured from an epoch long before the start, so that events from before the start have a time too.
 struct SwimState {
     identity: Identity,
     up: bool,
@@ -31,7 +31,7 @@ struct SwimState {
 pub(crate) struct MemberView {
     swim: BTreeMap<Uuid, SwimState>,
     listed: MemberList,
-    /// Members that wait for a name: (newcomer, holder of the name).
+    /// Name conflicts, as pairs of the member that is waiting for a name and the member that holds it.
     conflicts: BTreeSet<(Uuid, Uuid)>,
 }
 
@@ -55,7 +55,7 @@ impl MemberView {
         self.set(identity, false, now);
     }
 
-    /// Records a new generation of the member. Returns whether it is alive, which does not change.
+    /// Records a new generation of a member, without changing whether it is alive. Returns whether it is alive.
     pub(crate) fn renamed(&mut self, identity: &Identity) -> bool {
         self.swim.get_mut(&identity.id).is_some_and(|state| {
             state.identity = identity.clone();
@@ -181,7 +181,7 @@ impl MemberView {
         events
     }
 
-    /// The entry that a member would have if its name were free.
+    /// The list entry that a member would have if no other member held its name.
     fn candidate(&self, id: Uuid, metadata: &MemberMetadata) -> Option<Member> {
         let state = self.swim.get(&id)?;
         let status = status(state.up, metadata.intent_for(&state.identity))?;
@@ -301,9 +301,10 @@ fn changes(old: Option<Arc<Member>>, new: Option<Arc<Member>>) -> Vec<Event> {
     }
 }
 
-/// Returns why two pools cannot merge: a living member of one has the name of a living member of the other.
+/// Returns why two pools cannot merge, if a living member of one has the same name as a living member of the other.
 ///
-/// A member does not count if the joining member has the same address, because it cannot be running any more.
+/// An existing member causes no collision if the joining member has the same address, because the existing one can then no longer
+/// be running.
 pub(crate) fn collision<'a>(
     living_named: impl Fn(&str) -> Option<&'a Identity>,
     newcomer: &Identity,

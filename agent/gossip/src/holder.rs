@@ -1,7 +1,7 @@
-//! Asks an address whether a node still runs there (safety rule 8).
+//! Probes an address to find out whether a given node still runs there (safety rule 8).
 //!
-//! The request names the node itself as its sender, so every release refuses it at once and merges nothing. The reason for the
-//! refusal shows whether the node is there.
+//! The request names the probed node as its own sender, so every release refuses it at once and merges nothing. The reason for
+//! the refusal shows whether the node is there.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,15 +23,15 @@ use agent_env::{Env, Shortage};
 /// Time limit for a response after the connection was accepted.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// How long a starting agent waits for a connection to its former address. Every restart of a pod takes this time,
-/// because that address is silent. The other members check again, and wait longer.
+/// Timeout for a starting agent's connection to its own former address. It is short, because a pod's former address is silent, so
+/// every pod restart waits this long. The other members repeat the check with a longer timeout.
 pub(crate) const CONNECT_TIME_MIN: Duration = Duration::from_millis(200);
 
 /// How long a starting agent waits for a process at its former address that accepts connections but does not respond.
 const FROZEN_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Maximum number of members that are asked for the former address, if the snapshot was written by a release that does not store
-/// it.
+/// Maximum number of members that are asked for this node's former address. That is needed if the snapshot was written by a
+/// release that does not store the address.
 const WITNESSES_MAX: usize = 3;
 
 /// The result of probing a node's address.
@@ -148,8 +148,8 @@ impl Prober<'_> {
     }
 }
 
-/// Checks that this node does not run already at the address where its data directory was last used. Call it before
-/// anything else is started: a copy must do no harm, also to agents of earlier releases.
+/// Checks that this node is not already running at the address where its data directory was last used. Call it before anything
+/// else is started, so that a process on a copied directory does no harm, not even to agents of earlier releases.
 ///
 /// # Errors
 /// [`StartError::Duplicate`] if this node is already running there.
@@ -175,7 +175,7 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
         return Ok(());
     };
 
-    // This entry lets the original report the address of its duplicate.
+    // Include this node's entry, so that the original process can report the address of its duplicate.
     let mut request = prober.request(&own, own.id);
     request.entries.push(Entry {
         record: Some(Record {

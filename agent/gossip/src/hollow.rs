@@ -1,4 +1,4 @@
-//! Thousands of members in one process, for benchmarks. No agent uses this.
+//! Simulates thousands of lightweight ("hollow") members in one process, for benchmarks. No agent uses this.
 //!
 //! Hollow members share one driver, the *hub*, and so one member list. Each has its own address, and all use the hub's port,
 //! which distinguishes them from real members. A real member receives the same load as from that many real members: a probe in

@@ -15,7 +15,8 @@ use uuid::Uuid;
 pub(crate) struct Identity {
     /// Consul node id.
     pub(crate) id: Uuid,
-    /// Shared, because a member is in several tables, and foca scans its own for each update.
+    /// The other fields, behind an `Arc` to keep this struct small: a member is stored in several tables, and foca scans its
+    /// table for each update.
     details: Arc<Details>,
 }
 
@@ -76,8 +77,8 @@ impl foca::Identity for Identity {
         self.id
     }
 
-    /// If two processes have the same id and generation by mistake, address and name decide, so that all members keep
-    /// the same one.
+    /// The higher generation wins. If two processes have the same id and generation by mistake, address and name break the tie,
+    /// so that all members keep the same process.
     fn win_addr_conflict(&self, other: &Self) -> bool {
         (self.generation, self.addr, &self.name) > (other.generation, other.addr, &other.name)
     }

@@ -1,4 +1,4 @@
-//! The keyring of a pool: key formats, operations, and the keyring file. Pure.
+//! The keyring of a pool: key formats, operations, and the keyring file. Does no I/O.
 
 use std::{fmt, io};
 

@@ -1,4 +1,4 @@
-//! The servers that a node remembers. Pure.
+//! The servers that a node remembers. Does no I/O.
 //!
 //! A server is forgotten when it leaves or is replaced, never because time has passed. So a node finds its cluster after an
 //! outage of any length, and knows which servers to try before it concludes that the cluster is lost.
@@ -29,7 +29,7 @@ pub struct KnownServer {
     pub datacenter: String,
     /// ID of the server's cluster.
     pub cluster: Option<Uuid>,
-    /// ID of the cluster whose snapshot the server's cluster has restored.
+    /// ID of the other cluster whose snapshot this server's cluster has restored.
     pub restored_from: Option<Uuid>,
     /// When the server's status last changed, in Unix milliseconds.
     changed: u64,

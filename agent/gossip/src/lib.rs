@@ -8,14 +8,14 @@
 //! - One task owns all state; [`Gossip`] is the handle.
 //!
 //! Design decisions and their costs:
-//! - A generation is stored before it is used, so that a restart is recognized at once. On a full disk it is stored later: a node
-//!   that then reuses a generation learns of that from the other members, and takes the next one.
+//! - A generation is stored before it is used, so that a restart is recognized at once. On a full disk it is stored later. If a
+//!   node then reuses a generation, it learns of that from the other members and moves on to the next generation.
 //! - A death that another member reports is checked before it is believed. In large pools, a death without a refused
 //!   connection is therefore known everywhere some probe intervals later. In return, a member that returns from a
 //!   partition cannot make all others appear failed.
 //! - Two refused connections end a suspicion early: a killed process is failed after about four probe intervals instead
 //!   of six to eight.
-//! - A member that announced its leave and then dies has left, not failed, as in Serf.
+//! - As in Serf, a member that announced its leave and then dies gets the status left, not failed.
 //! - The periodic exchange compares digests of sixteen bytes before it sends the full state, at the cost of one more
 //!   exchange if they differ.
 //! - In a large pool nothing sends or stores the whole list in one piece: a join brings a sample, and lists are compared
@@ -291,7 +291,7 @@ pub enum JoinError {
         address: SocketAddr,
         /// A description of the two clusters, and the remedy.
         reason: String,
-        /// The other cluster, if it has restored a snapshot of one that this node belongs or has belonged to.
+        /// The other cluster's ID, if that cluster has restored a snapshot of this node's current or former cluster.
         successor: Option<Uuid>,
     },
     /// One of the two sides refused: another datacenter, or a name or node id in use.
@@ -342,7 +342,7 @@ pub struct Gossip {
     local: Arc<ArcSwap<Member>>,
     env: Env,
     settings: Arc<Settings>,
-    /// Whether the members of the snapshot are to be contacted.
+    /// Whether [`Gossip::rejoin`] contacts the members in the gossip snapshot.
     may_rejoin: bool,
 }
 
@@ -367,8 +367,8 @@ impl Gossip {
         self.local.load_full()
     }
 
-    /// The duplicate members and agents of other clusters that were refused recently. A conflict with this node's id and address
-    /// means that others have refused this node.
+    /// The duplicate members and agents of other clusters that were refused recently. If a conflict has this node's own id and
+    /// address, it was this node that other members refused.
     pub fn conflicts(&self) -> Vec<Conflict> {
         self.shared.conflicts.list()
     }
@@ -381,7 +381,7 @@ impl Gossip {
             .list(&members, CONSUL_CONTACT_AGE_MAX)
     }
 
-    /// The servers that this node has recently refused, and whose name another live member still has.
+    /// The servers that this node has recently refused because their name is in use, if a live member still has that name.
     pub fn refused_servers(&self) -> Vec<Arc<Member>> {
         let members = self.member_list();
         let mut servers = self.shared.conflicts.refused_servers();
@@ -560,8 +560,8 @@ impl Gossip {
         self.ask(|reply| Command::SetTags { tags, reply }).await;
     }
 
-    /// Adds a tag that must outlast this process. Returns when some members have confirmed it, or after a short time
-    /// limit.
+    /// Adds a tag that other members must know even after this process has exited. Returns when some members have confirmed it,
+    /// or after a short timeout.
     pub async fn announce_tag(&self, name: &'static str, value: String) {
         self.ask(|reply| Command::AnnounceTag { name, value, reply })
             .await;
@@ -598,8 +598,8 @@ impl Gossip {
         }
     }
 
-    /// Whether a member was removed by [`Self::force_leave`] with `prune`. Others may be missing from the list because this
-    /// node has not found them yet.
+    /// Whether a member was removed by [`Self::force_leave`] with `prune`. Its absence from the list does not show that, because
+    /// a member is also absent if this node has not found it yet.
     pub fn is_pruned(&self, id: Uuid) -> bool {
         self.member_list().get(id).is_none() && self.shared.metadata.lock().is_pruned(id)
     }
@@ -628,7 +628,7 @@ impl Gossip {
             ("datagrams_dropped", read(&self.shared.datagrams_dropped)),
             ("streams_dropped", read(&self.shared.streams_dropped)),
             ("event_time", read(&self.shared.event_time)),
-            // Queries are not supported; these are their initial values.
+            // Serf queries are not supported, so report the initial values of their statistics.
             ("event_queue", 0),
             ("datagrams_unopened", unopened),
             ("datagrams_replayed", replayed),

@@ -1,4 +1,4 @@
-//! The member list as readers see it. Pure.
+//! The member list as readers see it. Does no I/O.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -72,7 +72,8 @@ impl MemberList {
         &self.servers
     }
 
-    /// The servers and the members with these node ids, sorted by name. A Raft peer may run as a client by now.
+    /// The servers, plus the members with these node ids, sorted by name. The ids let callers include Raft peers that now run as
+    /// clients.
     pub fn servers_and(&self, ids: impl Iterator<Item = Uuid>) -> Vec<Arc<Member>> {
         let others = ids.filter_map(|id| self.get(id));
         let mut all = sorted(self.servers.iter().chain(others).cloned().collect());

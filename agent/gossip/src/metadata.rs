@@ -32,7 +32,7 @@ pub(crate) struct MemberMetadata {
     records: BTreeMap<Uuid, Stamped<Record>>,
     tags: TagInterner,
     intents: BTreeMap<Uuid, Stamped<(u64, Intent)>>,
-    /// Versions that were announced without the record.
+    /// The generation and version of records that were announced, but whose content has not arrived.
     noticed: BTreeMap<Uuid, Stamped<(u64, u64)>>,
     /// Members changed since the last [`MemberMetadata::take_touched`].
     touched: Vec<Uuid>,
@@ -42,7 +42,7 @@ pub(crate) struct MemberMetadata {
     reported_deaths: Vec<(Identity, Incarnation)>,
     /// Updates that would move a living member to another address, to be checked.
     claimed_moves: Vec<Entry>,
-    /// Living members whose address has just failed a probe.
+    /// Living members whose address has just failed a probe, and which may therefore move to a new address.
     released: Vec<Identity>,
     /// Highest generation for which other members hold a record or intent of this node that this node did not publish.
     claimed: Option<u64>,
@@ -192,12 +192,12 @@ impl MemberMetadata {
         new_items
     }
 
-    /// Records that others know this node in `generation`, which it has not chosen itself.
+    /// Records that other members know this node in a `generation` that this process did not choose. It must refute that.
     pub(crate) fn claim(&mut self, generation: u64) {
         self.claimed = self.claimed.max(Some(generation));
     }
 
-    /// Takes the claim that must be refuted.
+    /// Takes the highest generation in which other members hold wrong data about this node. The caller must refute it.
     pub(crate) fn take_claim(&mut self) -> Option<u64> {
         self.claimed.take()
     }
@@ -239,8 +239,8 @@ impl MemberMetadata {
         })
     }
 
-    /// If `update` names a living member at another address, returns that member. The update must not be applied then.
-    /// It is kept for [`Self::take_claimed_moves`], unless it is outdated.
+    /// Holds back an update that gives a living member a new address, and returns that member. If the result is `Some`, the
+    /// caller must not apply the update. It is kept for [`Self::take_claimed_moves`], unless it is outdated.
     pub(crate) fn hold_move(&mut self, update: &Entry) -> Option<Identity> {
         let holder = self.holder(update.member.id())?.clone();
         if update.member.id().win_addr_conflict(&holder) {
@@ -254,7 +254,7 @@ impl MemberMetadata {
         std::mem::take(&mut self.claimed_moves)
     }
 
-    /// Sets the members that may move now.
+    /// Sets the members that may now change their address.
     pub(crate) fn set_released(&mut self, released: Vec<Identity>) {
         self.released = released;
     }
@@ -371,7 +371,7 @@ impl BroadcastHandler<Identity> for SharedMetadata {
     type Key = Key;
     type Error = DecodeError;
 
-    /// An item without a sender comes from this node and is known already.
+    /// Merges a received item. An item without a sender comes from this node, which already knows it.
     fn receive_item(
         &mut self,
         data: &[u8],
@@ -382,7 +382,7 @@ impl BroadcastHandler<Identity> for SharedMetadata {
         };
         let mut metadata = self.lock();
         let (new, key) = match item {
-            // Only for the node that sent the probe; not broadcast.
+            // A coordinate is meant only for the node that sent the probe, so it is not broadcast further.
             Item::Coordinate(coordinate) => {
                 if let Some(sender) = sender {
                     metadata.probes.learn_coordinate(sender.id, coordinate);

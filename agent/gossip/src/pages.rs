@@ -1,7 +1,7 @@
-//! Finds the entries in which two large member lists differ, one range of node ids at a time. Pure.
+//! Finds the entries in which two large member lists differ, one range of node ids at a time. Does no I/O.
 //!
-//! A request has a hash of each of the sender's entries in the range. The response has the entries that are not among
-//! them, and returns the hashes that the responder lacks.
+//! A request carries a hash of each of the sender's entries in the range. The response carries the responder's entries whose
+//! hashes are not in the request. It also returns the request's hashes for which the responder has no matching entry.
 
 use std::collections::BTreeSet;
 
@@ -41,8 +41,8 @@ impl Page {
         }
     }
 
-    /// The response to this request, and the members whose entries it needs. `own` are the entries of the range,
-    /// ascending. The range ends early if more than `size` of them differ.
+    /// Returns the response to this request, and the members whose entries must be sent with it. `own` are this node's entries in
+    /// the range, ascending. The range is cut short once `size` of them differ.
     pub(crate) fn respond(
         &self,
         own: impl Iterator<Item = Hashed>,

@@ -1,4 +1,4 @@
-//! Round-trip times of probes, and the coordinates that come with their responses. Pure.
+//! Round-trip times of probes, and the coordinates that come with their responses. Does no I/O.
 
 use tokio::time::Instant;
 use uuid::Uuid;

@@ -20,8 +20,8 @@ impl Record {
     }
 }
 
-/// A statement that a member leaves, in ascending order of strength. Of two intents for the same generation, the
-/// stronger one wins.
+/// A statement that a member leaves. The variants are in ascending order of precedence: of two intents for the same generation,
+/// the later variant wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Intent {
     /// The member has announced that it will leave.

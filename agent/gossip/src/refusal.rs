@@ -1,5 +1,5 @@
-//! Refusals of exchanges. The wire has only their text, so the wording that [`RefusalKind::decode`] matches is part of the
-//! protocol, and cannot change.
+//! Refusals of state exchanges. Only their text is sent, so the wording that [`RefusalKind::decode`] matches is part of the
+//! protocol and must not change.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Detects datagrams that were received before. Pure.
+//! Detects replayed datagrams. Does no I/O.
 //!
 //! A sender never uses a number twice in one run, and has a new id in each run. Datagrams may be reordered by up to the size of
 //! the window; older numbers count as received.
@@ -16,7 +16,7 @@ pub(super) struct ReplayWindow {
 }
 
 impl ReplayWindow {
-    /// The word and the bit of a number.
+    /// The position of a datagram number in the bitmap: the index of its word, and its bit mask.
     fn bit(number: u64) -> (usize, u64) {
         let position = number % WINDOW;
         ((position / 64) as usize, 1 << (position % 64))

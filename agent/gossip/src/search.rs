@@ -1,4 +1,5 @@
-//! Looks for nodes outside the member list: which node is at a join address, and whether a client's servers are all lost.
+//! Probes nodes outside the member list, to find out which node is at a join address, or whether all servers of a client are
+//! lost.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -64,7 +65,8 @@ impl Gossip {
         join_all(found).await.into_iter().flatten().collect()
     }
 
-    /// Repeats a client's join that has ended with [`JoinError::OtherCluster`]; any other result is returned as it is.
+    /// Retries a client's join that failed with [`JoinError::OtherCluster`], and moves the client if its cluster was restored
+    /// there. Any other result is returned unchanged.
     ///
     /// The client first tries every server that it remembers. If all have failed, and the other cluster has restored a snapshot
     /// of the client's cluster, the client moves there. Otherwise the second refusal tells both sides whether the client has

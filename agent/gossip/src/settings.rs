@@ -98,7 +98,7 @@ impl Settings {
         self.large_pool * 4
     }
 
-    /// Number of random members that a node learns when it joins a large pool: 32.
+    /// Number of random members that a node is told about when it joins a large pool: 32 by default.
     pub(crate) fn sample_size(&self) -> usize {
         self.large_pool.div_ceil(8)
     }
@@ -161,7 +161,7 @@ impl Settings {
             suspicion_mult: 6,
             gossip_interval: Duration::from_millis(500),
             track_coordinates: true,
-            // The events of the WAN pool have no reader.
+            // Use a minimal buffer, because nothing reads the events of the WAN pool.
             events: 1,
             ..Self::lan(name, id, bind, snapshot)
         }

@@ -74,7 +74,7 @@ impl Shared {
         }
     }
 
-    /// Logs once per address that a node uses another protocol version, and so can never become a member.
+    /// Logs, once per address, that a node uses another protocol version and so can never become a member.
     pub(super) fn report_version(&self, from: SocketAddr, error: &codec::DecodeError) {
         if matches!(error, codec::DecodeError::Encrypted) {
             if self.reported.is_new(from.ip(), &error.to_string()) {

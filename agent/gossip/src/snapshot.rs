@@ -1,5 +1,5 @@
-//! The snapshot file, with which a restarted node finds its pool: its own generation, address and cluster, and the known
-//! members.
+//! The gossip snapshot file, which lets a restarted node find its pool again. It holds the node's own generation, address and
+//! cluster, and the known members.
 //!
 //! It is JSON, so that people can read and repair it. An invalid file is moved aside, never removed; the node must then
 //! join again.
@@ -40,14 +40,15 @@ pub(crate) struct Snapshot {
     /// The cluster that this node belongs to, until it leaves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<Uuid>,
-    /// The clusters that this client has left to follow a restore, the oldest first. Since release 0.4.0.
+    /// The clusters that this client has left in order to join a cluster that restored their snapshot, the oldest first. Since
+    /// release 0.4.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former_clusters: Vec<Uuid>,
     /// The known servers, no matter how long ago they failed. Since release 0.4.0.
     #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
     pub(crate) servers: KnownServers,
-    /// The servers that this node knew when it left, until it meets a server again. They are never contacted, and only
-    /// appear in the advice to join. Since release 0.7.0.
+    /// The servers that this node knew when it left the pool, kept until it meets a server again. They are never contacted, and
+    /// are only named in the message that tells the user how to join again. Since release 0.7.0.
     #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
     pub(crate) former_servers: KnownServers,
     /// IDs of the last user events, which other members may still be sending after a restart. Since release 0.5.0.
@@ -115,8 +116,9 @@ impl Snapshot {
 
     /// Removes the members that had been down for longer than `max_age` when the snapshot was written.
     ///
-    /// The time since the snapshot was written does not count. A snapshot is only written when the pool changes, so after a quiet
-    /// week, or a week without power, all its members look old, and without them the node could not rejoin.
+    /// The time since the snapshot was written does not count, because a snapshot is only written when the pool changes.
+    /// Otherwise all members would look old after a quiet week or a week without power, and the node would have none left to
+    /// rejoin.
     pub(crate) fn forget_dead_members(&mut self, max_age: Duration) {
         let max_age = u64::try_from(max_age.as_millis()).unwrap_or(u64::MAX);
         let seen = self.members.values().map(|member| member.seen);

@@ -14,8 +14,8 @@ use super::snapshot::{self, Snapshot, Writer};
 use super::{Gossip, Settings, Shared, StartError, codec, sync};
 use agent_env::{Datagrams, Env, Listener, Shortage, write_atomic};
 
-/// Maximum number of commands queued for the driver. It handles one within microseconds, so a longer queue would only hide an
-/// error.
+/// Maximum number of commands queued for the driver. It handles a command within microseconds, so a longer queue would only hide
+/// a bug.
 const QUEUE: usize = 256;
 /// Attempts to find a port that is free for both TCP and UDP, if any port will do.
 const BIND_TRIES: u32 = 16;
@@ -179,8 +179,8 @@ async fn bind(
     }
 }
 
-/// Reads the snapshot and replaces it with one of an unused generation. Also returns whether the members in it are to
-/// be contacted.
+/// Reads the gossip snapshot, and rewrites it with a generation that this node has not used yet. Also returns whether the members
+/// in it should be contacted.
 fn open_snapshot(env: &Env, settings: &Settings) -> io::Result<(Snapshot, bool)> {
     let path = &settings.snapshot;
     env.disk
@@ -200,7 +200,7 @@ fn open_snapshot(env: &Env, settings: &Settings) -> io::Result<(Snapshot, bool)>
     snapshot.id = Some(settings.id);
     snapshot.address = Some(settings.advertise);
     match write_atomic(&*env.disk, path, &snapshot.encode()) {
-        // The driver reports a full disk, and writes the snapshot when there is room.
+        // A full disk is not fatal: the driver reports it, and writes the snapshot once there is space.
         Err(error) if Shortage::of(&error) != Some(Shortage::DiskSpace) => Err(error),
         _ => Ok((snapshot, may_rejoin)),
     }

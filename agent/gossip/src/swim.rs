@@ -24,7 +24,7 @@ pub(crate) type Swim = foca::Foca<Identity, Codec, StdRng, SharedMetadata>;
 
 /// Number of members that receive each gossip round, and that are asked for an indirect probe.
 const FANOUT: usize = 3;
-/// An update is sent this many times for each decimal digit of the member count. memberlist's default.
+/// Multiplied by the number of decimal digits of the member count, this gives how often an update is sent. memberlist's default.
 const RETRANSMIT_MULT: u32 = 4;
 /// Time between announcements to a random member, which responds with other members that it knows.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(30);
@@ -184,7 +184,7 @@ pub(crate) struct SuspectCheck {
     pub(crate) incarnation: Incarnation,
     /// foca's timer token at that time.
     pub(crate) token: TimerToken,
-    /// Whether another member declared it dead, rather than a probe of this node failing.
+    /// Whether the check was started because another member reported the death, and not because a probe of this node failed.
     pub(crate) reported_by_other: bool,
     /// Number of refused connections.
     pub(crate) refusals: u32,

@@ -207,7 +207,7 @@ fn decode_frame(bytes: &[u8]) -> Result<(FrameKind, Vec<u8>), DecodeError> {
     }
 }
 
-/// Uses Consul's text for the most frequent error and keeps the kind.
+/// Rewords the most frequent connection error with Consul's text, and keeps its error kind.
 fn with_consul_text(e: io::Error) -> io::Error {
     if e.kind() == io::ErrorKind::ConnectionRefused {
         io::Error::new(e.kind(), "connect: connection refused")

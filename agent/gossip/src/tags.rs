@@ -1,4 +1,4 @@
-//! The tags of a member. Every member stores those of all others, so they are compact.
+//! The tags of a member. Their representation is compact, because every member stores the tags of all others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -32,7 +32,7 @@ struct Packed {
 pub(crate) struct TagInterner(BTreeSet<Arc<Packed>>);
 
 impl TagInterner {
-    /// Makes `tags` use the memory of earlier ones that differ only in the node id.
+    /// Makes `tags` share the memory of previously interned tags that differ only in the node id.
     pub(crate) fn intern(&mut self, tags: &mut Tags) {
         match self.0.get(&tags.packed) {
             Some(known) => tags.packed = known.clone(),
@@ -129,7 +129,8 @@ impl<N: AsRef<str> + Ord, V: AsRef<str>> FromIterator<(N, V)> for Tags {
                 id = Some(std::mem::take(&mut value).into());
             }
             for part in [name, value] {
-                // Far below 4 GiB: `codec::tags_fit` limits a node's own tags, and the frame size those of others.
+                // The offsets fit in a `u32`: `codec::tags_fit` limits this node's own tags, and the frame size limits those of
+                // others.
                 text.push_str(part);
                 ends.push(u32::try_from(text.len()).unwrap_or(u32::MAX));
             }

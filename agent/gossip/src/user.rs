@@ -1,4 +1,4 @@
-//! User events: messages to all members that are not part of any member's state. Pure.
+//! User events: messages to all members that are not part of any member's state. Does no I/O.
 //!
 //! Each event carries the Lamport time at which it was fired, and a member that receives one advances its clock past
 //! it. Recent events are remembered by time and id, so that none is broadcast twice.
@@ -87,7 +87,7 @@ impl UserEvents {
     /// Adds an event. Returns whether it is new and must be broadcast.
     pub(crate) fn learn(&mut self, event: UserEvent) -> bool {
         if event.ltime >= TIME_MAX {
-            // A clock at the maximum would make every later event too old.
+            // Ignore the event: it would advance the clock to the maximum, and every later event would then count as too old.
             return false;
         }
         self.witness(event.ltime + 1);

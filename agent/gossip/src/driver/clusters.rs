@@ -17,7 +17,8 @@ use super::super::{Event, Status, Tags};
 use super::{Driver, ExchangePurpose};
 use agent_types::alarm::{Alarm, AlarmKind};
 
-/// Maximum number of former clusters that a client remembers. Each restore that it follows adds one.
+/// Maximum number of former clusters that a client remembers. One is added each time the client moves to a cluster that has
+/// restored its cluster's snapshot.
 const FORMER_CLUSTERS_MAX: usize = 16;
 
 impl Driver {
@@ -61,7 +62,7 @@ impl Driver {
         let Some(conflict) = conflict else {
             return Ok(());
         };
-        // The sender was admitted while it belonged to no cluster. Broadcast its new tags, so that all members drop it.
+        // The sender joined this pool before it belonged to any cluster. Broadcast its new tags, so that all members drop it.
         if is_foreign
             && self.view.swim_state(sender.id).is_some()
             && self.metadata.lock().learn_record(sender.id, record.clone())
@@ -69,7 +70,7 @@ impl Driver {
             self.broadcast(Item::Record(sender.id, record.clone()));
         }
         let alarm = Box::new(conflict.alarm.clone());
-        // Only a join has all that is needed to describe the two clusters.
+        // Record the conflict only for a join, because other messages lack the data to describe both clusters.
         if kind == FrameKind::Join {
             self.shared.conflicts.record(conflict);
         }
@@ -77,8 +78,8 @@ impl Driver {
         Err(Refusal::Foreign { alarm, successor })
     }
 
-    /// Blocks the members of a foreign pool that has answered a join. That pool may have admitted this node, if this node
-    /// belonged to no cluster when it asked.
+    /// Blocks the members of another cluster's pool that has answered this node's join. That pool may have admitted this node, if
+    /// this node did not belong to a cluster yet when it sent the join.
     pub(super) fn shun(&mut self, theirs: &Exchange) {
         let own = self.own_tags();
         for entry in &theirs.entries {
@@ -93,14 +94,14 @@ impl Driver {
         self.start_exchange(sender, FrameKind::Push, ExchangePurpose::Routine);
     }
 
-    /// The cluster of the sender of `theirs`, if it has restored a snapshot of this node's cluster or of a former one.
+    /// The cluster of the sender of `theirs`, if that cluster has restored a snapshot of this node's current or former cluster.
     fn successor_in(&self, theirs: &Exchange) -> Option<Uuid> {
         let own = cluster_of(&self.own_tags())?;
         pool_of(theirs)?.successor_of(&[&self.former_clusters[..], &[own]].concat())
     }
 
-    /// Moves this client to a cluster that has restored a snapshot of the client's cluster, unless a live server has appeared
-    /// since the search.
+    /// Moves this client to a cluster that has restored a snapshot of the client's current cluster. Does nothing if a server of
+    /// the current cluster has come back since the client searched for one.
     pub(super) fn move_to(&mut self, successor: Uuid) {
         let own = cluster_of(&self.own_tags());
         let Some(own) = own.filter(|own| *own != successor && !self.has_living_server()) else {
@@ -160,7 +161,8 @@ impl Driver {
         }
     }
 
-    /// Why a client may not have the name of `newcomer`: a server that is down would be refused when it returns.
+    /// Refuses a joining client that has the name of a server which is down. Otherwise that server would be refused when it
+    /// returns.
     pub(super) fn reserved_name(&self, newcomer: &Identity, tags: &Tags) -> Option<Refusal> {
         let server = self.view.by_name(&newcomer.name)?;
         let is_reserved = server.id != newcomer.id

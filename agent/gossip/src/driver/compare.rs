@@ -1,5 +1,5 @@
-//! Compares the state of two members by digest. Most of the time it is the same, and need not be sent. If it differs, a
-//! small pool sends all of it, and a large one only the differing entries (`pages`).
+//! Compares the state of two members by digest. Most of the time their state is the same and need not be sent. If it differs,
+//! members of a small pool send their whole state, and members of a large pool send only the differing entries (`pages`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,8 @@ const SMALL_PUSH_PULL: usize = 32;
 /// Approximate factor by which each round of comparisons multiplies the number of members that know of a change.
 const SPREAD_PER_ROUND: usize = 3;
 
-/// With more than one death per this many live members, datagrams no longer reach all members.
+/// Threshold for a mass failure. If more than one member dies per this many live members, updates in datagrams no longer reach
+/// all members.
 const LIVING_PER_DEATH: usize = 8;
 
 /// Maximum number of pages in one comparison: several times as many as the largest pool needs.
@@ -66,7 +67,7 @@ impl Driver {
         }
     }
 
-    /// Reacts to a message from which entries were left out.
+    /// Schedules a comparison to fetch the rest of the member list, after a message that carried only a part of it.
     pub(super) fn complete_list(&mut self) {
         if self.is_large() {
             return self.compare_soon();
@@ -125,8 +126,9 @@ impl Driver {
             self.comparisons.rounds_left = left;
             self.compare_soon();
         }
-        // Fetch whole lists from clients, or the load on the servers in a mass start would grow quadratically. Servers also
-        // compare with each other, because each knows best which members have joined through it.
+        // Prefer clients as the source of a whole member list. Otherwise the load on the servers would grow quadratically when
+        // many agents start at once. Servers also compare with each other, because each knows best which members have joined
+        // through it.
         let wants_server = is_server(&self.settings.tags)
             && !self.comparisons.has_partial_list
             && self.env.random.below(2) == 0;
@@ -213,7 +215,7 @@ impl Driver {
         }
 
         if !needs_pages {
-            // A member that is still fetching the list itself cannot complete this node's list, so try again.
+            // The other member may still be fetching the list itself, and then cannot complete this node's list. So try again.
             if self.comparisons.has_partial_list && !self.has_large_list() && differs {
                 self.compare_soon();
             } else {
@@ -267,7 +269,8 @@ impl Driver {
 
     /// The hashes of the given members, except those of other clusters.
     fn hashes(&self, members: &[&Member<Identity>]) -> impl Iterator<Item = Hashed> {
-        // Most members share their tags, and reading the cluster from them costs more than the hash.
+        // Remember the tags that were checked last. Most members share their tags, and parsing the cluster ID costs more than the
+        // hash.
         let mut checked: Option<Tags> = None;
         members.iter().filter_map(move |member| {
             let who = member.id();
@@ -323,7 +326,7 @@ impl Driver {
     }
 }
 
-/// A sum, so that the order does not matter.
+/// Combines hashes by adding them, so that their order does not matter.
 fn sum(numbers: impl Iterator<Item = u64>) -> u64 {
     numbers.fold(0, u64::wrapping_add)
 }
@@ -335,7 +338,7 @@ fn digest_of(
     intent: Option<(u64, Intent)>,
 ) -> u64 {
     let who = member.id();
-    // The incarnation of a dead member is not the same everywhere, and does not matter.
+    // Leave out the incarnation of a dead member: it differs between nodes, and is irrelevant.
     let incarnation = match member.state() {
         foca::State::Down => 0,
         _ => member.incarnation(),

@@ -39,7 +39,8 @@ impl Driver {
     /// Creates a request of this kind.
     pub(super) fn request(&self, kind: FrameKind, to: Option<Uuid>) -> Exchange {
         match kind {
-            // Only a server's join can be the first contact between two large pools, whose names must all be compared.
+            // A server's join sends the full list, because it may be the first contact between two large pools, and all their
+            // member names must be checked for collisions. A client's join cannot be that.
             FrameKind::Join if to.is_none() && is_server(&self.settings.tags) => {
                 self.introduction(to).with_paging(Paging::Offer)
             }
@@ -53,7 +54,7 @@ impl Driver {
         self.exchange_with(to, vec![self.own_entry()])
     }
 
-    /// A join or its answer: the full state, and what this node knows about its cluster.
+    /// Builds a join request or its answer: the full state, and a summary of this node's cluster.
     fn introduction(&self, to: Option<Uuid>) -> Exchange {
         self.with_summary(self.full_state(to))
     }
@@ -85,7 +86,8 @@ impl Driver {
 
     fn with_summary(&self, message: Exchange) -> Exchange {
         Exchange {
-            // A placeholder that the summary needs on the wire. No release compares the digest in a join.
+            // The wire format allows a summary only after a digest, so send a placeholder. No release compares the digest in a
+            // join.
             digest: Some(Default::default()),
             summary: Some(self.summary()),
             ..message
@@ -303,7 +305,8 @@ impl Driver {
 
     /// Merges the state of another member, as far as it is newer.
     pub(super) fn merge(&mut self, kind: FrameKind, theirs: &Exchange) {
-        // A node that has met no other member since its start is new and ignores older events, whichever side made the contact.
+        // If this node has met no other member since its start, it is new and ignores earlier user events, no matter which side
+        // started the exchange.
         if self.swim.iter_membership_state().next().is_none() {
             self.metadata.lock().user.ignore_before(theirs.event_clock);
         }
@@ -326,7 +329,7 @@ impl Driver {
             self.complete_list();
         }
         let is_large = self.is_large();
-        // Do not broadcast more than datagrams can keep up with either. Comparisons spread those changes.
+        // Likewise, do not broadcast more changes than datagrams can carry. Comparisons spread those changes instead.
         let is_flood = is_large && (entries.len() > NEW_ITEMS_MAX || self.overload() > 0);
         let is_news = !was_alone && !is_flood;
         let mut new_items: Vec<Item> = Vec::new();
@@ -339,7 +342,8 @@ impl Driver {
                     && *who != self.identity
                     && who.generation >= self.identity.generation
                 {
-                    // An earlier generation that this node does not remember, or a copy of this node.
+                    // The entry is either an earlier generation that this node has forgotten, or a copy of this node. Both must
+                    // be refuted.
                     metadata.claim(who.generation);
                 }
                 new_items.extend(metadata.learn_entry(entry));
@@ -354,7 +358,7 @@ impl Driver {
 
         let mut updates = self.updates_in(&entries);
         if kind == FrameKind::Join {
-            // Same name and address with another node id: the old node cannot be running.
+            // If a listed member has the sender's name and address but another node id, that member can no longer be running.
             let replaced = self.view.living_named(&sender.name).filter(|old| {
                 old.addr == sender.addr && old.id != sender.id && old.id != self.settings.id
             });
@@ -381,7 +385,8 @@ impl Driver {
 
     /// The updates for foca in these entries.
     fn updates_in(&self, entries: &[&Entry]) -> Vec<Member<Identity>> {
-        // foca searches its whole list for each update, and most entries of a whole list change nothing.
+        // Filter out known entries first: foca scans its whole list for each update, and most entries of a full list change
+        // nothing.
         let mut known = BTreeMap::new();
         if entries.len() > self.settings.page_size() + 1 {
             let members = self.swim.iter_membership_state();
@@ -390,7 +395,7 @@ impl Driver {
         let members = entries.iter().map(|entry| &entry.member);
         members
             .filter(|member| known.get(&member.id().id) != Some(member))
-            // foca would list earlier generations of this node as dead members.
+            // Skip earlier generations of this node, because foca would list them as dead members.
             .filter(|member| member.id().id != self.settings.id || *member.id() == self.identity)
             .map(|member| self.metadata.lock().downgrade_death(member.clone()))
             .collect()
@@ -464,7 +469,7 @@ impl Driver {
             Ok(answer) if matches!(purpose, ExchangePurpose::Confront) => {
                 // The exchange only serves to record the conflict, so nothing is merged.
                 if self.check_cluster(FrameKind::Join, &answer).is_err() {
-                    // Forget the server. Reconnecting to it would renew the alarm, and no setting could stop that.
+                    // Forget the server. Otherwise each reconnect would raise the alarm again, and no setting could stop that.
                     self.known_servers.forget(answer.hello.identity.id);
                     self.known_members.remove(&answer.hello.identity.id);
                     self.schedule_snapshot();

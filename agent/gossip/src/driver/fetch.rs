@@ -1,4 +1,4 @@
-//! Fetches the records that have not arrived with the updates of their members.
+//! Fetches a member's record (its tags) over TCP if the record did not arrive with the member's SWIM update.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl Driver {
         self.set_timer(after, Due::Fetch { id, attempt: 0 });
     }
 
-    /// Fetches a record from its member, and at every second attempt from another member.
+    /// Fetches a member's record from that member. Every second attempt asks another member instead.
     pub(super) fn fetch(&mut self, id: Uuid, attempt: u32) {
         if !self.record_is_missing(id) || self.phase == Phase::Left {
             self.fetching.remove(&id);
@@ -48,7 +48,7 @@ impl Driver {
             return self.compare_soon();
         }
         if attempt % 2 == 1 && self.fetching_all {
-            // One response brings all missing records, so only one is requested at a time.
+            // Another member's response contains all missing records, so only one such request runs at a time.
             self.set_timer(self.fetch_pause(attempt), Due::Fetch { id, attempt });
             return;
         }

@@ -22,7 +22,8 @@ const NOTIFIED_MEMBERS: usize = 3;
 const ANNOUNCE_LIMIT: Duration = Duration::from_millis(300);
 /// Maximum wait for confirmations of the leave.
 const LEAVE_LIMIT: Duration = Duration::from_millis(800);
-/// How long to wait for more confirmations after the first: one member is enough to inform the others.
+/// How long to wait for further confirmations after the first. The wait is short, because one member is enough to inform the
+/// others.
 const MORE_RECEIPTS: Duration = Duration::from_millis(150);
 
 impl Driver {
@@ -74,7 +75,7 @@ impl Driver {
 
     pub(super) fn depart(&mut self, reply: oneshot::Sender<()>) {
         log_failure("leave", self.swim.leave_cluster(&mut self.outbox));
-        // Sent again in case a datagram was lost. A member that misses both notices by probing.
+        // Gossip again in case a datagram was lost. A member that misses both datagrams notices the leave when its probe fails.
         self.gossip();
         self.phase = Phase::Left;
         self.snapshots += 1;
@@ -117,8 +118,8 @@ impl Driver {
         }
     }
 
-    /// Forces a failed member into the left state, or removes it. A member that is listed as alive may have just
-    /// died: the intent takes effect when it fails, unless it has refuted it.
+    /// Forces a failed member into the left state, or removes it. A member that is still listed as alive may have just died. In
+    /// that case the intent takes effect once the member is declared failed, unless the member refutes the intent first.
     pub(super) fn force_leave(&mut self, name: &str, prune: bool) -> bool {
         let Some(member) = self.view.by_name(name) else {
             return false;
@@ -185,8 +186,8 @@ impl Driver {
         snapshot
     }
 
-    /// Remembers the live members. In a large pool, it keeps only those whose node ids follow this node's, so that all members
-    /// still find each other if they restart together.
+    /// Remembers the live members for the next start. In a large pool, it keeps only the members that come next after this node
+    /// in node id order. These sets overlap, so all members still find each other if they restart together.
     fn update_known_members(&mut self) {
         let own = self.settings.id;
         let most = self.settings.large_pool;

@@ -15,7 +15,7 @@ use super::{Driver, Phase, log_failure};
 
 /// Number of times within [`FLAPPING_PERIOD`] that this node may be declared dead before an error is logged.
 const FLAPPING: usize = 5;
-/// See [`FLAPPING`].
+/// The period in which the deaths of this node are counted for [`FLAPPING`].
 const FLAPPING_PERIOD: Duration = Duration::from_secs(60);
 
 impl Driver {
@@ -85,7 +85,7 @@ impl Driver {
             return;
         }
         if cluster_of(&tags) != cluster {
-            // Other members may be foreign now.
+            // This node's cluster has changed, so recheck which members belong to a different cluster.
             let known = self.swim.iter_membership_state();
             self.touched.extend(known.map(|member| member.id().id));
         }

@@ -1,5 +1,5 @@
-//! A living member moves to a new address only after the old one has failed a probe (safety rule 8). A higher generation
-//! is not enough, because a copy of its data directory has one, too.
+//! Address changes of living members. A new address is accepted only after the old one has failed a probe (safety rule 8). A
+//! higher generation is not enough proof, because a process on a copy of the member's data directory has a higher generation too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use super::super::identity::Identity;
 use super::super::refusal::{Refusal, in_use};
 use super::{Command, Driver, Phase};
 
-/// Maximum number of members of a joining pool that are probed before the answer. One duplicate is enough to refuse the join.
+/// Maximum number of members of a joining pool whose old addresses are probed before the join is answered. One duplicate is
+/// enough to refuse the join.
 const JOIN_PROBES_MAX: usize = 4;
 
 /// Maximum number of moves that are probed at once. Other moves are noticed when their old address fails in SWIM.
@@ -24,7 +25,7 @@ const HELD_MAX: usize = 256;
 /// Connect timeout for an old address, so that a probe fits into an exchange.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A claim to the node id of a living member, from another address.
+/// A possible address change: a process at a new address claims the node id of a living member.
 pub(crate) struct Move {
     holder: Identity,
     claim: Entry,
@@ -36,7 +37,7 @@ pub(crate) struct Move {
 enum Outcome {
     /// The old address is free.
     Moved,
-    /// The old address accepts connections and does not answer, or was not asked yet.
+    /// The old address accepts connections but does not answer, or has not been probed yet.
     Undecided,
     /// The member is still at the old address, and does not respond at the new one.
     Outdated,
@@ -45,11 +46,12 @@ enum Outcome {
 }
 
 impl Driver {
-    /// The moves that must be probed before `theirs` is merged: the sender's, and in a join those of its pool.
+    /// The address changes that must be probed before `theirs` is merged: that of the sender, and for a join also those of the
+    /// other members of its pool.
     pub(super) fn moves_in(&self, kind: FrameKind, theirs: &Exchange) -> Vec<Move> {
         let sender = &theirs.hello.identity;
-        // Two cases are refused without probing: a probe, which names the receiver as its sender, and a message from another
-        // pool, in which a server legitimately has a second address.
+        // Two kinds of messages are refused without probing. One is a probe, which names its receiver as the sender. The other is
+        // a message from another pool, where a server legitimately has a second address.
         if sender.id == self.settings.id || theirs.hello.datacenter != self.settings.pool {
             return Vec::new();
         }
@@ -86,7 +88,7 @@ impl Driver {
                 connect_time: (settings.probe_timeout).clamp(CONNECT_TIME_MIN, CONNECT_TIME_MAX),
             };
             join_all(moves.iter_mut().map(|claimed| claimed.probe(prober))).await;
-            // Hold the claim a while longer, so that the many datagrams of a duplicate do not each trigger a probe.
+            // Keep holding the update for a while, so that the many datagrams of a duplicate do not each trigger a probe.
             if waiting.is_none()
                 && moves
                     .iter()
@@ -147,7 +149,8 @@ impl Driver {
 
     /// Answers or merges an exchange whose moves have been probed.
     fn resume(&mut self, command: Command, moves: &[Move], refusal: Option<Refusal>) {
-        // The sender has sent this exchange, so it runs even if the probe of its address failed.
+        // The sender is evidently running, because it sent this exchange. So treat it as a duplicate even if the probe of its new
+        // address failed.
         let refusal = |theirs: &Exchange| {
             let sender = &theirs.hello.identity;
             let own = moves
@@ -175,7 +178,7 @@ impl Driver {
 
     fn end_hold(&mut self, claimed: &Move) {
         let claim = self.held.remove(&claimed.holder.id);
-        // Merging an undecided move holds it again, until its old address answers or fails in SWIM.
+        // An undecided move is held again when it is merged, until its old address answers or SWIM declares it failed.
         let is_open = matches!(claimed.outcome, Outcome::Moved | Outcome::Undecided);
         if let Some(claim) = claim
             && is_open

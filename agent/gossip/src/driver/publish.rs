@@ -53,8 +53,8 @@ impl Driver {
         let view = &self.view;
         match event {
             _ if member.id == self.settings.id => {}
-            // Keep a server that was reaped only because of `reconnect_timeout`. A pruned, replaced or foreign member still has
-            // its SWIM state.
+            // Keep remembering a server that was reaped only because of `reconnect_timeout`. Only such a member has no SWIM state
+            // left; a pruned, replaced or foreign member still has one.
             Event::Reaped(_) if view.swim_state(member.id).is_none() => {}
             Event::Reaped(_) => self.known_servers.forget(member.id),
             _ => {

@@ -1,4 +1,4 @@
-//! Forgets dead members: after `reconnect_timeout`, or sooner if replaced machines would fill the list.
+//! Forgets dead members after `reconnect_timeout`, or sooner if so many machines are replaced that the list would fill up.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use super::super::identity::Identity;
 use super::super::swim::Due;
 use super::{Driver, log_failure};
 
-/// Fraction of `reconnect_timeout` between two searches for expired members.
+/// Divisor of `reconnect_timeout` that gives the interval between two searches for expired members.
 const REAP_SHARE: u32 = 10;
 /// Minimum and maximum time between these searches.
 const REAP_INTERVAL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(30));
@@ -26,7 +26,7 @@ const DEAD_TIME_MIN_MULT: u32 = 10;
 pub(super) struct Retention {
     /// Highest number of members that were alive at the same time.
     pub(super) living_max: usize,
-    /// Since when SWIM remembers each dead member that is not in the member list.
+    /// For each dead member that SWIM remembers but the member list does not show: the time since which that is so.
     unlisted: BTreeMap<Uuid, Duration>,
 }
 
@@ -40,7 +40,8 @@ impl Driver {
         self.swim.iter_membership_state().len() >= self.capacity()
     }
 
-    /// Maximum number of remembered members. An outage of any size stays below this limit; only replaced machines can reach it.
+    /// Maximum number of remembered members. It exceeds the pool's peak size, so no outage can reach it. Only the continual
+    /// replacement of machines can.
     fn capacity(&self) -> usize {
         let living = self.retention.living_max;
         living + (living / 4).max(self.settings.spare_entries())

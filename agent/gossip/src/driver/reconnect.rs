@@ -21,7 +21,8 @@ use super::{Driver, ExchangePurpose, Phase};
 const RECONNECT_MULT: u32 = 10;
 /// Maximum number of missing servers that are contacted in one attempt.
 const SERVERS_MAX: usize = 3;
-/// How many members of a large pool try each missing one in an interval. All of them would overwhelm it when it returns.
+/// In a large pool, the average number of members that try to contact each missing member per interval. If all members tried,
+/// they would overwhelm it when it returns.
 const LARGE_ATTEMPTS: usize = 32;
 
 /// A node to contact.
@@ -36,8 +37,8 @@ impl Driver {
         self.settings.probe_interval * RECONNECT_MULT
     }
 
-    /// Contacts a few missing servers, and one other failed member. Servers are drawn separately, because a large pool
-    /// may have hundreds of failed clients.
+    /// Contacts a few missing servers, and one other failed member. Servers are picked separately, because a large pool may have
+    /// hundreds of failed clients that would crowd them out.
     pub(super) fn reconnect(&mut self) {
         self.set_timer(self.reconnect_interval(), Due::Reconnect);
         if self.phase == Phase::Left {
@@ -77,7 +78,8 @@ impl Driver {
         }
     }
 
-    /// Handles a failed attempt. If a running node refused, sends it a join, so that both sides report the reason.
+    /// Handles a failed reconnect. If a running node refused the request, sends that node a join, so that both sides report the
+    /// reason.
     pub(super) fn reconnect_failed(&mut self, target: Target, error: &JoinError) {
         if matches!(error, JoinError::Refused { kind, .. } if *kind != RefusalKind::Gone) {
             let request = self.request(FrameKind::Join, Some(target.id));
@@ -96,14 +98,15 @@ impl Driver {
         servers.any(|member| is_active(member.status) && member.tags.contains_key(CLUSTER))
     }
 
-    /// The remembered servers that are not alive. Empty on a client that knows a live server, because that server does the
-    /// search.
+    /// The remembered servers that are not alive. Empty on a client that knows a live server, because that server looks for the
+    /// missing ones.
     fn missing_servers(&self) -> Vec<Target> {
         if !is_server(&self.settings.tags) && self.has_living_server() {
             return Vec::new();
         }
         let known: Vec<(Uuid, SocketAddr)> = if self.known_servers.is_empty() {
-            // A snapshot of an earlier release does not tell which members are servers.
+            // Fall back to the remembered members that are not listed, because a snapshot of an earlier release does not say
+            // which members are servers.
             let members = self.known_members.iter();
             let unlisted = members.filter(|(id, _)| self.view.member(**id).is_none());
             unlisted.map(|(id, member)| (*id, member.addr)).collect()

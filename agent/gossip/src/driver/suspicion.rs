@@ -1,8 +1,8 @@
 //! Checks suspected members over TCP before they are declared dead.
 //!
-//! In SWIM a death is final until the member starts a new generation, and all members would notice both. So a suspect
-//! is contacted over TCP before its suspicion expires, and a death that another member reports is checked in the same
-//! way.
+//! In SWIM a death is final until the member starts a new generation, and every member would see both the failure and the rejoin.
+//! To avoid false failures, a suspect is contacted over TCP before its suspicion expires. A death that another member reports is
+//! checked in the same way.
 
 use std::io;
 
@@ -24,8 +24,8 @@ const REFUSALS: u32 = 2;
 /// Maximum number of dead members that are contacted at once because another member lists them as alive. The rest are retried
 /// along with the failed members.
 const REVIVED_MAX: usize = 8;
-/// Limits concurrent checks of reported deaths to one per this many file descriptors of the process, clamped to `CHECKS_MAX`. The
-/// loss of a rack must not use up the descriptors.
+/// One concurrent check of a reported death is allowed per this many file descriptors of the process, clamped to `CHECKS_MAX`.
+/// The failure of a whole rack must not use up the descriptors.
 const DESCRIPTORS_PER_CHECK: u64 = 32;
 const CHECKS_MAX: (u64, u64) = (16, 512);
 
@@ -140,9 +140,9 @@ impl Driver {
             .any(|member| member.state() == State::Suspect && member.id().id == id)
     }
 
-    /// Contacts members that are dead here but alive for another member, so that they start a new generation.
+    /// Contacts members that this node considers dead but another member lists as alive, so that they start a new generation.
     pub(super) fn revive(&mut self, entries: &[Entry]) {
-        // foca remembers a death for longer than the member list does.
+        // Ask foca too, because it remembers a death for longer than the member list does.
         let is_dead = |who: &Identity| {
             let mut members = self.swim.iter_membership_state();
             !matches!(self.view.swim_state(who.id), Some((_, true)))

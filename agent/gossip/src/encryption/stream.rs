@@ -13,7 +13,8 @@ use agent_env::BoxStream;
 const STREAM_MAGIC: [u8; 4] = [0xC7, b'g', b'e', 1];
 
 impl Sealer {
-    /// The possible keys of a stream, derived from the random bytes of both sides. The first one encrypts.
+    /// The candidate keys of a stream, one for each installed key, derived from the random bytes of both sides. The first is used
+    /// for encryption.
     pub(super) fn stream_keys(
         &self,
         client: &[u8; ID_BYTES],

@@ -25,7 +25,7 @@ use agent_env::Datagrams;
 /// Maximum number of queued datagrams in each direction. More are dropped, as in a socket.
 const QUEUE: usize = 1024;
 
-/// Probes of a member between two announcements to it.
+/// Number of probes that are sent to a real member between two announcements to it.
 const PROBES_PER_ANNOUNCEMENT: u8 = 30;
 
 type Addressed = (Vec<u8>, SocketAddr);
@@ -145,7 +145,8 @@ impl Switch {
         }
     }
 
-    /// Sends a datagram of the hub. Gossip for a hollow member goes to every real member instead, as their share of the gossip.
+    /// Sends a datagram from the hub. Gossip that is addressed to a hollow member goes to every real member instead, which gives
+    /// each of them a realistic share of the gossip.
     async fn forward(&self, datagram: Datagram) {
         if datagram.message != Message::Gossip || self.pool.is_real(&datagram.receiver) {
             return self.send(&datagram).await;
@@ -259,7 +260,7 @@ impl Switch {
 impl Datagram {
     /// A datagram without updates or items.
     fn new(sender: Member<Identity>, receiver: Identity, message: Message<Identity>) -> Self {
-        // The count of updates, which an announcement lacks.
+        // The body is a two-byte update count of zero. An announcement has no count.
         let news = vec![0; if message == Message::Announce { 0 } else { 2 }];
         Self {
             sender,
