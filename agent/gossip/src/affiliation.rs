@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stray_cluster_is_named_on_both_sides_and_never_the_larger_one() {
+    fn both_sides_name_the_same_cluster_to_discard_and_never_the_larger_one() {
         let real = server("real", "dc1", 1);
         let stray = server("stray", "dc1", 2);
         let large = pool(&[&real], 3, 900_000);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_without_servers_is_told_how_to_move() {
+    fn client_without_live_servers_is_told_how_to_move_to_the_other_cluster() {
         let client = member("web", &[("dc", "dc1")], 1);
         let new = server("s", "dc1", 2);
         let clash = pool(&[&client], 0, 0).clash_with(&pool(&[&new], 1, 7));

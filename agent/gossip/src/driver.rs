@@ -647,7 +647,7 @@ impl Driver {
                 }
                 OwnedNotification::Rejoin(who) => self.on_rejoin(&who),
                 OwnedNotification::Defunct if self.phase != Phase::Left => {
-                    tracing::error!(target: "serf", "declared dead, and there is no higher generation to return with");
+                    tracing::error!(target: "serf", "this node was declared dead, and cannot rejoin because its generation is at the maximum");
                 }
                 _ => {}
             }

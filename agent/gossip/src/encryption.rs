@@ -155,8 +155,8 @@ fn derive(key: &GossipKey, salt: &[u8], purpose: &[&[u8]]) -> LessSafeKey {
     let expanded = secret.expand(purpose, Length);
     expanded
         .and_then(|okm| okm.fill(&mut bytes))
-        .expect("32 bytes are within the limit of this hash");
-    let unbound = UnboundKey::new(&AES_256_GCM, &bytes).expect("32 bytes are a key of AES-256");
+        .expect("HKDF-SHA256 can derive 32 bytes");
+    let unbound = UnboundKey::new(&AES_256_GCM, &bytes).expect("32 bytes are a valid AES-256 key");
     LessSafeKey::new(unbound)
 }
 

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn last_generation_has_no_successor() {
+    fn identity_at_the_maximum_generation_cannot_be_renewed() {
         assert_eq!(identity(u64::MAX).renew(), None);
     }
 }

@@ -75,7 +75,7 @@ pub enum KeyringFileError {
     #[error("{0}")]
     NotJson(serde_json::Error),
     /// The JSON value is not a list of strings. The parser's message is omitted, because it would quote a key.
-    #[error("it is not a list of keys")]
+    #[error("the file is not a list of keys")]
     NotAList,
     /// A string in the list is not a key.
     #[error(transparent)]
@@ -84,7 +84,7 @@ pub enum KeyringFileError {
     #[error("it has no key")]
     Empty,
     /// The list has this number of different keys, which exceeds the maximum.
-    #[error("it has {0} keys, more than {KEYS_MAX}")]
+    #[error("the file has {0} keys, more than {KEYS_MAX}")]
     TooManyKeys(usize),
 }
 
@@ -140,7 +140,7 @@ impl Keyring {
     /// Encodes the keyring file in Consul's format: a JSON list with the primary key first.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let keys: Vec<_> = self.keys.iter().map(ToString::to_string).collect();
-        serde_json::to_vec_pretty(&keys).expect("a list of texts is always valid JSON")
+        serde_json::to_vec_pretty(&keys).expect("a list of strings is always valid JSON")
     }
 
     /// Decodes the keyring file. Duplicate keys are ignored.
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn keyring_operations_are_idempotent_and_invalid_ones_fail() {
+    fn keyring_operations_are_idempotent_unless_they_are_invalid() {
         let ring = Keyring::new(key(1));
         let repeated = KeyringOp::Install(text(1));
         assert_eq!(ring.after(&repeated), Ok(ring.clone()));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_operations_have_the_texts_of_consul() {
+    fn refused_keyring_operations_use_the_error_texts_of_consul() {
         for (error, text) in [
             (
                 KeyringOpError::RemovesPrimary,
@@ -271,7 +271,7 @@ mod tests {
             ("[]", "it has no key"),
             ("", "EOF"),
             ("[\"YWJj\"]", "3 bytes long"),
-            ("\"YWJj\"", "it is not a list of keys"),
+            ("\"YWJj\"", "the file is not a list of keys"),
         ] {
             let error = Keyring::decode(file.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(expected), "{file}: {error}");
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn no_keyring_file_makes_the_decoder_panic() {
+    fn decoding_a_mutated_keyring_file_never_panics() {
         let seeds: Vec<_> = [
             Keyring::new(key(1)).encode(),
             Keyring::new(key(1))

@@ -650,7 +650,10 @@ impl Gossip {
     async fn contact(&self, address: SocketAddr, to: Option<Uuid>) -> Result<Uuid, JoinError> {
         let stopped = || JoinError::Connect {
             address,
-            source: io::Error::new(io::ErrorKind::NotConnected, "gossip is shut down here"),
+            source: io::Error::new(
+                io::ErrorKind::NotConnected,
+                "gossip is shut down on this node",
+            ),
         };
         let refused = |refusal: Refusal| {
             let reason = refusal.to_string();

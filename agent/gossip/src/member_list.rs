@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn every_index_follows_a_change_of_name_role_and_status() {
+    fn all_lookups_reflect_a_change_of_a_members_name_role_and_status() {
         let names =
             |members: &[Arc<Member>]| Vec::from_iter(members.iter().map(|m| m.name.clone()));
         let list = MemberList::from_iter([

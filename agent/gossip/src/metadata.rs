@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn statements_about_this_node_become_claims() {
+    fn record_or_intent_about_this_node_is_not_merged_but_marked_for_refutation() {
         let mut metadata = MemberMetadata::new(OWN);
         metadata.set_own_record(record(3, 0));
         assert!(!metadata.learn_intent(OWN, 3, Intent::Forced));
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn announced_record_is_wanted_until_it_arrives() {
+    fn announced_record_counts_as_missing_until_it_arrives() {
         let mut metadata = MemberMetadata::new(OWN);
         assert!(metadata.wants_record(&identity(1)), "nothing is known");
         metadata.learn_record(OTHER, record(1, 0));

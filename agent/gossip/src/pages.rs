@@ -102,7 +102,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_sides_end_with_the_newest_entries_and_equal_ones_are_not_sent(
+        fn paged_comparison_gives_both_sides_the_newest_entries_without_sending_equal_ones(
             mut ours in btree_map(0..60_u8, 0..3_u8, 0..50),
             mut theirs in btree_map(0..60_u8, 0..3_u8, 0..50),
             size in 1..12_usize,

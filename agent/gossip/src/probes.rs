@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_response_to_the_probe_in_flight_is_a_sample() {
+    fn only_the_response_to_the_pending_probe_yields_a_round_trip_sample() {
         let a = Uuid::from_u128(1);
         let b = Uuid::from_u128(2);
         let start = Instant::now();

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_number_is_admitted_twice() {
+    fn datagram_number_is_accepted_only_once() {
         let mut window = ReplayWindow::default();
         for number in [1, 3, 2, 10, 9] {
             assert!(window.admit(number), "{number}");
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_before_the_window_are_not_admitted() {
+    fn datagram_numbers_older_than_the_window_are_rejected() {
         let mut window = ReplayWindow::default();
         assert!(window.admit(1000));
         assert!(window.admit(1000 - WINDOW + 1));

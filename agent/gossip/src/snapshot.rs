@@ -99,7 +99,7 @@ impl Snapshot {
     /// Encodes the file.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes =
-            serde_json::to_vec_pretty(self).expect("a map with text keys is always valid JSON");
+            serde_json::to_vec_pretty(self).expect("a map with string keys is always valid JSON");
         bytes.push(b'\n');
         bytes
     }

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn large_pools_compare_more_rarely() {
+    fn comparison_interval_grows_with_the_pool_size() {
         let factors = [1, 128, 129, 256, 257, 512, 1000, 10_000];
         let factors = factors.map(|members| interval_factor(members, 128));
         assert_eq!(factors, [1, 1, 2, 2, 3, 3, 4, 8]);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn updates_are_sent_more_often_in_large_pools() {
+    fn updates_are_retransmitted_more_times_in_large_pools() {
         let times = |members| {
             config(&settings(), Size::of(members))
                 .max_transmissions
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn updates_are_sent_less_often_under_overload() {
+    fn updates_are_retransmitted_fewer_times_under_overload() {
         let members = 20_000;
         let times = |overload| config(&settings(), Size { members, overload }).max_transmissions;
         assert_eq!([0, 1, 4, 99].map(|n| times(n).get()), [20, 10, 4, 2]);

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tags_that_differ_in_the_node_id_share_their_memory() {
+    fn tags_that_differ_only_in_the_node_id_share_their_memory() {
         let mut interner = TagInterner::default();
         let mut all = ["1", "2"].map(|id| Tags::from([("id", id), ("role", "node")]));
         all.iter_mut().for_each(|tags| interner.intern(tags));

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn event_is_new_once_and_advances_the_clock() {
+    fn event_is_accepted_only_once_and_advances_the_lamport_clock() {
         let mut here = UserEvents::default();
         let mut there = UserEvents::default();
         there.witness(41);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn extreme_lamport_time_is_ignored_and_memory_is_limited() {
+    fn extreme_lamport_times_and_event_floods_cannot_exhaust_the_clock_or_memory() {
         let mut events = UserEvents::default();
         events.witness(u64::MAX);
         events.learn(event(1, u64::MAX));

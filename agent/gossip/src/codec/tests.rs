@@ -181,7 +181,7 @@ proptest! {
     }
 
     #[test]
-    fn headers_round_trip_and_set_the_incarnation(
+    fn header_round_trips_and_encoding_it_records_the_own_incarnation(
         src in identities(),
         src_incarnation in any::<u16>(),
         dst in identities(),
@@ -199,7 +199,7 @@ proptest! {
     }
 
     #[test]
-    fn member_is_written_completely_or_not_at_all(member in members(), capacity in 0_usize..120) {
+    fn member_is_encoded_completely_or_not_at_all(member in members(), capacity in 0_usize..120) {
         let mut codec = codec();
         let mut bytes = Vec::new();
         match codec.encode_member(&member, (&mut bytes).limit(capacity)) {
@@ -212,7 +212,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_never_panics(bytes in vec(any::<u8>(), 0..300)) {
+    fn decoding_random_bytes_never_panics(bytes in vec(any::<u8>(), 0..300)) {
         let _ = Exchange::decode(&bytes);
         let _ = Item::decode(&bytes);
         let _ = decode_datagram(&bytes);
@@ -221,7 +221,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_exchange_never_panics(
+    fn decoding_a_damaged_exchange_never_panics(
         exchange in exchanges(),
         at in any::<prop::sample::Index>(),
         byte in any::<u8>(),
@@ -285,7 +285,7 @@ fn invalid_frame_headers_are_refused() {
 }
 
 #[test]
-fn an_announced_count_does_not_allocate() {
+fn huge_announced_entry_count_causes_no_allocation() {
     let exchange = Exchange {
         hello: Hello {
             instance: 1,
@@ -321,7 +321,7 @@ fn unknown_items_and_trailing_fields_are_skipped() {
 }
 
 #[test]
-fn tags_beyond_the_limits_do_not_fit() {
+fn tags_fit_rejects_tags_beyond_the_size_and_count_limits() {
     let tags = |name: usize, value: usize| Tags::from([("n".repeat(name), "v".repeat(value))]);
     assert!(tags_fit(&tags(255, 20_000)));
     assert!(!tags_fit(&tags(256, 1)));
@@ -339,7 +339,7 @@ fn outcome<T, E: std::fmt::Display>(kind: &str, result: std::result::Result<T, E
 }
 
 #[test]
-fn no_datagram_makes_the_decoders_panic() {
+fn decoding_a_mutated_datagram_never_panics() {
     let src = Identity::new(
         uuid::Uuid::from_u128(1),
         "A",
@@ -372,7 +372,7 @@ fn no_datagram_makes_the_decoders_panic() {
 }
 
 #[test]
-fn no_frame_of_an_exchange_makes_the_decoder_panic() {
+fn decoding_a_mutated_exchange_frame_never_panics() {
     use proptest::strategy::{Strategy as _, ValueTree as _};
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let seeds = (0..4).map(|_| {
@@ -389,7 +389,7 @@ fn no_frame_of_an_exchange_makes_the_decoder_panic() {
 
 proptest! {
     #[test]
-    fn paging_is_appended_to_a_message_of_release_0_3_0(exchange in exchanges(), hashes in vec(any::<u64>(), 0..4)) {
+    fn paging_field_is_appended_after_the_message_format_of_release_0_3_0(exchange in exchanges(), hashes in vec(any::<u64>(), 0..4)) {
         let page = Page { first: Uuid::nil(), last: Uuid::max(), hashes };
         for paging in [Paging::Offer, Paging::Partial, Paging::Page(page)] {
             let new = exchange.clone().with_paging(paging);

@@ -44,7 +44,7 @@ impl Sealer {
         let read = stream.read_exact(&mut theirs).await;
         read.map_err(|error| if was_closed(&error) {
 io::Error::other(
-                "it closed the connection: it may have gossip encryption disabled, while this node has it enabled, or be an agent of Consul",
+                "the other side closed the connection: it may have gossip encryption disabled, while this node has it enabled, or be an agent of Consul",
             )
 } else {
 error
@@ -73,7 +73,7 @@ error
         let answer = read_sealed(stream).await.map_err(|error| {
             if was_closed(&error) {
                 io::Error::other(
-                    "it closed the connection: it may have none of this node's gossip keys",
+                    "the other side closed the connection: it may have none of this node's gossip keys",
                 )
             } else {
                 error

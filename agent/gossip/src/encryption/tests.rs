@@ -53,7 +53,7 @@ fn datagram_is_encrypted_and_accepted_only_once() {
 }
 
 #[test]
-fn modified_datagram_is_rejected_and_its_number_stays_unused() {
+fn tampered_datagram_is_rejected_without_using_up_its_sequence_number() {
     let a = sealer(1, "dc1", 7);
     let b = sealer(2, "dc1", 7);
     let sealed = a.seal(b"plain");
@@ -146,7 +146,7 @@ fn keyring_file_takes_precedence_over_the_configured_key() {
 }
 
 #[test]
-fn no_datagram_makes_decryption_panic() {
+fn decrypting_a_mutated_datagram_never_panics() {
     let a = sealer(1, "dc1", 7);
     let seeds = [
         a.seal(b"plain"),

@@ -105,7 +105,7 @@ fn member_is_listed_once_its_record_is_known() {
 }
 
 #[test]
-fn dead_member_has_left_if_it_announced_its_leave_and_failed_otherwise() {
+fn dead_member_is_left_if_it_announced_its_leave_and_otherwise_failed() {
     let b = identity(2, "B", 1);
     let mut fixture = Fixture::with_member(&b);
     assert_eq!(fixture.down(&b), ["Failed 2"]);
@@ -143,7 +143,7 @@ fn restarted_member_is_listed_once_its_new_record_is_known() {
 }
 
 #[test]
-fn unnoticed_restart_is_an_update() {
+fn restart_without_a_detected_failure_is_an_update_event() {
     let old = identity(2, "B", 1);
     let new = Identity::new(
         Uuid::from_u128(2),
@@ -159,7 +159,7 @@ fn unnoticed_restart_is_an_update() {
 }
 
 #[test]
-fn name_belongs_to_its_first_holder_until_that_fails() {
+fn member_keeps_its_name_against_a_newcomer_until_it_fails() {
     let first = identity(2, "B", 1);
     let second = identity(3, "b", 1);
     let mut fixture = Fixture::with_member(&first);
@@ -175,7 +175,7 @@ fn name_belongs_to_its_first_holder_until_that_fails() {
 }
 
 #[test]
-fn dead_members_known_to_others_are_listed_with_their_age() {
+fn dead_member_learnt_from_another_node_is_listed_with_its_time_since_death() {
     let b = identity(2, "B", 1);
     let mut fixture = Fixture::new();
     fixture.view.learn_down(&b, Duration::from_secs(60), NOW);

@@ -106,7 +106,7 @@ async fn name_of_a_stopped_server_is_reserved_until_it_is_forced_to_leave() {
 }
 
 #[tokio::test]
-async fn restarted_client_tries_its_servers_before_it_follows_a_restore() {
+async fn restarted_client_tries_its_own_servers_before_moving_to_a_restored_cluster() {
     for is_snapshot_of_0_3 in [false, true] {
         let production = server("A", 1).await;
         let drill = restored("B", 2, 1).await;
@@ -127,7 +127,7 @@ async fn restarted_client_tries_its_servers_before_it_follows_a_restore() {
 }
 
 #[tokio::test]
-async fn client_does_not_follow_a_restore_while_its_server_may_be_frozen() {
+async fn client_does_not_move_to_a_restored_cluster_while_its_server_may_be_frozen() {
     let production = server("A", 1).await;
     let drill = restored("B", 2, 1).await;
     let client = client("C").await;
@@ -142,7 +142,7 @@ async fn client_does_not_follow_a_restore_while_its_server_may_be_frozen() {
 }
 
 #[tokio::test]
-async fn client_follows_only_restores_of_its_current_or_former_cluster() {
+async fn client_moves_only_to_a_cluster_restored_from_its_current_or_former_cluster() {
     let mut own = server("A", 1).await;
     let mut client = client("C").await;
     client.join(&own).await.unwrap();

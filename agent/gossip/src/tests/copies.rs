@@ -15,7 +15,7 @@ fn copy_of(original: &Peer) -> (Settings, Arc<TempDir>) {
 }
 
 #[tokio::test]
-async fn copy_finds_the_original_before_it_starts() {
+async fn agent_on_a_copied_directory_refuses_to_start_while_the_original_runs() {
     let original = Peer::new("A").await;
     let (settings, _folder) = copy_of(&original);
     let refused = check_not_running(&Env::real(), &settings)
@@ -33,7 +33,7 @@ async fn copy_finds_the_original_before_it_starts() {
 }
 
 #[tokio::test]
-async fn copy_of_an_earlier_release_asks_other_members_for_its_address() {
+async fn copy_with_an_old_snapshot_format_asks_other_members_for_the_originals_address() {
     let peers = pool(&["A", "B"]).await;
     let (settings, _folder) = copy_of(&peers[0]);
     let mut snapshot = snapshot::Snapshot::new();
@@ -49,7 +49,7 @@ async fn copy_of_an_earlier_release_asks_other_members_for_its_address() {
 }
 
 #[tokio::test]
-async fn living_member_keeps_its_address_and_a_stopped_one_moves() {
+async fn address_change_is_refused_for_a_running_member_but_accepted_for_a_stopped_one() {
     let peers = pool(&["A", "B"]).await;
     let a = &peers[0];
     let b = &peers[1];
@@ -68,7 +68,7 @@ async fn living_member_keeps_its_address_and_a_stopped_one_moves() {
 }
 
 #[tokio::test]
-async fn third_member_does_not_bring_a_copy_into_the_pool() {
+async fn join_is_refused_if_the_joining_pool_contains_a_copy_of_a_member() {
     let peers = pool(&["A", "B"]).await;
     let (settings, folder) = copy_of(&peers[1]);
     let copy = Peer::start(settings, folder).await;
@@ -80,7 +80,7 @@ async fn third_member_does_not_bring_a_copy_into_the_pool() {
 }
 
 #[tokio::test]
-async fn member_moves_although_its_old_address_still_leads_to_it() {
+async fn member_can_change_its_address_while_the_old_address_still_reaches_it() {
     // Probe rarely, so that SWIM does not declare the old address dead.
     let slow = |s: &mut Settings| s.probe_interval = Duration::from_secs(600);
     let a = Peer::with("A", slow).await;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn members_know_each_other_with_their_tags() {
+async fn joined_members_see_each_other_and_each_others_tags() {
     let peers = pool(&["C", "A", "B"]).await;
     for peer in &peers {
         let members = peer.gossip.members();

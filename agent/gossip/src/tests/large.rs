@@ -152,7 +152,7 @@ async fn one_round_spreads(from: &Peer, to: &Peer, count: u128) {
 }
 
 #[tokio::test]
-async fn comparisons_continue_after_a_round_without_changes() {
+async fn extra_comparisons_continue_after_a_round_that_finds_no_changes() {
     let (passive, active) = passive_and_active(8).await;
     for peer in [&passive, &active] {
         request(peer, FrameKind::Push, dead(10), None).await;
@@ -181,7 +181,7 @@ async fn mass_departure_triggers_comparisons_that_find_missed_deaths() {
 }
 
 #[tokio::test]
-async fn both_sides_of_a_partition_merge_and_find_each_other_after_a_restart_of_all() {
+async fn partitioned_pool_merges_and_reforms_after_all_members_restart() {
     let (peers, faults) = faulty_pool(&NAMES, large).await;
     let cut_off = peers[6..].iter().map(|peer| peer.settings.advertise.ip());
     faults.lock().isolated.extend(cut_off);

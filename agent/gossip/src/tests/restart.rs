@@ -21,7 +21,7 @@ async fn killed_member_fails_and_returns_after_its_restart() {
 }
 
 #[tokio::test]
-async fn unnoticed_restart_is_reported_as_an_update() {
+async fn restart_without_a_detected_failure_is_reported_as_an_update() {
     let slow = |s: &mut Settings| {
         s.probe_interval = Duration::from_secs(60);
         s.probe_timeout = Duration::from_secs(30);

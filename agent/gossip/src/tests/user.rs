@@ -69,7 +69,7 @@ async fn restarted_member_does_not_receive_an_event_again() {
 }
 
 #[tokio::test]
-async fn member_that_is_joined_by_the_pool_receives_no_earlier_events() {
+async fn new_member_gets_no_earlier_events_even_if_the_pool_initiates_the_join() {
     let a = Peer::new("A").await;
     let b = Peer::new("B").await;
     let mut receiver = b.gossip.user_events();
