@@ -12,8 +12,9 @@ fn main() {
     revision();
     let value = |key: &str| var(key).unwrap_or_default();
     let linux = value("CARGO_CFG_TARGET_OS") == "linux" && value("CARGO_CFG_TARGET_ENV") == "gnu";
-    // A position-independent executable is relocated at startup. Packing shrinks the relocation table, which every process reads,
-    // from half a megabyte to 8 KB. An older glibc refuses such a binary, so pack only if the target's glibc version is known.
+    // Packed relocations shrink the relocation table from half a megabyte to 8 KB. Every process reads that table at startup,
+    // because the executable is position-independent. An older glibc refuses a packed binary, so pack only if the target's glibc
+    // version is known.
     if linux
         && value("PROFILE") == "release"
         && value("HOST") == value("TARGET")

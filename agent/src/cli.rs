@@ -1,4 +1,4 @@
-//! Entry point that runs `agent-cli` with the daemon and the revision of this build.
+//! Entry point of the command line. It passes the daemon and this build's revision to `agent-cli`.
 
 use std::ffi::OsString;
 use std::process::ExitCode;

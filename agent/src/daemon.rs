@@ -53,8 +53,8 @@ use watchdog::Watchdog;
 /// Timeout for a graceful leave after a signal, in addition to `leave_drain_time`. Consul's limit is 15 s in total.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// At most one request thread is started per this many file descriptors of the open-file limit. Each thread's runtime takes four
-/// descriptors from the reserve.
+/// Divides the open-file limit to get the maximum number of request threads. The number is limited because each thread's runtime
+/// uses four of the reserved file descriptors.
 const DESCRIPTORS_PER_THREAD: u64 = 64;
 
 /// An error that prevents the agent from starting.
@@ -150,7 +150,7 @@ pub(crate) fn run(
 
     let here = owner::of_pod(variable);
     set_aside::if_ordered(&config, here.as_deref())?;
-    // Rebind the runtime so that it is dropped before the PID file is deleted.
+    // Move the runtime to a new variable. Variables are dropped in reverse order, so it stops before the PID file is deleted.
     let main = runtime;
     let former_members = main.block_on(takeover::at_start(&Env::real(), &config))?;
     if config.server {
@@ -304,7 +304,7 @@ async fn serve(
 }
 
 /// Binds the API addresses and starts the node. A client has no Raft thread and runs everything on the main runtime. The node
-/// also joins `former_members`, the members that Consul had recorded in this data directory.
+/// also joins `former_members`, the gossip members that Consul recorded in this data directory before a takeover.
 async fn start(
     env: &Env,
     reloader: &Reloader,

@@ -61,8 +61,8 @@ pub trait Api: Clone + Send + Sync + 'static {
     /// See [`Node::is_unchanged`].
     fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool;
 
-    /// Records a query for `agent top`. Returns whether the rate limits for its address and token admit the query, and its
-    /// sample.
+    /// Applies the rate limits of the query's address and token, and records the query for `agent top`. Returns whether the query
+    /// is admitted, and its traffic sample.
     fn admit(&self, reader: &Reader, from: IpAddr, now: Instant) -> (bool, Option<Box<Sample>>);
 }
 
@@ -103,7 +103,7 @@ impl Api for Node {
             Reader::Dns if !self.has_acls() && cache.is_none() => {
                 return Either::Left(Node::read(self, query, options));
             }
-            // The token may change at a reload.
+            // Look up the DNS token for each read, because a reload may change it.
             Reader::Dns => self.with_dns_token(),
             Reader::Agent(grant) => self.as_agent(grant),
             Reader::Token(secret) => self.with_token(&secret.0),

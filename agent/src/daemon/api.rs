@@ -46,7 +46,7 @@ pub(super) struct Api {
     task: JoinHandle<()>,
     dns: JoinHandle<()>,
     members: JoinHandle<()>,
-    /// Pushes metrics, if there is a sink.
+    /// The task that pushes metrics, if a metrics sink is configured.
     push: Option<JoinHandle<()>>,
     watches: Watches,
     audit: Option<Arc<AuditLog>>,

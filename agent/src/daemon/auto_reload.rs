@@ -54,7 +54,7 @@ fn fingerprint(reloader: &Reloader) -> u64 {
     hasher.finish()
 }
 
-/// Decides when to reload. Pure.
+/// Decides from successive file fingerprints when to reload. Does no I/O.
 struct Changes {
     /// The fingerprint at the last reload.
     loaded: u64,

@@ -10,7 +10,8 @@ use super::LEAVE_TIME_MAX;
 use super::signals::Action;
 use crate::config::Config;
 
-/// Timeout for a stop. The steps of a stop have their own timeouts, which add up to 7 s, except for waits on Raft or the disk.
+/// Timeout for stopping the agent. The shutdown steps have their own timeouts, which add up to 7 s. Waits for Raft or the disk
+/// have none.
 pub(super) const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Maximum time from the start of `action` to process exit, or `None` if the action does not end the process.

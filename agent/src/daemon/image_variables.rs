@@ -2,7 +2,7 @@
 //!
 //! That script, `deploy/consul-entrypoint`, removes them from the environment of the agent.
 
-/// Each variable, with the flag to use instead.
+/// The environment variables of the `consul` image, each with the flag that replaces it.
 const VARIABLES: [(&str, &str); 5] = [
     ("CONSUL_LOCAL_CONFIG", "-config-file"),
     ("CONSUL_BIND_INTERFACE", "-bind"),

@@ -49,14 +49,14 @@ pub(super) async fn run_until_exit(
                     }
                 }
             }
-            // The channel stays open as long as the runtime.
+            // `recv` never returns `None`, because the channel stays open for as long as the runtime runs.
             Some(signal) = signals.recv() => signal,
         };
         tracing::info!(target: "agent", signal = signal.name(), "Caught");
         match decide(signal, false, &reloader.current()) {
             Action::GracefulLeave => {
                 service_manager.stopping();
-                // During a leave, the end of the node is expected and not a failure.
+                // Leave this loop, which would treat the node's exit during the leave as a failure.
                 break leave(node, signals, reloader, leave_time_max).await;
             }
             Action::Reload => reloader.reload_in_background().await,

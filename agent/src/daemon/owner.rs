@@ -1,5 +1,5 @@
-//! Binds the data of a server in a pod to the namespace and name of its ConsulCluster, so that a volume that was
-//! restored elsewhere is recognised before the agent sends a packet.
+//! Records which ConsulCluster (namespace and name) owns a server's volume. If the volume is restored into another cluster, the
+//! agent detects that before it sends a packet.
 //!
 //! The current owner is read from the pod, because anything that the operator writes may have been copied along with the volume.
 
@@ -68,7 +68,8 @@ pub(super) async fn bind(
             let here = here.to_owned();
             return Err(Error::ForeignVolume { owner, here });
         } else {
-            // The Raft data was moved aside, but the volume still lists the gossip members of the other cluster.
+            // The Raft data was moved aside, but the volume still lists the other cluster's gossip members, so reset its
+            // identity.
             let replaced = replace_identity(env, directory, Role::Unbound).await;
             replaced.map_err(failed("reset", directory))?;
         }

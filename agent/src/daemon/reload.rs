@@ -70,8 +70,9 @@ pub(super) fn load(flags: &Options, machine: &Machine) -> Result<Loaded, config:
     Ok(loaded)
 }
 
-/// Disables `-bootstrap` unless the environment variable `name` has the expected value. The kubelet restarts a container
-/// with its original command line, but reads its environment variables again, so that a permit can be revoked.
+/// Disables `-bootstrap` unless the environment variable `name` has the expected value. The kubelet restarts a container with its
+/// original command line, but resolves its environment variables again. Changing the variable therefore revokes the permission to
+/// bootstrap.
 fn check_permit(loaded: &mut Loaded, name: &str, value: &str, found: Option<&str>) {
     if loaded.config.bootstrap == Bootstrap::Alone && found != Some(value) {
         loaded.config.bootstrap = Bootstrap::Never;

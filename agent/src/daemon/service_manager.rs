@@ -18,7 +18,8 @@ pub(super) const SOCKET: &str = NOTIFY_SOCKET;
 /// Send timeout, in case the service manager does not read its socket.
 const SEND_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Maximum interval between watchdog keep-alives. It is short so that a process pause can use nearly the whole watchdog timeout.
+/// Maximum interval between watchdog keep-alives. With a short interval, the process survives a pause that lasts nearly as long
+/// as the watchdog timeout.
 const KEEP_ALIVE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 /// Notifies the service manager. Does nothing if there is no socket.
@@ -29,7 +30,8 @@ pub(super) struct ServiceManager {
 
 /// Sends the keep-alives that the service manager's watchdog expects (`man sd_watchdog_enabled`).
 pub(super) struct KeepAlive {
-    /// Kept open so that running out of file descriptors cannot cause a restart.
+    /// The socket stays open, so that keep-alives can still be sent when file descriptors run out. Otherwise systemd would
+    /// restart the agent.
     socket: UnixDatagram,
     address: SocketAddr,
     timeout: Duration,

@@ -1,8 +1,8 @@
 //! Moves the `raft/` directory aside at startup, so that a server can rejoin its cluster with an empty Raft log. This is for
 //! environments without manual access to the disk, such as Kubernetes.
 //!
-//! Each request takes effect once. The environment variable names a cluster ID, which no longer matches after the move. The
-//! `raft_set_aside` setting has a token, which becomes part of the moved directory's name.
+//! Each request takes effect only once. A request by environment variable names a cluster ID, which no longer matches after the
+//! move. A request by the `raft_set_aside` setting has a one-time token, which becomes part of the moved directory's name.
 //!
 //! In a pod of the operator, the gossip keyrings of another cluster are moved aside too. They take precedence over the configured
 //! key, so they would prevent the server from joining. Outside such pods the keyrings are kept, because after a manual key
@@ -112,7 +112,8 @@ fn for_token(
     }
 
     let mut is_due = has_raft(data_dir);
-    // The marker is missing after a crash, or after a move by release 0.4.0.
+    // Also look for a directory that was already moved with this token. The marker file is missing after a crash, or after a move
+    // by release 0.4.0.
     for entry in fs::read_dir(data_dir)? {
         is_due &= !entry?.file_name().to_string_lossy().starts_with(&moved);
     }

@@ -204,7 +204,7 @@ impl Shared {
         }
     }
 
-    /// Sets the exit deadline for a shutdown without a signal: a leave requested over HTTP, or a failure.
+    /// Sets the exit deadline when the shutdown was started by an HTTP leave request or by a failure, rather than by a signal.
     fn limit_phase(&self, agent: &Agent) {
         let action = match *agent.node.phase().borrow() {
             Phase::Running => return,

@@ -63,7 +63,7 @@ pub(super) async fn follow<A: Api>(
     kind: RecordType,
     client: IpAddr,
 ) {
-    // Instances may share a host.
+    // Resolve each host only once, because several instances may share it.
     let mut seen = BTreeSet::new();
     let hosts: Vec<Name> = groups
         .iter()
@@ -116,7 +116,7 @@ async fn resolve<A: Api>(
             RecordType::SRV => RecordType::A,
             kind => kind,
         };
-        // Recursors follow aliases themselves.
+        // There is no next name, because a recursor follows the CNAME chain itself.
         return (recursors.resolve(name, kind).await, None);
     };
     let kind = match kind {

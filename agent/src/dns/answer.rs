@@ -22,19 +22,19 @@ pub(super) struct Content {
     pub(super) code: ResponseCode,
     pub(super) groups: Vec<Group>,
     pub(super) authorities: Vec<Record>,
-    /// The state that the response depends on. Set only if it comes from a single query and the order of the groups does not
-    /// matter.
+    /// The state query and index behind this response, used to validate a cached copy. Set only if the response comes from a
+    /// single query and the order of the groups does not matter.
     pub(super) basis: Option<Basis>,
 }
 
-/// A query, and the index of its result.
+/// A state query and the index of its result. A cached DNS answer is valid while that result is unchanged.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Basis {
     pub(super) query: Query,
     pub(super) index: u64,
 }
 
-/// Records that are included or omitted together.
+/// Records that a size-limited response includes or omits together, such as an SRV record and its target's address.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Group {
     pub(super) answers: Vec<Record>,
@@ -231,7 +231,7 @@ impl RecordBuilder<'_> {
         Some((name, address))
     }
 
-    /// The address of an instance, in the requested family if it has one.
+    /// The address of an instance. If the instance has an address in the requested IP family, that one is returned.
     fn instance_address<'n>(&self, node: &'n Node, service: &'n Service) -> &'n str {
         let own = service.address.as_str();
         let is_own_name =
@@ -252,7 +252,7 @@ impl RecordBuilder<'_> {
         tagged.map_or(address, |tagged| &tagged.address)
     }
 
-    /// The address of a node, in the requested family if it has one.
+    /// The address of a node. If the node has an address in the requested IP family, that one is returned.
     fn node_address<'n>(&self, node: &'n Node) -> &'n str {
         let tagged = self
             .other_family(&node.address)
@@ -359,7 +359,8 @@ fn weight(entry: &ServiceHealth) -> u16 {
     u16::try_from(weight).unwrap_or(u16::MAX)
 }
 
-/// The address record, or the CNAME record of a host name, that matches the requested type.
+/// Builds the A or AAAA record for an IP address, or the CNAME record for a host name. Empty if it does not match the requested
+/// type.
 fn address_records(name: &Name, address: &str, ttl: u32, kind: RecordType) -> Vec<Record> {
     let data = match (address.parse().map(|ip: IpAddr| ip.to_canonical()), kind) {
         (Ok(IpAddr::V4(ip)), RecordType::A | RecordType::ANY) => RData::A(A(ip)),

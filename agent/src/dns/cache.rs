@@ -71,8 +71,8 @@ impl Instance {
 }
 
 impl ShuffledAnswer {
-    /// Prepares answers that are equivalent to those of [`super::size::encode`]. `None` unless the content has only
-    /// addresses, or SRV records with the addresses of their targets.
+    /// Encodes `content` for shuffling. The resulting answers are equivalent to those of [`super::size::encode`]. Returns `None`
+    /// unless the content has only address records, or SRV records with the addresses of their targets.
     pub(super) fn of(head: &Head<'_>, content: &Content, limits: Limits) -> Option<Self> {
         let question = head.question?;
         let is_plain = |group| is_plain_instance(group, question);

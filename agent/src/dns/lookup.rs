@@ -52,7 +52,7 @@ impl<A: Api> Lookup<A> {
             let found = Box::pin(remote.look_up(*target, question, domain, client)).await;
             return match found {
                 Err(rpc::Error::NoPath) => Ok(self.builder(question, domain).nx_domain()),
-                // The local state does not show whether a remote answer is still valid.
+                // Do not cache a remote answer, because the local state cannot tell whether it is still valid.
                 found => found.map(|content| Content {
                     basis: None,
                     ..content
@@ -123,7 +123,7 @@ impl<A: Api> Lookup<A> {
                     instances.retain_mut(|entry| select_port(entry, &port));
                 }
                 let content = builder.service(&name, &instances);
-                // With a record limit, the selection depends on the order of the records.
+                // Do not cache the answer if `a_record_limit` is set, because the selected records then depend on their order.
                 let is_unlimited = self.settings.a_record_limit == 0;
                 let index = if is_unlimited { index } else { None };
                 let basis = index.map(|index| Basis { query, index });
@@ -262,8 +262,8 @@ impl<A: Api> Lookup<A> {
         Ok(self.instances(instances_of(SERVER_SERVICE, None)).await?.0)
     }
 
-    /// Returns the healthy instances in random order, and the result's index. The index is `None` if ACLs filtered the result,
-    /// because the index does not change when the token gains permissions.
+    /// Returns the healthy instances in random order, and the index with which a cached answer is validated. The index is `None`
+    /// if ACLs filtered the result, because it would not change when the token gains permissions.
     async fn instances(
         &self,
         query: Query,
@@ -325,7 +325,7 @@ impl<A: Api> Lookup<A> {
         self.read_as(self.reader.clone(), query).await
     }
 
-    /// Reads the local state, unless it is staler than the settings allow.
+    /// Reads with the permissions of `reader`. Uses a stale read if `allow_stale` and `max_stale` permit it.
     async fn read_as(&self, reader: Reader, query: Query) -> Result<Reply, rpc::Error> {
         let mut reply = self.read_with_max_stale(reader, query).await?;
         if self.translates(&self.domains.datacenter) {
@@ -362,7 +362,7 @@ impl<A: Api> Lookup<A> {
 
     /// Returns the cache options for a query, or `None` if it bypasses the agent cache.
     fn cache_control(&self, query: &Query) -> Option<CacheControl> {
-        // A cache entry for a reverse lookup would scan the catalog after each change.
+        // Do not cache reverse lookups, because each cache entry would scan the catalog again after every change.
         if !self.settings.use_cache || matches!(query, Query::AddressOwners { .. }) {
             return None;
         }

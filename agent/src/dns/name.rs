@@ -154,7 +154,7 @@ impl Domains {
         NameTarget::Unknown
     }
 
-    /// Applies the labels between the type and the domain: none, or the datacenter.
+    /// Applies the optional datacenter to `target`. `rest` holds the labels between the type (such as `service`) and the domain.
     fn in_datacenter(&self, rest: &[String], target: NameTarget) -> NameTarget {
         let datacenter = match rest {
             [] => return target,
@@ -163,7 +163,7 @@ impl Domains {
             _ => return NameTarget::Unknown,
         };
         match target {
-            // An address is the same in each datacenter.
+            // An `addr` name encodes the IP address itself, so the datacenter does not matter.
             target @ (NameTarget::Unknown | NameTarget::Address(_)) => target,
             target if *datacenter == self.datacenter => target,
             target => NameTarget::OtherDatacenter(datacenter.clone(), Box::new(target)),

@@ -42,7 +42,7 @@ const CONNECTIONS_MAX: usize = 1024;
 /// Time limit for the next query on a connection, and for sending a response.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// UDP queries between two measurements of the load.
+/// Number of UDP queries after which a receive loop checks again how many request threads are in use.
 const QUERIES_PER_MEASUREMENT: u32 = 32;
 
 /// Pause after a failed receive or accept, which prevents a busy loop.
@@ -211,8 +211,9 @@ impl<A: Api> Server<A> {
         tasks.wait().await;
     }
 
-    /// Serves a UDP socket on the request thread with this index, for as long as that thread is in use. Each loop spawns the loop
-    /// for the next thread, and holds `_running` so that the previous loop can tell that it is still running.
+    /// Runs the receive loop of a UDP socket on the request thread with index `thread`, for as long as that thread is in use.
+    /// Each loop spawns the loop for the next thread. A loop holds `_running` so that the loop which spawned it can tell whether
+    /// it has ended.
     async fn datagrams(
         self: Arc<Self>,
         socket: Arc<dyn Datagrams>,
@@ -525,7 +526,7 @@ impl<A: Api> Resolver<A> {
                     // Boxed, to keep the future of an immediate answer small.
                     let follow = alias::follow(lookup, &self.recursors, groups, kind, client);
                     Box::pin(follow).await;
-                    // The addresses of a host name change independently of the service.
+                    // Do not cache this answer, because the addresses of a host name can change while the service stays the same.
                     content.basis = None;
                 }
                 content

@@ -64,7 +64,7 @@ pub(super) async fn serve(
     let stream = tokio::select! {
         biased;
         () = &mut outdated => return,
-        // Boxed, so that its buffers are not part of every open connection.
+        // Box this future, so that its buffers are freed after the preface instead of staying in the connection's task.
         opened = Box::pin(read_preface(stream)) => match opened {
             Ok(stream) => stream,
             Err(error) => return tracing::debug!(target: "grpc", %from, %error, "Handshake failed"),

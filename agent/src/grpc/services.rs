@@ -59,8 +59,9 @@ async fn read_stale(node: &Node, query: Query) -> Result<Answer, Status> {
     Ok(reply.await.map_err(Status::from)?.answer)
 }
 
-/// Streams a view of a query's result, immediately and then whenever the view changes. Any valid token is accepted, and the
-/// stream ends when the token is deleted or expires. Only the start of the stream counts against rate limits.
+/// Streams the result of a query, converted by `view`: once immediately, and again whenever the converted value changes. Any
+/// valid token is accepted, and the stream ends when the token is deleted or expires. Only the start of the stream counts against
+/// rate limits.
 async fn watch<View: Clone + PartialEq + Send + 'static>(
     node: &Node,
     agent: &Node,
@@ -91,7 +92,8 @@ async fn watch<View: Clone + PartialEq + Send + 'static>(
 async fn until_revoked(node: &Node) -> Status {
     let mut index = 0;
     loop {
-        // A blocking query fails as soon as its token is deleted. The CA roots query needs no permission and rarely changes.
+        // Detect revocation with a blocking query, which fails as soon as its token is deleted. Query the CA roots, because they
+        // need no permission and rarely change.
         if let Err(status) = next_answer(node, &Query::CaRoots, &mut index).await {
             return status;
         }

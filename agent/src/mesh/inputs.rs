@@ -1,4 +1,4 @@
-//! The watches of one xDS stream, with the last observation of each.
+//! The watches that one xDS stream subscribes to, with the latest result of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -20,7 +20,7 @@ pub(super) struct Inputs {
     /// The secret of the token that registered a local proxy.
     registrant: Option<Arc<str>>,
     all: BTreeMap<Arc<Topic>, Input>,
-    /// Whether any input may have a `Trouble`.
+    /// Whether any watch may have reported a problem (a `Trouble`).
     has_troubles: bool,
 }
 
@@ -37,7 +37,7 @@ struct Input {
 pub(super) struct Changes {
     /// Whether the configuration must be built again.
     pub(super) config: bool,
-    /// Instance topics whose changes affect only endpoints.
+    /// The watches of service instances whose changes affect only endpoints, so that no rebuild is needed.
     pub(super) endpoints: BTreeSet<Arc<Topic>>,
     /// Messages about data that ACLs have newly hidden.
     pub(super) hidden: Vec<Arc<str>>,
@@ -59,7 +59,8 @@ impl Inputs {
         &self.permissions
     }
 
-    /// Sets the tokens and resubscribes to the watches that they allow. Returns whether any subscription changed.
+    /// Sets the stream's permissions and the registration token. Moves each subscription to the watch that these tokens may
+    /// share. Returns whether any subscription changed.
     pub(super) fn set_tokens(
         &mut self,
         permissions: Permissions,
@@ -90,8 +91,8 @@ impl Inputs {
         }
     }
 
-    /// Stops watching the needs that the new configuration did not request. While that configuration is incomplete, needs that
-    /// already have an answer are kept, because the previous configuration may use them.
+    /// Unsubscribes from the watches that the new configuration does not need. While that configuration is incomplete, watches
+    /// that already have a result are kept, because the previous configuration may use them.
     pub(super) fn retain(&mut self, needs: &BTreeSet<Need>, is_complete: bool) {
         self.all.retain(|topic, input| match &**topic {
             Topic::Need(need) => needs.contains(need) || !is_complete && input.seen.is_some(),
@@ -99,7 +100,7 @@ impl Inputs {
         });
     }
 
-    /// Fetches the latest observations and reports the changes.
+    /// Fetches the latest result of each watch, and reports what changed.
     pub(super) fn refresh(&mut self) -> Changes {
         let mut changes = Changes::default();
         let mut has_arrived = false;
@@ -119,7 +120,7 @@ impl Inputs {
                 changes.hidden.push(text.clone());
             }
 
-            // A new subscriber must not start with data that was last read with a since deleted token.
+            // A new subscriber ignores the watch's last result if the token that read it has since been refused.
             let is_stale =
                 input.seen.is_none() && matches!(trouble, Some(Trouble::ReaderRefused(_)));
             self.has_troubles |= trouble.is_some();
@@ -153,12 +154,12 @@ impl Inputs {
             input.seen = Some(latest);
         }
 
-        // Rebuild once, after all missing facts have arrived.
+        // Rebuild only once, after all missing watch results have arrived.
         changes.config |= has_arrived && !is_missing;
         changes
     }
 
-    /// The last observation of a topic; `None` while it is being read.
+    /// The latest result of the watch on `topic`; `None` until its first read completes.
     pub(super) fn seen(&self, topic: &Topic) -> Option<&Observation> {
         self.all.get(topic)?.seen.as_deref()
     }
@@ -229,7 +230,7 @@ impl Facts for Inputs {
     }
 }
 
-/// A view of the inputs that reports facts still being read as unavailable.
+/// A view of the inputs in which a pending watch result is reported as unavailable, so that a build does not wait for it.
 pub(super) struct WithoutWaiting<'a>(pub(super) &'a Inputs);
 
 impl Facts for WithoutWaiting<'_> {

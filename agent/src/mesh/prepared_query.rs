@@ -29,7 +29,7 @@ pub(super) struct Execution {
 }
 
 impl Execution {
-    /// Executes the query, once one of the answers that the last execution used has changed.
+    /// Waits until data that the previous execution read has changed, then executes the query again.
     pub(super) async fn next(&mut self, node: &Node, selection: &Selection) -> Result<Fact, Error> {
         self.changed().await;
         let result = self.execute(node, selection).await;

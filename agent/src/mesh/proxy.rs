@@ -30,7 +30,8 @@ pub(super) const START_TIME_MAX: Duration = Duration::from_secs(15);
 /// Minimum interval between periodic checks of a token.
 const RECHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// How long a new configuration may wait for a fact before its intentions and certificates are sent without the rest.
+/// How long a new configuration may wait for a watch result. After that, its intentions and certificates are sent without the
+/// rest.
 const STALL_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A connected proxy and the inputs of its configuration.
@@ -43,7 +44,7 @@ pub(super) struct Proxy {
     inputs: Inputs,
     /// The registration and agent settings from which the configuration was last built.
     built_for: Option<(Arc<Service>, Agent)>,
-    /// Whether a fact has changed since the last build.
+    /// Whether a watch result has changed since the configuration was last built.
     is_outdated: bool,
     /// The endpoints of the last complete configuration, by cluster.
     assignments: Vec<(Arc<str>, Assignment)>,
@@ -55,7 +56,7 @@ pub(super) struct Proxy {
     started: Option<Instant>,
     /// When the next update is due even if nothing changes.
     next_check: Option<Instant>,
-    /// When the configuration of a running proxy began waiting for a fact.
+    /// When the new configuration of a running proxy began to wait for a missing watch result.
     stalled_since: Option<Instant>,
     /// Whether the last token check failed because no server confirmed the token.
     is_unconfirmed: bool,
@@ -189,7 +190,7 @@ impl Proxy {
                     missing_permissions.push(text.clone())
                 }
                 Trouble::Unreachable(text) => unreachable = Some(text.clone()),
-                // Partial visibility may be intended, so do not report it.
+                // ACLs may hide some of the results on purpose, so do not report that.
                 Trouble::SomeHidden(_) => {}
             }
         }
@@ -337,7 +338,7 @@ impl Proxy {
             .min()
     }
 
-    /// The registration of the proxy; `None` while it may still appear.
+    /// Returns the proxy's registration, or `None` while the stream is still waiting for the proxy to be registered.
     fn registration(&self) -> Result<Option<Arc<Service>>, Status> {
         let id = &self.id;
         let registry = &self.registry;
@@ -400,7 +401,7 @@ impl Proxy {
         }
     }
 
-    /// Builds the configuration, or starts the watches that it waits for.
+    /// Builds the configuration. If data is missing, starts the watches that read it instead.
     fn build(&mut self, service: &Service, agent: &Agent, stream: &mut Stream) {
         let (built, config) = loop {
             let mut built = Config::build(
@@ -418,7 +419,7 @@ impl Proxy {
                 .needs
                 .into_iter()
                 .for_each(|need| self.inputs.watch(Topic::Need(need)));
-            // Refresh immediately, because other streams may already have read all of these facts.
+            // Refresh immediately, because the watches may be shared with other streams and already have results.
             let changes = self.refresh();
             if !changes.config {
                 if !changes.endpoints.is_empty() {
@@ -456,7 +457,7 @@ impl Proxy {
         }
     }
 
-    /// Sends the intentions and certificates of a configuration that is still waiting for other facts.
+    /// Sends the intentions and certificates of a configuration that is still waiting for other watch results.
     async fn send_urgent(&mut self, stream: &mut Stream) {
         agent_env::move_to_pool().await;
         let Some((service, agent)) = &self.built_for else {
@@ -481,7 +482,7 @@ impl Proxy {
         }
     }
 
-    /// Fetches the latest observations, and logs any data that ACLs have newly hidden.
+    /// Fetches the latest watch results, and logs any data that ACLs have newly hidden.
     fn refresh(&mut self) -> Changes {
         let changes = self.inputs.refresh();
         for hidden in &changes.hidden {

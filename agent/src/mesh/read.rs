@@ -1,4 +1,4 @@
-//! The topics that watches read, their queries, and the rules for sharing results between tokens.
+//! Defines the data that a watch can read (its topic), the query for each topic, and when tokens may share a result.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use agent_state::views::HealthView;
 use agent_state::{AclQuery, Answer, CaRoots, GraphQuery, Query, Service, ServiceHealth, entries};
 use agent_xds::{Chain, Fact, Instances, Need, Selection, Source};
 
-/// Maximum wait time of a blocking query, before jitter. A server that is cut off from the leader reports this only on the next
-/// query.
+/// Maximum wait time of a blocking query, before jitter. It is short because a server that has lost contact with the leader
+/// reports that only on the next query.
 const WAIT: Duration = Duration::from_secs(15);
 
 /// Minimum interval between ACL change notifications. Each one wakes every stream, and every login causes one.
@@ -38,7 +38,7 @@ pub(super) enum Topic {
     Need(Need),
     /// The services of a node in the catalog.
     Registrations(String),
-    /// Changes whenever the permissions of any token may have changed.
+    /// A topic that signals whenever the permissions of any token may have changed.
     Grants,
 }
 
@@ -195,7 +195,7 @@ impl fmt::Display for Topic {
 impl Blocking {
     /// Returns the first result immediately. Later calls block until the result may have changed.
     ///
-    /// Reads are never stale: a server that has just started would answer that there are no intentions.
+    /// Stale reads are not used, because a server that has just started would answer that there are no intentions.
     pub(super) async fn next(&mut self, node: &Node, query: &Query) -> Result<Answer, Error> {
         let min_index = std::mem::take(&mut self.index);
         let options = ReadOptions {
@@ -232,7 +232,7 @@ impl Reader {
         }
     }
 
-    /// The visibility of the last observation.
+    /// How much of the last result was visible after ACL filtering.
     pub(super) fn visibility(&self) -> Visibility {
         match &self.prepared_query {
             Some(execution) => execution.visibility,
@@ -240,7 +240,7 @@ impl Reader {
         }
     }
 
-    /// Returns the first observation immediately. Later calls block until it may have changed.
+    /// Returns the first result immediately. Later calls block until the result may have changed.
     pub(super) async fn next(&mut self, node: &Node) -> Result<Observation, Error> {
         match &*self.topic.clone() {
             Topic::Need(need) => self.fact(node, need).await.map(Observation::Fact),
@@ -310,7 +310,7 @@ impl Reader {
     }
 }
 
-/// The query that answers a need; `None` for certificates, prepared queries and datacenters.
+/// The state query that reads the data for `need`; `None` for certificates, prepared queries and datacenters.
 fn query_of(need: &Need) -> Option<Query> {
     let intentions = |end: End, service: &String| {
         let services = vec![service.clone()];

@@ -1,4 +1,4 @@
-//! Records the status of a stream in the agent's table, for `agent connect proxy-status`.
+//! Records the status of each xDS stream on this agent, for `agent connect proxy-status`.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ pub(super) struct Recorder {
     node: Node,
     number: u64,
     stream: OpenStream,
-    /// The last recorded findings, whether all resources were acknowledged, and the latest rejection.
+    /// The status that was last recorded: the proxy's diagnostics, whether Envoy acknowledged all resources, and its latest
+    /// rejection.
     recorded: Option<(Findings, bool, Option<ProxyRejection>)>,
     /// The resources that are still rejected, oldest first.
     rejections: Vec<(Kind, Arc<str>, ProxyRejection)>,

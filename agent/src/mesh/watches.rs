@@ -43,7 +43,7 @@ pub(super) struct Subscriber {
     pub(super) id: u64,
     /// A handle with the stream's token.
     pub(super) node: Node,
-    /// Notified when one of its watches has a new observation.
+    /// Notified when any watch of this stream has a new result.
     pub(super) changed: Notify,
 }
 
@@ -59,7 +59,7 @@ pub(super) struct Subscription {
 pub(super) enum Audience {
     /// All streams whose tokens may read the whole result.
     Shared,
-    /// Streams with these secrets, for which the servers may filter the answer.
+    /// Only the streams that use these token secrets. The servers may filter the result by ACLs.
     Tokens {
         own: Arc<str>,
         /// Secret of the token that registered a local proxy. It is used only if it gets the whole result and `own` does not.
@@ -74,7 +74,8 @@ pub(super) enum Trouble {
     Failing(Arc<str>),
     /// A read from another datacenter has failed. The configuration does not wait for it.
     Unreachable(Arc<str>),
-    /// The token of one subscriber was refused. The servers may have a newer answer for the others.
+    /// The servers refused the subscriber's token that the watch was reading with. The last result may be outdated for the other
+    /// subscribers.
     ReaderRefused(Arc<str>),
     Denied(Arc<str>),
     SomeHidden(Arc<str>),
@@ -90,7 +91,7 @@ struct Watch {
     topic: Arc<Topic>,
     audience: Audience,
     state: Mutex<State>,
-    /// Incremented whenever the observation or the trouble changes, so that subscribers take the lock only after a change.
+    /// Incremented whenever the watch's result or problem changes, so that subscribers take the lock only after a change.
     version: AtomicU64,
     /// Notified when the subscriber whose token is in use unsubscribes.
     reader_left: Notify,
@@ -175,7 +176,7 @@ impl Subscription {
         self.watch.version.load(Ordering::Acquire)
     }
 
-    /// The latest observation, if there is one yet, and the current problem, if any.
+    /// The watch's latest result, if there is one yet, and its current problem, if any.
     pub(super) fn latest(&self) -> (Option<Arc<Observation>>, Option<Trouble>) {
         let state = self.watch.state.lock();
         (state.latest.clone(), state.trouble.clone())
@@ -197,7 +198,7 @@ impl Drop for Subscription {
 }
 
 impl Watch {
-    /// Publishes each new observation. The last one is kept while no server responds.
+    /// Publishes each new result to the subscribers. The last result is kept while no server responds.
     async fn run(self: Arc<Self>) {
         let mut reader = self.new_reader();
         let mut uses_registrant = false;
@@ -278,8 +279,8 @@ impl Watch {
         Reader::new(self.topic.clone(), self.audience == Audience::Shared)
     }
 
-    /// Reads the next observation with the proxy's token, or with the registration's token if only that token sees the whole
-    /// result.
+    /// Reads the next result with the proxy's token. Uses the token that registered the proxy instead if only that token sees the
+    /// whole result.
     async fn read(
         &self,
         reader: &mut Reader,
@@ -338,8 +339,8 @@ impl Watch {
         Some(subscriber.node.clone())
     }
 
-    /// Whether an error should be published as the result for all subscribers. An unknown token is not final: its streams end,
-    /// and their proxies keep their current configuration.
+    /// Whether an error should be published as the result for all subscribers. An unknown-token error is not published: the
+    /// streams with that token end instead, and their proxies keep their current configuration.
     fn is_final(&self, error: &Error) -> bool {
         self.audience != Audience::Shared
             && matches!(error, Error::Denied(_))

@@ -8,18 +8,18 @@ use super::verdict::Part;
 use crate::node::{Node, VitalTask};
 use agent_env::EventLoop;
 
-/// The outstanding probes, at most one for each part.
+/// The unanswered probes: at most one for each event loop or task.
 #[derive(Default)]
 pub(super) struct Probes(BTreeMap<Part, AbortOnDropHandle<()>>);
 
 impl Probes {
-    /// Returns the parts that have not answered their probe yet.
+    /// Returns the event loops and tasks that have not answered their probe yet.
     pub(super) fn silent(&mut self) -> Vec<Part> {
         self.0.retain(|_, probe| !probe.is_finished());
         self.0.keys().copied().collect()
     }
 
-    /// Sends a new probe to each part that has no outstanding probe.
+    /// Sends a new probe to each event loop and task that has answered its previous one.
     pub(super) fn renew(&mut self, node: &Node, raft: Option<&EventLoop>) {
         let threads = &node.env().threads;
         for event_loop in threads.for_requests() {

@@ -1,4 +1,4 @@
-//! Decides which parts of an agent are stuck. Pure.
+//! Decides which parts of an agent (event loops and vital tasks) are stuck. Does no I/O.
 //!
 //! A late response does not prove that a part is stuck: it may be waiting for the disk, for a CPU core, or for long-running work.
 //! Unresponsive time therefore counts only while the kernel's thread states rule out these causes.
@@ -13,7 +13,8 @@ use agent_env::{DiskActivity, RunState, ThreadId, ThreadState};
 /// Time between two observations.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time after which a sleeping, unresponsive part counts as stuck. Far above every timeout that a part waits for.
+/// How long an event loop or task may sleep without answering its probe before it counts as stuck. The value is far above any
+/// timeout that they wait for.
 const SLEEP_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// CPU time after which an unresponsive thread counts as being in an endless loop. The longest tasks take about a second.
@@ -41,10 +42,10 @@ pub(super) struct Part {
 pub(super) struct Observation {
     /// Time since the previous observation.
     pub(super) elapsed: Duration,
-    /// The parts that have not responded since the previous observation.
+    /// The event loops and tasks that have not answered their probe since the previous observation.
     pub(super) silent: Vec<Part>,
     pub(super) disk: DiskActivity,
-    /// Empty if all parts have responded, or if the kernel does not report thread states.
+    /// The kernel's state of each thread. Empty if all probes were answered, or if the kernel does not report thread states.
     pub(super) threads: ThreadStates,
 }
 
@@ -55,7 +56,7 @@ pub(super) struct History {
     threads: ThreadStates,
 }
 
-/// Time that a part has spent asleep and on the CPU since its last response.
+/// Time that an event loop or task has spent asleep and on the CPU since it last answered a probe.
 #[derive(Debug, Clone, Copy, Default)]
 struct Silence {
     asleep: Duration,
@@ -63,10 +64,10 @@ struct Silence {
 }
 
 impl History {
-    /// Adds an observation, and returns the parts that are stuck.
+    /// Adds an observation, and returns the event loops and tasks that are stuck.
     pub(super) fn observe(&mut self, now: Observation) -> Vec<Part> {
         self.silences.retain(|part, _| now.silent.contains(part));
-        // An observation that is late shows that the whole process was frozen, or starved of CPU.
+        // Do not count this interval if the observation is late, because then the whole process was frozen or starved of CPU.
         if now.elapsed <= 2 * INTERVAL && !self.waits_for_disk(&now) {
             for part in &now.silent {
                 let added = self.silence(part, &now);
@@ -82,7 +83,7 @@ impl History {
         stuck.map(|(part, _)| *part).collect()
     }
 
-    /// Whether any thread is blocked on I/O. Any part could be waiting for that thread.
+    /// Whether any thread is blocked on I/O. An unresponsive event loop or task could be waiting for that thread.
     fn waits_for_disk(&self, now: &Observation) -> bool {
         let mut threads = now.threads.iter();
         let oldest_call = now.disk.oldest_call.as_ref();
@@ -92,7 +93,7 @@ impl History {
             })
     }
 
-    /// Returns how much of the time since the previous observation counts against an unresponsive part.
+    /// Returns the sleep time and CPU time since the previous observation that count towards declaring `part` stuck.
     fn silence(&self, part: &Part, now: &Observation) -> Silence {
         let Some(own) = now.threads.get(&part.thread) else {
             return Silence::default();

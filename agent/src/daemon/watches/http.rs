@@ -18,7 +18,7 @@ use agent_types::duration::GoDuration;
 /// Maximum size of the response body that is read. Only the status determines success.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// Sends the data. Returns the response's body if the status is 2xx.
+/// Sends a watch's result to its HTTP handler. Returns the response body if the status is 2xx.
 pub(super) async fn send(
     env: &Env,
     handler: &HttpHandler,

@@ -89,7 +89,7 @@ struct Defaults(Vec<Arc<ConfigEntry>>);
 
 /// `GetSupportedDataplaneFeatures`.
 pub(crate) async fn features(node: &Node) -> Result<FeaturesResponse, Status> {
-    // Counts against the rate limits, so that an overloaded server sends new dataplanes elsewhere.
+    // This read is made only so that the call is rate-limited. An overloaded server then sends new dataplanes to another server.
     read_stale(node, Query::CaRoots).await?;
     require_any_token(node).await?;
     let features = FEATURES.map(|(name, supported)| Feature { name, supported });
