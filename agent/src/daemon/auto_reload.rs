@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_loaded_once_when_it_has_settled() {
+    fn changed_files_cause_one_reload_after_they_stop_changing() {
         let mut changes = Changes::since(1);
         let due = [1, 2, 3, 3, 3].map(|fingerprint| changes.is_due(fingerprint));
         assert_eq!(due, [false, false, false, true, false]);

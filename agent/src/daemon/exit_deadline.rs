@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn earliest_deadline_applies() {
+    async fn earliest_of_several_exit_deadlines_applies() {
         let deadline = ExitDeadline::default();
         let start = Instant::now();
         let set = async {

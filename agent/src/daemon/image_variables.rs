@@ -16,7 +16,7 @@ pub(super) fn warnings(variable: &dyn Fn(&str) -> Option<String>) -> Vec<String>
     let is_set = |name| variable(name).is_some_and(|value| !value.is_empty());
     let set = VARIABLES.iter().filter(|(name, _)| is_set(name));
     set.map(|(name, flag)| {
-        format!("{name} has no effect here: use {flag}; only the image ghcr.io/consulcluster/consul applies it, to a command that starts with `agent`")
+        format!("{name} has no effect here: use {flag}; only the image ghcr.io/consulcluster/consul applies this variable, and only if the command starts with `agent`")
     })
     .collect()
 }
@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_of_the_image_is_reported_without_its_value() {
+    fn consul_image_variable_causes_a_warning_that_omits_its_value() {
         let found = warnings(&|name| (name == "CONSUL_LOCAL_CONFIG").then(|| "secret".into()));
         assert_eq!(found.len(), 1);
         assert!(found[0].starts_with("CONSUL_LOCAL_CONFIG has no effect here: use -config-file"));

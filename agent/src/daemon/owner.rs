@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn data_of_another_owner_needs_a_confirmation_naming_both_owners() {
+    async fn volume_of_another_cluster_is_refused_unless_a_confirmation_names_both_clusters() {
         let data = tempfile::tempdir().unwrap();
         let config = tempfile::tempdir().unwrap();
         let env = Env::real();
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_volume_whose_raft_data_was_moved_aside_forgets_its_members() {
+    async fn gossip_snapshot_is_deleted_when_a_volume_without_raft_data_changes_owner() {
         let env = Env::real();
         let data = tempfile::tempdir().unwrap();
         let members = data.path().join("serf/local.snapshot");

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_needs_its_permit() {
+    fn bootstrap_flag_is_ignored_unless_the_permit_variable_has_the_expected_value() {
         let line = "-server -bootstrap -data-dir /d -bootstrap-permit PERMIT=4711";
         assert_eq!(bootstrap(line, Some("4711")), (Bootstrap::Alone, 0));
         assert_eq!(bootstrap(line, Some("4712")), (Bootstrap::Never, 1));

@@ -203,7 +203,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn missing_service_manager_is_no_error() {
+    fn notifying_a_missing_service_manager_does_not_fail() {
         ServiceManager::default().ready();
         ServiceManager::at(Some("/no/such/socket".into())).ready();
     }

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_named_cluster_is_moved_and_only_once() {
+    fn raft_directory_is_moved_aside_once_and_only_if_its_cluster_id_matches() {
         let dir = tempfile::tempdir().expect("a folder");
         let ours = Uuid::from_u128(1);
         let theirs = Uuid::from_u128(2);

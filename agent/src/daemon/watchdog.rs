@@ -161,7 +161,7 @@ impl Shared {
         }
         node.own_health().set_not_live(what.clone());
         let Some(what) = what else {
-            return tracing::warn!(target: "agent", "The agent makes progress again");
+            return tracing::warn!(target: "agent", "The agent is making progress again");
         };
         tracing::error!(
             target: "agent",

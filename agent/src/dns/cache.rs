@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn shuffled_answer_equals_encode_for_every_size_and_order() {
+    fn cached_answer_equals_a_freshly_encoded_one_for_every_size_and_order() {
         for (payload, compress) in [(None, true), (Some(1232), true), (None, false)] {
             for count in [1, 2, 9, 40] {
                 for (bytes, answers) in [(512, 3), (512, 100), (300, 100), (4096, 100)] {
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn srv_answer_is_cached_only_if_each_instance_fits_and_pointers_reach_it() {
+    fn srv_answer_is_not_cached_if_an_instance_is_too_large_or_beyond_the_pointer_range() {
         let request = request_for(RecordType::SRV, Some(u16::MAX));
         let is_cached = |count, bytes| {
             ShuffledAnswer::of(&head(&request), &services(count), limits(bytes, 999, true))
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn every_record_comes_first_eventually_and_none_is_repeated() {
+    fn shuffling_puts_every_record_first_eventually_without_duplicates() {
         let request = request(None);
         let mut shuffled =
             ShuffledAnswer::of(&head(&request), &addresses(6), limits(512, 3, true)).unwrap();
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_with_other_records_are_not_cached() {
+    fn only_plain_address_and_srv_answers_are_cached() {
         let request = request(None);
         let of =
             |content: &Content| ShuffledAnswer::of(&head(&request), content, limits(512, 9, true));

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_may_contain_a_port_of_the_service() {
+    fn service_name_with_a_named_port_is_parsed() {
         for (name, tag) in [
             ("http.port.web.service.consul.", None),
             ("HTTP.Port.web.service.dc1.consul.", None),

@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn edns_determines_the_size_and_allows_all_answers() {
+    fn edns_sets_the_size_limit_and_lifts_the_limit_on_the_number_of_answers() {
         for (payload, wanted) in [
             (None, (512, 3)),
             (Some(100), (512, usize::MAX)),

@@ -334,7 +334,7 @@ async fn cached_answer_counts_toward_service_traffic() {
 }
 
 #[tokio::test]
-async fn missing_name_and_missing_record_have_different_codes() {
+async fn missing_name_returns_nxdomain_and_missing_record_type_returns_noerror() {
     let dns = TestServer::new("");
     dns.register(node("n1", "10.0.0.1"), vec![], vec![]);
     for name in ["n2.node.consul.", "web.service.consul.", "zz.consul."] {

@@ -132,7 +132,7 @@ impl Topic {
             _ => "service:read on them".to_owned(),
         };
         let there = if is_remote {
-            ". In another datacenter, the anonymous token takes the place of a local one"
+            ". In another datacenter, the anonymous token is used instead of a local token"
         } else {
             ""
         };

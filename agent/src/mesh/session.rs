@@ -131,7 +131,7 @@ impl Session {
             (true, _) => {
                 "gets a fallback without access logs and tracing, in which intentions with permissions deny traffic"
             }
-            (false, _) => "keeps the version that it has",
+            (false, _) => "keeps its current version",
         };
         let kind = rejection.kind;
         let name = &rejection.name;

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn unresponsive_part_with_a_benign_cause_is_not_stuck() {
+    fn unresponsive_task_is_not_stuck_while_it_may_wait_for_disk_cpu_or_long_work() {
         #[rustfmt::skip]
         let reasons: [(&str, &[Part], Change); 10] = [
             ("stalled disk", &[RAFT, THREAD], stall),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn unresponsive_part_without_a_benign_cause_is_stuck() {
+    fn unresponsive_task_is_stuck_if_nothing_explains_the_delay() {
         #[rustfmt::skip]
         let faults: [(&str, Part, Change, u32); 6] = [
             ("deadlock of tasks", RAFT, |_, _| {}, 30),
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn part_is_no_longer_stuck_once_it_responds() {
+    fn task_is_no_longer_stuck_once_it_responds() {
         let mut history = History::default();
         let verdicts = (1..=40).map(|second| history.observe(observation(RAFT, |_, _| {}, second)));
         assert_eq!(verdicts.last(), Some(vec![RAFT]));

@@ -12,7 +12,7 @@ async fn data(dns: &TestServer, name: &str, kind: RecordType) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn address_matches_the_requested_family_and_avoids_self_cname() {
+async fn answer_has_an_address_of_the_requested_family_and_never_a_cname_to_itself() {
     let dns = TestServer::new("");
     let id = uuid::Uuid::from_u128(7);
     let row = NodeRow {

@@ -120,7 +120,7 @@ async fn named_port_lookup_returns_only_instances_with_that_port() {
 }
 
 #[tokio::test]
-async fn alternative_domain_is_used_in_its_own_answers() {
+async fn answer_for_the_alternative_domain_uses_names_in_that_domain() {
     let dns = TestServer::new("domain = \"corp\"\nalt_domain = \"b.example\"");
     dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing);
     for domain in ["corp.", "b.example."] {

@@ -52,7 +52,7 @@ async fn invalid_query_gets_an_error_or_no_response() {
 }
 
 #[test]
-fn modified_packets_get_a_valid_response_or_none() {
+fn fuzzed_packets_get_a_valid_response_or_none() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build()
@@ -186,7 +186,7 @@ async fn alias_is_resolved_despite_a_closed_port_and_a_truncated_response() {
 }
 
 #[tokio::test]
-async fn reverse_lookup_without_servers_accepts_recursor_answers_but_not_nxdomain() {
+async fn reverse_lookup_in_an_outage_relays_recursor_records_but_turns_nxdomain_into_servfail() {
     for (theirs, wanted) in [
         (ResponseCode::NoError, ResponseCode::NoError),
         (ResponseCode::NXDomain, ResponseCode::ServFail),
