@@ -9,11 +9,11 @@ use tokio::net::TcpStream;
 
 use crate::threads::{ROLE, Role};
 
-/// A stream that registers with the runtime that uses it. Otherwise the accepting thread would have to wake the serving thread
-/// for each request.
+/// A TCP stream that re-registers itself with the runtime of whichever thread uses it. Otherwise the accepting thread would have
+/// to wake the serving thread for each request.
 ///
-/// The stream registers again only when input arrives. Thousands of blocking queries change threads when they wake, and each of
-/// their responses would otherwise wait for two system calls and an iteration of the event loop.
+/// The stream re-registers only when input arrives. Thousands of blocking queries change threads when they wake, and
+/// re-registering for each response would delay it by two system calls and an iteration of the event loop.
 pub(crate) struct Accepted {
     /// `None` if the registration failed, which closes the connection.
     stream: Option<TcpStream>,

@@ -14,13 +14,14 @@ pub fn snapshot_bytes_max() -> usize {
     *LIMIT.get_or_init(current_snapshot_bytes_max)
 }
 
-/// As [`snapshot_bytes_max`], for an agent, whose memory may have been resized since its start.
+/// Like [`snapshot_bytes_max`], but computed on each call. Agents use it, because their memory limit may change while they run.
 pub fn current_snapshot_bytes_max() -> usize {
     let share = crate::memory_limit().and_then(|bytes| usize::try_from(bytes / 4).ok());
     share.unwrap_or(0).max(1 << 30)
 }
 
-/// Reads a file of up to [`snapshot_bytes_max`]. Above [`SIZE_MAX_BYTES`], its first bytes must pass `check_start`.
+/// Reads a snapshot file of up to [`snapshot_bytes_max`] bytes. If the file is larger than [`SIZE_MAX_BYTES`], its first bytes
+/// must pass `check_start` before the rest is read.
 ///
 /// # Errors
 /// As [`read_up_to`], or that of `check_start`.
@@ -28,7 +29,7 @@ pub fn read_snapshot<E: std::error::Error + Send + Sync + 'static>(
     path: &Path,
     check_start: fn(&[u8]) -> Result<(), E>,
 ) -> io::Result<Vec<u8>> {
-    // A pipe reports no size, so this check consumes no bytes from a pipe.
+    // A pipe reports no size, so it skips this check, which would otherwise consume its first bytes.
     if path.metadata()?.len() > SIZE_MAX_BYTES {
         let mut first = [0; 512];
         File::open(path)?.read_exact(&mut first)?;

@@ -50,8 +50,8 @@ impl ConnectionLimit {
         }
     }
 
-    /// Permits a connection, or returns `None` when the client has `max_per_client` already (0: no limit per client) or the
-    /// total limit is reached.
+    /// Returns a permit for a connection. Returns `None` if the total limit is reached, or if the client already has
+    /// `max_per_client` connections. A `max_per_client` of 0 means no limit per client.
     pub fn take(&self, client: IpAddr, max_per_client: u32) -> Option<ConnectionPermit> {
         let mut open = self.open.lock();
         let of_client = open.by_client.get(&client).copied().unwrap_or(0);

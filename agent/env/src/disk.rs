@@ -109,7 +109,8 @@ pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.create_dir_all(path)?;
     for (level, parent) in ancestors().skip(1).enumerate() {
         match disk.sync_dir(parent) {
-            // No agent has written to this parent: it belongs to another user, or is on a file system such as SquashFS.
+            // Ignore the error for an existing parent that belongs to another user, or is on a file system such as SquashFS. No
+            // agent can have written to it, so it has nothing to sync.
             Err(error)
                 if level >= missing
                     && matches!(
@@ -136,10 +137,10 @@ pub fn write_atomic(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
 }
 
-/// Waits for as long as a sync would block on a simulated disk, whose own calls return at once. Call it before work
-/// that syncs on a separate thread in production. On a real disk it returns at once, and needs no runtime.
+/// On a simulated disk, waits for the simulated duration of a sync, because that disk's own calls return at once. Call it before
+/// work that, in production, syncs on a separate thread. On a real disk it returns at once, and needs no runtime.
 pub async fn simulate_sync_delay(disk: &dyn Disk) {
-    /// Much shorter than any Raft timeout.
+    /// Interval for checking whether a simulated stall has ended. Much shorter than any Raft timeout.
     const POLL_INTERVAL: Duration = Duration::from_millis(20);
     let latency = disk.sync_latency();
     if !latency.is_zero() {
@@ -186,7 +187,7 @@ impl Disk for RealDisk {
                 .read(true)
                 .write(true)
                 .create(true)
-                // Logs and snapshots hold the private key of the certificate authority.
+                // Allow access only to the owner, because logs and snapshots hold the private key of the certificate authority.
                 .mode(0o600)
                 .truncate(true)
                 .open(path)?,

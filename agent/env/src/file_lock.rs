@@ -17,7 +17,8 @@ impl FileLock {
 }
 
 impl Drop for FileLock {
-    /// Closing the file is not enough: a child process has a copy of the descriptor until it calls `exec`.
+    /// Unlocks explicitly. Closing the file is not enough, because a child process has a copy of the descriptor until it calls
+    /// `exec`.
     fn drop(&mut self) {
         let _ = self.0.unlock();
     }

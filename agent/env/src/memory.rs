@@ -28,13 +28,13 @@ pub struct MemoryDisk {
 /// Which unsynced writes and names survive a crash.
 #[derive(Clone, Copy)]
 pub enum Keep<'a> {
-    /// None: a power loss.
+    /// Nothing unsynced survives, as in a power loss.
     Nothing,
-    /// All: the process was killed, but the machine kept running. They are still not durable, and the next crash may
-    /// lose them.
+    /// Everything survives, as when the process is killed but the machine keeps running. The writes are still not durable, and
+    /// the next crash may lose them.
     Everything,
-    /// Some: a power loss during a write. In each file, random 512-byte sectors survive. In each directory, a random prefix of
-    /// the pending changes survives.
+    /// A random part survives, as in a power loss during a write. In each file, random 512-byte sectors survive. In each
+    /// directory, a random prefix of the pending changes survives.
     Torn(&'a dyn Random),
 }
 
@@ -70,7 +70,7 @@ enum Node {
 enum Change {
     Set(OsString, Node),
     Remove(OsString),
-    /// A single change, because a rename is atomic.
+    /// A rename. It is recorded as a single change, because it is atomic.
     Rename(OsString, OsString, Node),
 }
 
@@ -78,7 +78,8 @@ enum Change {
 #[derive(PartialEq)]
 enum Power {
     On,
-    /// The operation changes the content in memory, of which a torn crash may keep parts, and returns an error.
+    /// The power fails during this operation. It changes the unsynced content and returns an error. A torn crash may keep parts
+    /// of that change.
     Fails,
 }
 

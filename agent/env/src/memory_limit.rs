@@ -28,7 +28,7 @@ fn find(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             ),
             _ => continue,
         };
-        // A container may see its own group as the root.
+        // Check every ancestor up to the root, because a container may see its own cgroup as the root.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
             let texts = files
                 .iter()

@@ -40,8 +40,8 @@ impl ProcessGroup {
         }
     }
 
-    /// Releases the group after the command has exited. Background processes that the command left behind may keep running, and
-    /// its process ID may soon be reused.
+    /// Gives up the group without killing it, after the command has exited. Background processes of the command are allowed to
+    /// keep running, and a later signal could hit an unrelated process that has reused the ID.
     pub fn release(mut self) {
         self.0 = None;
     }

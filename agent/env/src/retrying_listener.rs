@@ -10,7 +10,7 @@ use super::{BoxStream, Listener, Shortage};
 /// Pause between attempts. The connection stays in the kernel's queue, so an immediate retry would spin.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Minimum interval between two reported resource exhaustion errors.
+/// Minimum interval between two resource exhaustion errors that are returned to the caller.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A listener that retries while descriptors or memory are exhausted. It returns one error per minute, which the caller should

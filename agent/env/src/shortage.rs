@@ -117,7 +117,7 @@ impl ShortageError {
     }
 }
 
-/// This is also the wire form. For disk space it consists of the detail alone, which is the only form that release 0.2.0 sends.
+/// The text is also the wire form. For disk space it consists of the detail alone, because release 0.2.0 sends only that form.
 impl fmt::Display for ShortageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.shortage {

@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use super::Datagrams;
 
 /// Maximum number of connections that wait to be accepted, as in Go on a default Linux. With the standard library's backlog of
-/// 128, watchers that connect simultaneously would wait one second for each further 128 connections.
+/// 128, clients that connect at the same time would wait one more second for every 128 connections.
 const BACKLOG: i32 = 4096;
 
 /// Listens on `address`. 0.0.0.0 includes IPv6 addresses if the machine supports IPv6.
@@ -108,7 +108,7 @@ fn for_both_families(address: SocketAddr, kind: SocketType) -> Option<OwnedFd> {
 fn open(port: u16, kind: SocketType) -> io::Result<OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::INET6, kind, flags, None)?;
-    // The default depends on a system setting.
+    // Accept IPv4 explicitly, because the default depends on a system setting.
     sockopt::set_ipv6_v6only(&socket, false)?;
     let is_listener = kind == SocketType::STREAM;
     if is_listener {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::{Shortage, doubled};
 
-/// Initial and maximum delay between attempts. An attempt may load the whole state.
+/// Initial and maximum delay between attempts. Attempts can be expensive, because one may load the whole state.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 

@@ -68,22 +68,23 @@ thread_local! {
     static REQUEST_THREADS: RefCell<Weak<RequestThreads>> = const { RefCell::new(Weak::new()) };
 }
 
-/// Runs code that creates tasks or sockets that other requests will wait for. They are created on the caller's runtime, except on
-/// a stream thread: there the main runtime is used, so that those requests do not queue behind streams.
+/// Runs code that creates tasks or sockets that other requests will wait for. Normally they are created on the caller's runtime.
+/// On a stream thread they are created on the main runtime instead, so that those requests do not queue behind streams.
 pub fn for_all_requests<T>(create: impl FnOnce() -> T) -> T {
     let main = MAIN_RUNTIME.with_borrow(Clone::clone);
     let _entered = main.as_ref().map(Handle::enter);
     create()
 }
 
-/// Adds request threads if the main thread is about to wake many tasks. tokio only counts those that other threads wake.
+/// Adds request threads if the main thread is about to wake many tasks. The explicit call is needed because tokio only counts the
+/// tasks that other threads wake.
 pub fn expect_burst(tasks: usize) {
     if let Some(threads) = REQUEST_THREADS.with_borrow(Weak::upgrade) {
         threads.record_burst(tasks);
     }
 }
 
-/// Whether the caller runs on the thread for work with a deadline.
+/// Whether the caller runs on the timers thread, which is reserved for work with a deadline.
 pub fn is_timers_thread() -> bool {
     ROLE.get() == Some(Role::Timers)
 }

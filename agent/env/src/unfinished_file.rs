@@ -3,8 +3,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// Maximum number of attempts to open and lock the file. The limit is needed because a renamed file is detected by its inode
-/// number, which some network file systems change.
+/// Maximum number of attempts to open and lock the file. An attempt is repeated when the file's inode number has changed, which
+/// indicates a rename. Some network file systems change that number by themselves, so the attempts need a limit.
 const ATTEMPTS_MAX: u32 = 100;
 
 /// A file that is written under a temporary name and renamed when complete, replacing any older file. Only its owner can read it.
@@ -31,7 +31,7 @@ impl UnfinishedFile {
     /// # Errors
     /// An I/O error, or an error if `target` is a directory, a device or a pipe, which must not be replaced.
     pub fn create(target: &Path) -> io::Result<Self> {
-        // The link /dev/stdout leads to a regular file if the output is redirected.
+        // Also reject links such as /dev/stdout, which lead to a regular file if the output is redirected.
         if fs::metadata(target).is_ok_and(|found| !found.is_file())
             || fs::read_link(target).is_ok_and(|to| to.starts_with("/proc/self/fd"))
         {

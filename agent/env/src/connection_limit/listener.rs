@@ -100,8 +100,8 @@ impl Listener for LimitedListener {
 /// Sends `response` regardless of the request, and closes the connection.
 pub async fn refuse(mut stream: BoxStream, response: &'static str) {
     let mut rest = [0; 1024];
-    // A client treats a response that arrives before its request as a broken connection. A client that sends nothing still gets
-    // the response after the timeout.
+    // Wait for the request first, because a client treats an earlier response as a broken connection. A client that sends nothing
+    // still gets the response after the timeout.
     let _ = tokio::time::timeout(REQUEST_WAIT_MAX, stream.read(&mut rest)).await;
     let response = async {
         stream.write_all(response.as_bytes()).await?;

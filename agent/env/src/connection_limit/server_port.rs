@@ -31,7 +31,7 @@ pub struct ServerPort {
 #[derive(Default)]
 struct Handshakes {
     next: u64,
-    /// Oldest first.
+    /// The running handshakes by sequence number, so that the oldest comes first.
     running: BTreeMap<u64, (CancellationToken, Option<DescriptorPermit>)>,
 }
 
@@ -85,7 +85,7 @@ impl ServerPort {
             displaced,
         };
         if has_displaced {
-            // The descriptor of the displaced connection is released only after its task has run.
+            // Yield, because the cancelled handshake releases its descriptor only when its task runs.
             tokio::task::yield_now().await;
         }
         slot

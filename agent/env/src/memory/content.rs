@@ -148,7 +148,7 @@ impl Content {
         self.dirty.clear();
         self.live = self.durable.clone();
         self.live_len = self.durable_len;
-        // The file system never shows surviving sectors beyond the surviving length.
+        // Discard surviving sectors beyond the surviving file length, because a file system never shows them.
         let len = self.live_len;
         self.live_len = u64::MAX;
         self.set_len(len);

@@ -14,13 +14,14 @@ const MEASUREMENT_AGE_MAX: Duration = Duration::from_millis(200);
 /// Share of a core at which a thread is saturated.
 const SATURATED: f64 = 0.9;
 
-/// The thread count is halved when the remaining threads would have at most this load for `COMFORTABLE_TIME`.
+/// Load per thread, as a share of a core, at which fewer threads are enough. The thread count is halved when the remaining
+/// threads would have at most this load for `COMFORTABLE_TIME`.
 const COMFORTABLE: f64 = 0.7;
 const COMFORTABLE_TIME: Duration = Duration::from_secs(1);
 
-/// The thread count is also halved when other processes occupy the cores for this long. That is assumed when all threads together
-/// get at most `CROWDED_GAIN_MAX` times the CPU time that half of them could use, and wait for a core for at least
-/// `CROWDED_WAITING_MIN` of the time.
+/// How long other processes must occupy the cores before the thread count is halved. The cores count as occupied when two
+/// conditions hold. All threads together get at most `CROWDED_GAIN_MAX` times the CPU time that half of them could use, and they
+/// wait for a core for at least `CROWDED_WAITING_MIN` of the time.
 const CROWDED_TIME: Duration = Duration::from_millis(200);
 const CROWDED_GAIN_MAX: f64 = 1.2;
 const CROWDED_WAITING_MIN: f64 = 0.1;
@@ -65,12 +66,11 @@ impl Loads {
         }
     }
 
-    /// Records that `tasks` tasks are waiting for a thread, and returns the number of threads to use. Such a burst would be half
-    /// over before a measurement window showed it.
+    /// Records that `tasks` tasks are waiting for a thread, and returns the number of threads to use. This reacts at once,
+    /// because such a burst would be half over before a measurement window showed it.
     pub(super) fn record_burst(&mut self, tasks: usize, now: Instant) -> usize {
         let wanted = (1 + tasks / BURST_PER_THREAD).min(self.measured.len());
-        // The delay applies only while the load continues. Once the threads are idle, there is no evidence that the cores are
-        // still busy.
+        // Ignore `may_grow_at` once the threads are idle, because there is then no evidence that the cores are still busy.
         let Load { running, waiting } = self.total(now);
         if wanted > self.in_use && (now >= self.may_grow_at || running + waiting < IDLE) {
             self.in_use = wanted;

@@ -1,7 +1,7 @@
 //! The pool of threads for the long parts of requests.
 //!
-//! A request turns out to be large only while it is being handled, when it already borrows from its task. The whole task
-//! therefore moves: it is polled on the pool until it has to wait, and then returns to its original thread.
+//! A request turns out to be large only while it is being handled. By then its work borrows from its task and cannot be spawned
+//! separately. So the whole task moves: it is polled on the pool until it has to wait, and then returns to its original thread.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -57,7 +57,7 @@ pub fn move_to_pool() -> impl Future<Output = ()> + Send {
     })
 }
 
-/// Returns from the pool without waiting for anything else.
+/// Moves the current task from the pool back to its original thread right away.
 pub fn leave_pool() -> impl Future<Output = ()> + Send {
     poll_fn(|context| match PLACE.get() {
         Place::Pool(_) => {
@@ -76,7 +76,8 @@ pub struct Pooled<T> {
 
 enum State<T> {
     Home(BoxFuture<'static, T>),
-    /// The future is queued at the next poll, so that a caller that polls it only once leaves nothing in the queue.
+    /// The future has requested a move to the pool. It is queued only at the next poll, so that a caller that polls it just once
+    /// leaves nothing in the queue.
     Leaving(BoxFuture<'static, T>),
     Away(oneshot::Receiver<Result<T, BoxFuture<'static, T>>>),
     Done,
@@ -178,7 +179,7 @@ pub(super) struct Pool {
 
 #[derive(Default)]
 struct Queue {
-    /// At most one job per task.
+    /// The queued jobs. Each task has at most one.
     jobs: VecDeque<Job>,
     threads: usize,
     idle: usize,

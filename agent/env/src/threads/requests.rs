@@ -1,4 +1,4 @@
-//! The request threads or the stream threads, and the tasks that move between them.
+//! A group of request threads or stream threads, and the tasks that move between the threads of that group.
 //!
 //! Each thread has a single-threaded runtime, so a request stays on one thread, unlike with tokio's work-stealing scheduler.
 
@@ -176,7 +176,7 @@ impl RequestThreads {
     }
 }
 
-/// A task that moves to the thread that its number maps to.
+/// A task that moves to its assigned thread. The assignment follows from the task's number and the number of threads in use.
 struct Moving {
     threads: Arc<RequestThreads>,
     number: usize,

@@ -57,7 +57,7 @@ fn check_threads() -> io::Result<()> {
         let start = |_| std::thread::Builder::new().spawn_scoped(scope, || drop(gate.read()));
         let threads: io::Result<Vec<_>> = (0..THREADS_NEEDED).map(start).collect();
         drop(closed);
-        // The end of the scope would not wait until the threads have exited.
+        // Join explicitly, because the end of the scope does not wait until the threads have fully exited.
         threads?.into_iter().for_each(|thread| drop(thread.join()));
         Ok(())
     })
@@ -130,7 +130,8 @@ impl RuntimeThread {
             // A closed channel is also a stop signal.
             let _ = runtime.block_on(stopped);
             if let Role::Requests(_) | Role::Streams(_) = role {
-                // Tasks that have moved to other threads still use its timers, which panic after a shutdown.
+                // Leak the runtime: tasks that have moved to other threads still use its timers, which would panic after a
+                // shutdown.
                 std::mem::forget(runtime);
             }
         };
