@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_apply_per_client_and_in_total_and_closed_connections_free_their_slots() {
+    fn connection_limits_apply_per_client_and_in_total_until_connections_close() {
         let limit = ConnectionLimit::new(3);
         let [client_a, client_b] = [1, 2].map(|last| IpAddr::from([127, 0, 0, last]));
         let first = limit.take(client_a, 2).expect("the first");

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn exhaustion_is_detected_through_wrappers_except_in_a_failed_sync() {
+    fn exhaustion_is_detected_in_wrapped_errors_but_never_in_a_failed_sync() {
         for (errno, expected) in [
             (Errno::NOSPC, Some(Shortage::DiskSpace)),
             (Errno::DQUOT, Some(Shortage::DiskSpace)),

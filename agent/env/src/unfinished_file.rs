@@ -36,7 +36,7 @@ impl UnfinishedFile {
             || fs::read_link(target).is_ok_and(|to| to.starts_with("/proc/self/fd"))
         {
             let text = format!(
-                "{} is not a regular file: give the path of one",
+                "{} is not a regular file: specify the path of a regular file",
                 target.display()
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));

@@ -244,7 +244,7 @@ mod tests {
     use crate::RealDisk;
 
     #[test]
-    fn the_oldest_call_is_reported_until_it_returns() {
+    fn oldest_pending_disk_call_is_reported_until_it_returns() {
         let disk = MonitoredDisk::new(RealDisk);
         let oldest = || disk.activity().oldest_call.map(|call| call.operation);
         let calls = &disk.calls;

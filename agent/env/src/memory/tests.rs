@@ -146,7 +146,7 @@ fn zeros_use_no_memory_and_corruption_flips_one_byte() {
 }
 
 #[test]
-fn a_copy_is_durable_and_independent() {
+fn copy_of_a_disk_is_durable_and_independent_of_the_original() {
     let disk = disk_with("/d/f", b"synced");
     let path = Path::new("/d/f");
     let file = disk.open(path).unwrap();
@@ -160,7 +160,7 @@ fn a_copy_is_durable_and_independent() {
 }
 
 #[test]
-fn without_descriptors_only_open_files_work() {
+fn only_already_open_files_work_while_descriptors_are_exhausted() {
     let disk = disk_with("/d/f", b"x");
     let path = Path::new("/d/f");
     let file = disk.open(path).unwrap();
@@ -181,7 +181,7 @@ fn without_descriptors_only_open_files_work() {
 }
 
 #[test]
-fn durable_directory_survives_a_power_loss_with_unsynced_parents() {
+fn create_dir_durably_survives_a_power_loss_even_if_parents_were_not_synced() {
     for path in ["/a/b/c", "a/b/c"].map(Path::new) {
         let disk = MemoryDisk::new();
         disk.create_dir_all(Path::new("/a")).unwrap();

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn lack_of_cores_blocks_growth_for_a_burst_only_while_the_load_lasts() {
+    fn burst_adds_no_threads_while_cores_are_busy_but_does_once_the_load_ends() {
         let mut machine = Machine::new(2, 1.0, 64);
         assert_eq!(machine.run(2.0).last(), Some(&1));
         assert_eq!(machine.loads.record_burst(10_000, machine.now), 1);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn short_idle_period_keeps_the_threads() {
+    fn thread_count_is_not_reduced_during_a_short_idle_period() {
         let mut machine = Machine::new(2, 2.0, 64);
         machine.run(2.0);
         let idle = machine.run(0.0);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn second_thread_is_only_tried_occasionally_without_a_free_core() {
+    fn second_thread_is_started_only_occasionally_while_no_core_is_free() {
         let mut machine = Machine::new(2, 1.0, 64);
         let with_two = machine
             .run(2.0)

@@ -20,7 +20,7 @@ fn is_on_pool() -> bool {
 }
 
 #[test]
-fn task_runs_on_the_pool_until_it_waits_without_blocking_its_thread() {
+fn task_on_the_pool_does_not_block_its_own_thread_and_returns_when_it_waits() {
     with_threads(1, async |threads| {
         let (release, released) = mpsc::channel();
         let (started, has_started) = oneshot::channel();
@@ -81,7 +81,7 @@ fn timers_run_while_the_request_thread_is_blocked() {
 }
 
 #[test]
-fn requests_run_while_a_stream_blocks_its_thread_and_both_use_the_same_pool() {
+fn stream_that_blocks_its_thread_does_not_block_requests_and_shares_their_pool() {
     with_threads(1, async |threads| {
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let (release, released) = mpsc::channel();
@@ -105,7 +105,7 @@ fn requests_run_while_a_stream_blocks_its_thread_and_both_use_the_same_pool() {
 }
 
 #[test]
-fn tasks_that_a_stream_starts_for_all_requests_run_on_the_main_thread() {
+fn for_all_requests_moves_tasks_spawned_by_a_stream_to_the_main_thread() {
     with_threads(1, async |threads| {
         let (done, is_done) = oneshot::channel();
         threads.spawn_streams(async move {
@@ -152,7 +152,7 @@ fn a_connection_that_has_moved_no_longer_needs_its_first_thread() {
 }
 
 #[test]
-fn burst_woken_by_the_main_thread_starts_another_thread() {
+fn burst_of_tasks_woken_by_the_main_thread_starts_another_thread() {
     with_threads(2, async |threads| {
         let (report, mut roles) = tokio::sync::mpsc::unbounded_channel();
         for report in [report.clone(), report] {
