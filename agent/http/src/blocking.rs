@@ -33,6 +33,8 @@ pub(super) struct Read {
 }
 
 impl Read {
+    /// Parses the read options of a request.
+    ///
     /// # Errors
     /// 400 for invalid parameters.
     pub(super) fn new<A: Api>(
@@ -95,8 +97,9 @@ impl Read {
         }
         self.cache = Some(control);
         if has_own_state(server) && self.options.consistency == Consistency::Default {
-            // A server's own state serves as its cache, and the time since the last leader contact is the entry's age. Within
-            // `stale-if-error`, the server does not try the leader, since it has no contact with it.
+            // A server uses its own state as the cache, and the time since the last leader contact counts as the entry's age.
+            // While that age is within `stale-if-error`, the server does not try to reach the leader, because it has no contact
+            // with the leader anyway.
             self.options.consistency = Consistency::Stale;
             let seconds = control
                 .max_age
@@ -234,7 +237,8 @@ pub(super) async fn read_or_last_known<A: Api>(
     } else if has_own_state(server) {
         server.api().leader_address().await?.is_some()
     } else {
-        // This read also keeps the entry cached for an outage. Only the first lookup reaches the servers.
+        // This read also keeps the entry in the cache, so that it is available during an outage. Only the first lookup reaches
+        // the servers.
         cached.find(server, &query).await?.known_leader
     };
 

@@ -232,7 +232,7 @@ fn folded(body: &[u8]) -> Result<Value, DecodeError> {
     Ok(value)
 }
 
-/// Objects whose content is not changed.
+/// Fields whose values are passed through unchanged, without lower-casing their keys.
 const OPAQUE: [&str; 4] = ["arguments", "config", "definition", "state"];
 
 fn fold(value: &mut Value) {
@@ -263,7 +263,7 @@ fn fold(value: &mut Value) {
     }
 }
 
-/// Folds the values of a data map or list. As in Go, `null` becomes an empty string.
+/// Normalizes the values of a user-defined map or list, and keeps the map's own keys. As in Go, `null` becomes an empty string.
 fn fold_values(value: &mut Value) {
     let fold_one = |item: &mut Value| match item {
         Value::Null => *item = "".into(),

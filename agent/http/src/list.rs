@@ -31,7 +31,8 @@ pub(super) struct List {
     /// Pieces that other readers may still need, by their first row and whether they are compressed.
     pieces: Mutex<BTreeMap<(usize, bool), KeptPiece>>,
     memory: Memory,
-    /// Resources held while the list has readers: its memory permit, and the entry through which other requests find it.
+    /// Resources held while the list has readers: its memory permit, and the sharing entry that lets other requests reuse the
+    /// list.
     held: OnceLock<(OwnedSemaphorePermit, Option<Arc<Question>>)>,
 }
 
@@ -91,7 +92,7 @@ struct RowsOf<T, F> {
 
 impl<T: Send + Sync, F: Fn(&T, &mut Elements<'_>) + Send + Sync> Rows for RowsOf<T, F> {
     fn encode(&self, first: usize) -> Piece {
-        // Every piece but the last has an element, so the array is empty only in the first.
+        // Every piece except the last has at least one element, so only the first piece starts with an empty array.
         let mut elements = Elements {
             bytes: Vec::with_capacity(if first == 0 {
                 512

@@ -75,7 +75,7 @@ pub(super) fn read_and_render<'s, A: Api, T: Kept + 's>(
         Ok(prepared) => prepared,
         Err(error) => return Box::pin(ready(Err(error))),
     };
-    // Join before waiting, so that the first watcher to wake up sees that there are others.
+    // Register for a shared body before blocking, so that the first request to wake up sees that others need the same body.
     let question = read
         .blocks()
         .then(|| question(server, &params, &query, shared_as))

@@ -17,10 +17,10 @@ use agent_types::{Secret, go_bool, name};
 /// Timeout for receiving a body. The largest allowed body then needs 9 KB/s.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Size above which a body is decoded on the pool.
+/// Size above which a body is decoded on the thread pool.
 const SMALL_JSON_BYTES_MAX: usize = 64 << 10;
 
-/// Moves to the pool if decoding this JSON would hold up other requests.
+/// Moves the task to the thread pool if decoding this JSON would delay other requests.
 pub(super) async fn ready_to_decode(body: Bytes) -> Bytes {
     if body.len() > SMALL_JSON_BYTES_MAX {
         agent_env::move_to_pool().await;
@@ -40,7 +40,7 @@ pub(super) struct Request {
     /// Whether the request's token or address is over its rate limit. The handler must then refuse it unless it is exempt, such
     /// as a report of a failing check.
     pub(super) is_over_limit: bool,
-    /// The connection; `None` in a copy.
+    /// The request's connection; `None` in a copy made by `without_body`.
     http1: Option<Http1Stream>,
 }
 
@@ -71,8 +71,8 @@ impl Request {
             path.truncate(query);
         }
         params.cache_control = head.cache_control;
-        // Default to Consul's snapshot format only for other clients. This project's clients send no `User-Agent`, and those of
-        // release 0.2.0 cannot read that format.
+        // Default to Consul's snapshot format only for third-party clients. This project's own clients send no `User-Agent`, and
+        // in release 0.2.0 they cannot read Consul's format.
         if head.has_user_agent && path == "/v1/snapshot" && !params.has("format") {
             params.put_first("format", "consul");
         }
@@ -223,7 +223,7 @@ impl Params {
             let [mut name, value] =
                 [name, value].map(|raw| decode(raw, true).unwrap_or(Cow::Borrowed(raw)));
             if is_ignored {
-                // No route accepts this name, so the response gets an unknown-parameter warning.
+                // Rename the parameter so that no route recognizes it. The response then gets an unknown-parameter warning.
                 name.to_mut().push_str(" (malformed)");
             }
 

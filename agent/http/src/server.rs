@@ -325,7 +325,7 @@ impl<A: Api> Server<A> {
         }
     }
 
-    /// Routes and dispatches a request. KV requests are the most common and get the left future.
+    /// Routes and dispatches a request. KV requests are the most common, so they get their own future type, `Either::Left`.
     fn route(
         &self,
         mut request: Request,

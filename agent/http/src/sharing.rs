@@ -1,7 +1,7 @@
 //! Lets requests for the same list share one evaluation and one encoding, and bounds the memory of all lists.
 //!
-//! Each request blocks and has its consistency mode and token checked independently. Only then does it look for a shared body for
-//! the [`Version`] that it has found.
+//! Each request runs its own blocking wait, consistency check and token check. Only then does it look for a shared body that
+//! matches the [`Version`] of its result.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -63,7 +63,7 @@ type Key = Arc<[u8]>;
 /// The slot for a shared body. The request that builds the body holds the lock.
 type Place = Arc<tokio::sync::Mutex<Option<SharedBody>>>;
 
-/// The distinct queries that requests are currently waiting on or reading, by key.
+/// The distinct queries that requests are currently blocked on or reading. Requests for the same query share one entry.
 #[derive(Clone, Default)]
 pub(super) struct Questions(Arc<Mutex<BTreeMap<Key, Weak<Question>>>>);
 

@@ -118,7 +118,7 @@ impl Headers {
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct BodyMeta {
     index: u64,
-    /// Nanoseconds.
+    /// Time since the last contact with the leader, in nanoseconds.
     last_contact: u64,
     known_leader: bool,
     consistency_level: &'static str,
@@ -129,7 +129,7 @@ pub(crate) struct BodyMeta {
 }
 
 impl BodyMeta {
-    /// `consistency_level` is empty for transactions.
+    /// Builds the metadata for a response body. `consistency_level` is empty for transactions.
     pub(crate) fn of<A: Api>(
         server: &Server<A>,
         reply: &Reply,

@@ -110,7 +110,8 @@ pub(crate) fn count_query<A: Api>(
     }
     let metrics = server.metrics();
     if server.api().inherits_policy() {
-        // The metrics of a client that inherits the ACL policy are readable without a token, so omit service names.
+        // Omit the service name. On a client agent that inherits its ACL policy from the servers, metrics are readable without a
+        // token.
         return metrics.count_bounded(&format!("{family}.query"), &[]);
     }
     metrics.count_bounded(&format!("{family}.query"), &[("service", service)]);
@@ -332,7 +333,7 @@ async fn require_whole_node<A: Api>(
     Ok(())
 }
 
-/// The API of the datacenter that a body names. `?dc=` takes precedence.
+/// Returns a handle for the datacenter that is named in the request body. `?dc=` takes precedence.
 pub(super) fn named_in_body<A: Api>(
     server: &Server<A>,
     params: &Params,

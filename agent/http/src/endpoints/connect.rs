@@ -105,7 +105,7 @@ pub(crate) async fn roots<A: Api>(
     show(read(server, &request.params, Query::CaRoots).await?)
 }
 
-/// `GET /v1/agent/connect/ca/roots`: as [`roots`], but also without a leader.
+/// `GET /v1/agent/connect/ca/roots`: like [`roots`], but returns the last known roots if there is no leader.
 pub(crate) async fn agent_roots<A: Api>(
     server: &Server<A>,
     request: &Request,

@@ -107,7 +107,7 @@ fn unix_ms(text: &str) -> Result<u64, Error> {
     ))
 }
 
-/// Proposes a command, but only if the history is enabled, because a 0.3.0 server would stop on this command.
+/// Proposes a history command, but only if the history is enabled. A 0.3.0 server would stop if it received this command.
 async fn change<A: Api>(
     server: &Server<A>,
     params: &Params,

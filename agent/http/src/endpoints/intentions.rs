@@ -158,7 +158,8 @@ async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Res
     let name = destination.to_owned();
     let read = |query| read_intentions(server, &request.params, query);
     let (found, headers) = match read(Query::Entry { kind, name }).await {
-        // As with `match`, a permission for the source is enough.
+        // The token may not read the destination's entry. Retry by source, because permission on the source is enough, as for
+        // `match`.
         Err(denied) if denied.status == StatusCode::FORBIDDEN => {
             let query = GraphQuery::Matching {
                 end: End::Source,
@@ -371,7 +372,7 @@ async fn read_intentions<A: Api>(
 
 /// Checks that the token may change the intentions of a destination.
 ///
-/// Servers check it too, but entries that the token cannot read would appear as missing.
+/// The servers check this too. Without the check here, an entry that the token cannot read would be treated as missing.
 fn may_change<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
     if server.is_remote_datacenter() {
         Ok(())

@@ -78,7 +78,7 @@ async fn read_with_extra_slashes<A: Api>(
     read_any(server, request, if is_meant { cleaned } else { key }).await
 }
 
-/// The cheapest query that has a result whenever a read with these parameters has one.
+/// Builds the cheapest query that tells whether a read with these parameters would find any key.
 fn first_level(params: &Params, key: String) -> Query {
     if params.has("keys") || params.has("recurse") {
         Query::KvKeys {

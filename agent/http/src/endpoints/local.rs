@@ -147,7 +147,8 @@ pub(crate) async fn register_service<A: Api>(
 
 /// Returns a handle with the token from the definition, if that token should authorize the registration.
 ///
-/// On a client agent whose own settings require no token, callers may send their token only in the definition.
+/// This applies only on a client agent whose own ACL settings require no token. There, callers may put their token in the
+/// definition and send none with the request.
 async fn registrant<A: Api>(
     server: &Server<A>,
     request: &Request,

@@ -24,8 +24,8 @@ const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Smallest lock delay that is taken as nanoseconds. Smaller numbers are taken as seconds, as in Consul.
 const LOCK_DELAY_NANOSECONDS_MIN: u64 = 1000;
 
-/// Lock delays below this are treated as zero. Clients whose library treats 0 as the default ask for one millisecond to have the
-/// lock freed immediately, and the leader would take longer than that to end the delay.
+/// Lock delays below this are treated as zero. Some client libraries replace 0 with the default delay, so their users ask for one
+/// millisecond to free the lock immediately. The leader would take longer than that to end the delay.
 const LOCK_DELAY_MIN: Duration = Duration::from_millis(10);
 
 /// Parses a session id; `None` if it is not a UUID in the usual form.
@@ -206,15 +206,15 @@ impl Creation {
 
 /// Combines `NodeChecks` and the pre-1.7 `Checks` field into the checks that invalidate a session.
 ///
-/// As in Consul, `Checks` only adds to the node's health check, unless it is an empty list. This ensures that the locks of a
-/// failed node are released.
+/// As in Consul, the checks in `Checks` are added to the node's `serfHealth` check and do not replace it, so that a failed node's
+/// locks are released. Only an empty `Checks` list removes all checks.
 fn node_checks(named: Option<Vec<String>>, old: Option<Vec<String>>) -> Vec<String> {
     let old = old.unwrap_or_else(|| vec![SERF_HEALTH.to_owned()]);
     if old.is_empty() {
         return old;
     }
     let mut checks = named.unwrap_or_else(|| vec![SERF_HEALTH.to_owned()]);
-    // `serfHealth` alone is the default of the old field, which the new field overrides.
+    // Ignore `Checks` if it has only `serfHealth`. That is its default value, and `NodeChecks` overrides the default.
     if !checks.is_empty() && old != [SERF_HEALTH] {
         for id in old {
             if !checks.contains(&id) {

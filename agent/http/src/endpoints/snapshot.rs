@@ -125,8 +125,8 @@ async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result
     }
 }
 
-/// The highest index that clients of this cluster can have seen. The index of [`Query::Noop`] would lack the offset from earlier
-/// restores.
+/// Returns the highest index that clients of this cluster can have seen. [`Query::Noop`] is not used, because its index lacks the
+/// offset that earlier restores added.
 async fn state_index<A: Api>(server: &Server<A>, request: &Request) -> Result<u64, Error> {
     let (reply, _) = reply_now(server, &request.params, Query::Txn(Vec::new())).await?;
     Ok(reply.index)
@@ -281,7 +281,8 @@ fn check(
     let missing_token = initial_token.filter(is_missing);
     let is_changed = store.reap_if_tombstone_is_large() || missing_token.is_some();
     if let Some(token) = missing_token {
-        // The leader would create the token later, but requests right after the restore would fail until then.
+        // Add the initial token now. The leader would create it later, but requests right after the restore would fail until
+        // then.
         consul_snapshot::add_token(&mut store, token);
     }
     if is_changed {

@@ -244,7 +244,7 @@ fn read_ops(bodies: Vec<OpBody>, value_max: usize) -> Result<Vec<OpBody>, Error>
     for kv in bodies.iter().filter_map(|body| body.kv.as_ref()) {
         let digits = kv.value.bytes().filter(|b| !matches!(b, b'\r' | b'\n'));
         let len = base64::decoded_len_estimate(digits.count());
-        // The estimate is up to two bytes too large, and values at the limit are allowed.
+        // Allow two extra bytes: the estimate can be that much too large, and a value exactly at the limit must be accepted.
         if len > value_max + 2 {
             return Err(too_large(format!(
                 "Value for key {:?} is too large ({len} > {value_max} bytes)",

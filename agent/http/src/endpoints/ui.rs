@@ -46,7 +46,7 @@ fn show_nodes<A: Api>(
     let shown = infos(answer).map(|infos| {
         let versions = Versions::of(server, &params);
         let response = if params.has("summary") {
-            // The filter applies to the whole node.
+            // Apply the filter before summarizing, so that it can match fields that the summary omits.
             server.catalog_list(&params, ResultFilter::default(), infos, move |info, out| {
                 let whole = view(info, &versions);
                 if filter.matches(&whole) {

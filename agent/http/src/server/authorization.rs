@@ -297,8 +297,8 @@ impl<A: Api> Server<A> {
         Ok(permissions)
     }
 
-    /// Has the remote datacenter check a permission that the handler's own requests would not need, by sending a read that
-    /// requires it.
+    /// Checks the route's permission in the remote datacenter, by sending it a read that requires that permission. This is needed
+    /// for routes whose own reads require less.
     ///
     /// # Errors
     /// 403 if the token lacks the permission in that datacenter.
@@ -339,8 +339,8 @@ impl<A: Api> Server<A> {
             return lines.boxed();
         }
         let server = self.for_datacenter(self.datacenter());
-        // A server can check the token locally for each line. Lines never wait for a lookup, because the log matters most during
-        // an outage.
+        // A server agent can resolve the token locally, so it checks the token before each line. A line never waits for a lookup,
+        // because the log matters most during an outage.
         let lines = lines.take_while(move |_| {
             let is_denied =
                 server.settings().server && server.is_denied(route).now_or_never() == Some(true);

@@ -12,7 +12,7 @@ use crate::response::{Body, Response, Value};
 /// Minimum size of a body to compress, in bytes. A smaller one fits into one packet anyway. Consul's value.
 const MIN_BYTES: usize = 1400;
 
-/// Size in bytes above which a body is compressed on the pool.
+/// Size in bytes above which a body is compressed on the thread pool.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// A gzip header without file name and timestamp (RFC 1952).

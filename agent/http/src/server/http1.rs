@@ -134,7 +134,8 @@ impl Http1Stream {
         kept.map(std::mem::take).unwrap_or_default()
     }
 
-    /// Adds the bytes of the current request and its response to a sample, and keeps it until [`Http1Stream::end_request`].
+    /// Attaches a traffic sample to the connection until [`Http1Stream::end_request`]. The bytes of the current request and its
+    /// response are added to the sample.
     pub(crate) fn keep_sample(&self, mut sample: Box<Sample>, is_stream: bool) {
         let mut inner = self.0.lock();
         if inner.may_block || is_stream {
@@ -143,7 +144,7 @@ impl Http1Stream {
         inner.sample = Some(sample);
     }
 
-    /// Records in the sample of the current request that a limit has refused it.
+    /// Marks the current request's traffic sample as refused by a limit.
     pub(crate) fn count_as_refused(&self) {
         if let Some(sample) = &mut self.0.lock().sample {
             sample.is_refused = true;

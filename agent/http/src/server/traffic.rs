@@ -29,7 +29,8 @@ pub(super) struct Arrival<'a> {
 #[derive(PartialEq)]
 enum Limit {
     Applies,
-    /// The handler decides, with [`Server::admit_command`], [`Server::admit_entry`] or [`Server::admit_check_status`].
+    /// The limit applies unless the handler exempts the request, for example because it reports a failure. See
+    /// [`Server::admit_command`], [`Server::admit_entry`] and [`Server::admit_check_status`].
     UnlessBadNews,
     Exempt,
 }
@@ -66,7 +67,8 @@ impl<A: Api> Server<A> {
         )
     }
 
-    /// Refuses a config entry from a rate-limited client, unless its kind can lift the limit or deny connections.
+    /// Refuses a config entry from a rate-limited client. Rate limit entries and intentions are exempt, because they can lift the
+    /// limit or deny connections.
     pub(crate) fn admit_entry(&self, request: &Request, kind: &str) -> Result<(), Error> {
         refuse_if(
             request,
@@ -119,7 +121,7 @@ impl Arrival<'_> {
                 Limit::Exempt
             }
             Route::Operator(Operator::Usage | Operator::Keyring) => Limit::Applies,
-            // The kind of the entry is in the body.
+            // The handler decides, because the exemption depends on the entry's kind, which is in the request body.
             Route::Config(Config::Apply) => Limit::UnlessBadNews,
             Route::Status(_)
             | Route::Agent(_)

@@ -1,8 +1,8 @@
 //! Keeps a blocking query waiting when a write has not changed its response.
 //!
-//! The state store wakes a query when any of its rows changes, even one that a filter or the token hides, and it has a single
-//! index for all config entries. For such queries the agent stores a digest of each response. The `?index=` of the next request
-//! then identifies the response that the client has, without evaluating the query twice.
+//! The state store wakes a query when any of its rows changes, even a row that a filter or ACLs hide. It also has a single index
+//! for all config entries. For queries that can wake needlessly, the agent stores a digest of each response. The `?index=` of the
+//! next request then identifies the response that the client has, so the query need not be evaluated twice.
 //!
 //! A query can still return an unchanged response if the response is too large for a digest, if another agent sent the previous
 //! response, or if the row is hidden only by `passing` or by the anonymous token.
@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) enum Cause {
     /// The response contains only some of the rows that the query waits on.
     Selection,
-    /// The token may hide rows. Whether it does is known only from the response.
+    /// ACLs may hide rows from the token. Only the response shows whether they did.
     Token,
 }
 
@@ -200,7 +200,7 @@ impl<A: Api> Server<A> {
             let left = known.until.saturating_duration_since(Instant::now());
             let left = left.saturating_sub(PAUSE).as_millis();
             known.index = match self.context.digests.of(&response) {
-                // A wait of zero would mean the default.
+                // Block again only if time is left, because `wait=0` would select the default wait time.
                 Some((index, digest))
                     if digest == known.digest && index > known.index && left > 0 =>
                 {

@@ -46,8 +46,8 @@ pub(super) trait AclObject: Clone {
         Vec::new()
     }
 
-    /// Removes links to deleted objects if `stored` already had those links. `names` holds the names of the links of `stored`
-    /// that still exist.
+    /// Removes the links that `stored` already had and whose policy or role has been deleted. `names` lists the policies and
+    /// roles of `stored` that still exist.
     fn drop_dead_links(&mut self, _stored: &Self, _names: &Names) {}
 
     /// Whether the object has expired, and is treated as missing.
@@ -95,7 +95,7 @@ pub(super) async fn find<K: AclObject, A: Api>(
     only(server, read_acl_now(server, K::query(key)).await?)
 }
 
-/// As [`find`], for an object that is about to be deleted.
+/// Like [`find`], but a missing object gives the error "Cannot find ... to delete".
 pub(super) async fn find_to_delete<K: AclObject, A: Api>(
     server: &Server<A>,
     key: K::Key,
@@ -185,7 +185,7 @@ pub(super) fn drop_dead(links: &mut Vec<Uuid>, stored: &[Uuid], names: &Names) {
     links.retain(|id| names.contains_key(id) || !stored.contains(id));
 }
 
-/// Deletes an object by a command.
+/// Deletes an object by proposing `step`. Fails with 404 if the object does not exist.
 pub(super) async fn delete<K: AclObject, A: Api>(
     server: &Server<A>,
     request: &Request,

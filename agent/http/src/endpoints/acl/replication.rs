@@ -58,8 +58,8 @@ pub(super) async fn show<A: Api>(server: &Server<A>, request: &Request) -> Resul
     Ok(server.json(&request.params, &view))
 }
 
-/// Whether a request writes objects that are replicated from the primary datacenter. Token handlers decide for
-/// themselves.
+/// Whether a request writes objects that are replicated from the primary datacenter. Token routes are not covered, because their
+/// handlers make that decision.
 pub(super) fn is_of_primary(route: Acl, method: &str) -> bool {
     let is_read = matches!(method, "GET" | "HEAD");
     match route {
@@ -99,7 +99,8 @@ pub(super) async fn primary<A: Api>(server: &Server<A>) -> Result<Option<Server<
     Ok(replicates.then(|| server.for_datacenter(&server.primary_datacenter())))
 }
 
-/// The API of the primary datacenter, if the request's datacenter has no tokens and resolves them there.
+/// Returns a handle for the primary datacenter if the request's datacenter does not replicate tokens, and so resolves them in the
+/// primary.
 pub(super) async fn token_source<A: Api>(server: &Server<A>) -> Option<Server<A>> {
     if server.is_of_primary() {
         return None;

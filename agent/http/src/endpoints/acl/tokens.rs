@@ -344,7 +344,8 @@ async fn show<A: Api>(
     let is_anonymous = query == AclQuery::Token(ANONYMOUS_ACCESSOR)
         || query == AclQuery::SecretToken(ANONYMOUS_SECRET.to_owned());
     let here = show_stored(server, request, query.clone()).await;
-    // Every datacenter stores an anonymous token, even if it uses the primary's, so finding one here is not enough.
+    // Read the anonymous token from the primary even if it was found here. Every datacenter stores one, including those that use
+    // the primary's.
     if (here.is_err() || is_anonymous)
         && let Some(primary) = replication::token_source(server).await
     {

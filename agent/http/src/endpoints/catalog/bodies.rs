@@ -30,7 +30,8 @@ pub(crate) const IGNORED_FIELDS: &[&str] = &[
     "writerequest",
 ];
 
-/// Fields that have no effect in a deregistration. The list is shorter, so that service fields are not silently ignored.
+/// Fields that have no effect in a deregistration. Unlike the list for registrations, it has no service fields, so that those are
+/// not silently ignored.
 pub(super) const IGNORED_IN_DEREGISTRATION: &[&str] = &["address", "token", "writerequest"];
 
 #[derive(Deserialize, Default)]

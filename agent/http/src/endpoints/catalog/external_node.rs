@@ -1,7 +1,7 @@
 //! Changes the ID of an external node (a node without an agent).
 //!
-//! The state machine reserves the name of such a node for its ID, and that rule cannot change because old log entries depend on
-//! it. So a transaction first clears the ID and then registers the node.
+//! The state machine refuses to register an existing external node under a different ID. That rule cannot change, because old log
+//! entries depend on it. So a transaction first clears the node's ID and then registers the node.
 
 use std::collections::BTreeSet;
 

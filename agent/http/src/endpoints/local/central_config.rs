@@ -36,7 +36,8 @@ pub(super) struct CentralConfig {
 }
 
 impl CentralConfig {
-    /// Reads the entries of one proxy or gateway. They are read by name, because the cache has a copy for each token.
+    /// Reads the config entries for one proxy or gateway. They are read by name rather than listed, because the agent cache keeps
+    /// a separate copy for each token.
     pub(super) async fn of<A: Api>(server: &Server<A>, service: &Service) -> Self {
         let Some(proxy) = proxy_of(service) else {
             return Self::default();

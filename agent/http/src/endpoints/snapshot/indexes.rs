@@ -38,10 +38,11 @@ impl Position {
     }
 }
 
-/// The index above which a restore must continue, or `None` if the restoring cluster is already above every index that clients
-/// can have seen. Skipping the offset keeps a downgrade to a release without index offsets possible.
+/// The index above which the cluster must continue after a restore. Returns `None` if the cluster is already above every index
+/// that clients can have seen. No index offset is then applied, so a downgrade to a release without offsets stays possible.
 pub(super) fn index_floor(snapshot: &Position, own: &Position) -> Option<u64> {
-    // A cluster that is behind its own snapshot was rolled back.
+    // Restoring the cluster's own snapshot needs no offset, unless the cluster was rolled back to a lower index than the
+    // snapshot's.
     if snapshot.cluster == own.cluster && snapshot.index <= own.index {
         return None;
     }

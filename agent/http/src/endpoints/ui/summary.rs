@@ -34,7 +34,8 @@ pub(super) struct Summary<'a> {
     /// Whether the service has a proxy.
     #[serde(skip)]
     pub(super) has_proxy: bool,
-    /// Whether a proxy's own `Mode` is not transparent, which config entries cannot change.
+    /// Whether any proxy of the service sets a `Mode` other than transparent in its registration. Config entries cannot override
+    /// that.
     #[serde(skip)]
     has_direct_proxy: bool,
     /// The checks that are already counted, by node and id.

@@ -33,8 +33,8 @@ pub(super) enum Identity {
 }
 
 impl Identity {
-    /// Whether `token` may be a secret and must be redacted. Without this check, a client could erase any text from the records
-    /// by sending it as its token.
+    /// Whether `token` may be a real secret, which must be redacted. If every token were redacted, a client could erase any text
+    /// from the audit records by sending that text as its token.
     pub(super) fn is_secret(&self, token: &str) -> bool {
         match self {
             Self::Unchecked => false,

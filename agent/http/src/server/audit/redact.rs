@@ -69,7 +69,7 @@ const SHOWN_PARAMS: [&str; 41] = [
     "wan",
 ];
 
-/// Parameters whose values are secrets, data or free text.
+/// Parameters whose names are shown but whose values are hidden, because they are secrets, data or free text.
 const NAMED_PARAMS: [&str; 8] = [
     "acquire", "filter", "flags", "note", "reason", "release", "tag", "token",
 ];
@@ -78,7 +78,7 @@ const NAMED_PARAMS: [&str; 8] = [
 pub(super) struct Endpoint {
     /// The path with anything that may be a secret redacted.
     pub(super) safe: String,
-    /// The whole path, if success proves that it has no secret.
+    /// The unredacted path, which is recorded if the request succeeds. Set only if success proves that the path has no secret.
     pub(super) after_success: Option<String>,
 }
 
@@ -111,7 +111,7 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
             ) => {
                 format!("{pattern}{}", without_id(&rest))
             }
-            // A path with an invalid escape is not decoded.
+            // Also look for the escaped `=`, because a path with an invalid escape is left undecoded.
             (JOIN, rest) if rest.contains('=') || rest.to_ascii_uppercase().contains("%3D") => {
                 format!("{JOIN}{HIDDEN}")
             }
