@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_have_consuls_default_cap_and_jitter() {
+    fn wait_time_uses_consuls_default_maximum_and_jitter() {
         let wait = |query: &str| parse(query).unwrap().wait;
         let with_jitter = |seconds: u64| {
             let most = Duration::from_secs(seconds) + Duration::from_secs(seconds) / 16;
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_values_are_refused() {
+    fn invalid_read_parameters_are_refused() {
         assert_eq!(refused("index=x"), "Invalid index");
         assert_eq!(refused("index=-1"), "Invalid index");
         assert_eq!(refused("wait=5"), "Invalid wait time");

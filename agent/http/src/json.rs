@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_text_and_trailing_bytes_are_read_as_go_reads_them() {
+    fn invalid_unicode_and_trailing_bytes_are_handled_as_in_go() {
         for (body, node) in [
             (b"null".as_slice(), ""),
             (b"{\"Node\": \"a\"}\0", "a"),
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_texts_or_nanoseconds() {
+    fn duration_is_parsed_from_a_string_or_from_nanoseconds() {
         let seconds = |body: &str| {
             parse_with_unknown::<JsonDuration>(body.as_bytes(), &[])
                 .map(|(parsed, _)| parsed.0.as_secs())
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn nesting_has_a_bound() {
+    fn json_nesting_depth_is_limited() {
         let deep = "[".repeat(100_000);
         assert!(
             failure(&deep).contains("recursion limit"),

@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_has_the_same_tag_packed_and_unpacked() {
+    fn etag_is_the_same_for_the_gzipped_and_the_plain_file() {
         let packed = built_in::read("assets/main.js").unwrap();
         let bytes = gzip::unpack(&packed.bytes);
         assert_eq!(packed.tag(), File::new("main.js", bytes).tag());

@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_is_on_without_a_value() {
+    fn boolean_parameter_without_a_value_is_true() {
         assert!(Params::parse("passing").is_set("passing"));
         for (query, wanted) in [
             ("", Ok(false)),

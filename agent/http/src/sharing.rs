@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn large_reads_wait_for_memory_and_oversized_ones_are_admitted() {
+    async fn list_larger_than_the_memory_budget_is_admitted_and_makes_other_lists_wait() {
         let memory = Memory::default();
         let all = memory.reserve(usize::MAX).await;
         assert!(memory.reserve(1).now_or_never().is_none());

@@ -22,7 +22,7 @@ const LOGGED_MAX: usize = 256;
 
 /// The unknown fields of a body that have a value, as the body spells them.
 #[derive(Debug, Default, PartialEq, Eq)]
-#[must_use = "the response must name them"]
+#[must_use = "the response must list the unknown fields"]
 pub(super) struct UnknownFields(Vec<String>);
 
 /// The warnings that have already been logged. Clients tend to send the same body repeatedly.

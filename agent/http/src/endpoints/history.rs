@@ -103,7 +103,7 @@ fn unix_ms(text: &str) -> Result<u64, Error> {
     let time = text.parse::<Timestamp>().ok();
     let unix_ms = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
     unix_ms.ok_or(Error::bad_request(
-        "Invalid ?time: expected one such as 2026-01-02T15:04:05Z",
+        "Invalid ?time: expected a timestamp such as 2026-01-02T15:04:05Z",
     ))
 }
 

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_and_threads_of_the_process_are_gauges() {
+    fn process_memory_and_thread_count_are_reported_as_gauges() {
         let text = "Name:\tagent\nVmRSS:\t    3000 kB\nRssAnon:\t    2000 kB\nThreads:\t7\n";
         let wanted = [
             ("runtime.alloc_bytes", 2_048_000.0),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn processors_are_listed() {
+    fn processors_are_parsed_from_cpuinfo() {
         let text = "processor\t: 0\nvendor_id\t: X\ncpu MHz\t\t: 2000.5\n\nprocessor\t: 1\nmodel name\t: Y Z\n\n";
         let cpu = cpu(text);
         assert_eq!(
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_can_be_described() {
+    fn host_information_is_collected_without_errors() {
         let found = collect(1_700_000_000_000);
         assert_eq!(found["Errors"], Value::Null);
         assert!(found["Memory"]["total"].as_u64().unwrap() > 0);

@@ -475,7 +475,7 @@ async fn refuse_hidden<A: Api>(server: &Server<A>, destination: &str) -> Result<
         .await?;
     if reply.filtered {
         let text = format!(
-            "Permission denied: the intentions of {destination:?} are stored in another letter case, for which the token has no permission"
+            "Permission denied: the intentions of {destination:?} are stored under a name that differs in letter case, and the token has no permission for that name"
         );
         return Err(agent_node::Error::Denied(text.into()).into());
     }

@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_local_node_serf_health_15s_delay_and_release() {
+    fn session_defaults_to_the_local_node_serf_health_a_15s_lock_delay_and_release() {
         let session = session("{}").unwrap();
         assert_eq!(session.node, "a");
         assert_eq!(session.node_checks, ["serfHealth"]);
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_can_be_chosen_or_left_out() {
+    fn session_checks_can_be_listed_explicitly_or_disabled() {
         let checks = |body: &str| session(body).unwrap().node_checks;
         assert!(checks(r#"{"NodeChecks":[]}"#).is_empty());
         assert!(checks(r#"{"Checks":[]}"#).is_empty());

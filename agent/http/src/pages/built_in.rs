@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_can_be_unpacked_and_has_a_type() {
+    fn every_embedded_file_decompresses_and_has_a_content_type() {
         assert!(FILES.is_sorted_by(|a, b| a.0 < b.0));
         for (name, packed) in FILES {
             assert!(!gzip::unpack(packed).is_empty(), "{name}");

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn types_follow_from_names() {
+    fn content_type_is_derived_from_the_file_name() {
         for (name, bytes, wanted) in [
             ("assets/main.js", "", "text/javascript; charset=utf-8"),
             ("assets/main.js.map", "", "application/json"),

@@ -44,7 +44,9 @@ pub(super) fn read(folder: &Path, name: &str) -> Result<Option<File>, Error> {
     if about.len() > FILE_BYTES_MAX {
         let size = about.len();
         let max = FILE_BYTES_MAX;
-        return Err(failed(&format!("it has {size} bytes, more than {max}")));
+        return Err(failed(&format!(
+            "the file has {size} bytes, more than {max}"
+        )));
     }
     let bytes = fs::read(&path).map_err(|error| failed(&error))?;
     Ok(Some(File::new(name, bytes.into())))

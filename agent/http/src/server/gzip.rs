@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn accept_encoding_is_parsed() {
+    fn accept_encoding_header_determines_whether_gzip_is_accepted() {
         for (field, wanted) in [
             ("gzip", true),
             ("deflate, GZIP;q=0.5", true),

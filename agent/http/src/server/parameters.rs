@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_parameter_that_a_handler_reads_is_in_the_table() {
+    fn every_query_parameter_that_a_handler_reads_is_declared_for_a_route() {
         let read = regex_lite::Regex::new(r#"^\s*\.\w+\("([\w-]+)""#).unwrap();
         let mut paths = vec![PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/endpoints")];
         let mut names = Vec::new();

@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_index_with_two_responses_has_no_digest() {
+    fn digest_is_discarded_if_two_different_responses_have_the_same_index() {
         let digests = Digests::default();
         digests.insert(1, 7, 100);
         digests.insert(1, 7, 100);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_generation_is_dropped() {
+    fn oldest_generation_of_digests_is_dropped_when_the_cache_is_full() {
         let digests = Digests::default();
         let generation = GENERATION_MAX as u64;
         (0..=2 * generation).for_each(|index| digests.insert(1, index, 100));

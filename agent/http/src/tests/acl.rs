@@ -1,7 +1,7 @@
 use super::*;
 
 #[tokio::test]
-async fn tokens_are_listed_by_one_filter_at_a_time() {
+async fn token_list_rejects_more_than_one_filter() {
     let bench = TestServer::with_acls();
     let all = bench.get("/v1/acl/tokens?policy=&servicename=web").await;
     assert_eq!(all.status, 200, "{all:?}");

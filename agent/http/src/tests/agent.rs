@@ -37,7 +37,7 @@ async fn self_shows_configuration_member_and_stats() {
 }
 
 #[tokio::test]
-async fn requests_are_passed_to_the_node() {
+async fn join_leave_and_raft_requests_call_the_matching_node_method() {
     let bench = TestServer::new();
     for (method, path, call) in [
         ("PUT", "/v1/agent/join/127.0.0.2", "join 127.0.0.2"),

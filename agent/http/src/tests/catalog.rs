@@ -560,7 +560,7 @@ async fn a_misspelt_service_id_is_refused_after_many_unknown_fields() {
 }
 
 #[tokio::test]
-async fn empty_and_missing_tagged_addresses_are_read_back_as_registered() {
+async fn empty_and_missing_tagged_addresses_are_returned_as_they_were_registered() {
     let bench = TestServer::new();
     for given in ["{}", "null"] {
         let node = format!(

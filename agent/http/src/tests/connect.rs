@@ -136,7 +136,7 @@ async fn a_ca_configuration_that_was_read_can_be_sent_back() {
 }
 
 #[tokio::test]
-async fn a_rotated_root_wakes_blocking_queries() {
+async fn ca_root_rotation_wakes_blocking_queries() {
     let bench = TestServer::new();
     bench.start_ca();
     let old = bench.root();

@@ -44,7 +44,7 @@ async fn coordinates_are_updated_and_shown() {
 }
 
 #[tokio::test]
-async fn servers_have_coordinates() {
+async fn coordinate_datacenters_lists_the_local_datacenter_in_the_wan_area() {
     let bench = TestServer::new();
     let found = bench.get("/v1/coordinate/datacenters").await.json();
     assert_eq!(found[0]["Datacenter"], "dc1");

@@ -52,7 +52,7 @@ async fn datacenter_parameter_is_an_alias_of_dc() {
 }
 
 #[tokio::test]
-async fn global_usage_has_every_datacenter_or_names_the_missing_one() {
+async fn global_usage_covers_all_datacenters_and_names_any_that_is_missing() {
     let (bench, _) = TestServer::with_others(settings());
     bench
         .put("/v1/catalog/register?dc=dc2", web("10.0.0.1", ""))
@@ -131,7 +131,7 @@ async fn every_route_family_is_forwarded_to_the_requested_datacenter() {
 }
 
 #[tokio::test]
-async fn a_coordinate_is_written_in_the_datacenter_of_its_body() {
+async fn coordinate_update_goes_to_the_datacenter_named_in_the_body() {
     let (bench, _) = TestServer::with_others(settings());
     bench
         .put("/v1/catalog/register", web("10.0.0.1", "dc2"))
@@ -276,7 +276,7 @@ async fn config_entries_and_intentions_are_written_in_the_primary_datacenter() {
 }
 
 #[tokio::test]
-async fn without_configured_primary_server_writes_locally_and_client_asks_the_leader() {
+async fn without_primary_datacenter_a_server_writes_locally_and_a_client_asks_the_leader() {
     for (server, written_in) in [(true, "dc1"), (false, "dc2")] {
         let (bench, _) = TestServer::with_others(Settings {
             server,

@@ -25,7 +25,7 @@ async fn waiting(route: Route, path: &str, rest: &str) -> usize {
 
 /// Measures the authorization future that wraps the endpoint's future when a token is used.
 #[tokio::test]
-async fn a_blocking_query_with_a_token_needs_little_more_memory() {
+async fn authorization_adds_at_most_512_bytes_to_a_blocking_query() {
     let server = server();
     let request = query("/v1/kv/a").await;
     let answer = server.dispatch_authorized(Route::Kv, None, "GET", request, "a".to_owned());
@@ -36,7 +36,7 @@ async fn a_blocking_query_with_a_token_needs_little_more_memory() {
 
 /// The C library's allocator caches blocks of up to 1032 bytes for reuse. Larger allocations are slower.
 #[tokio::test]
-async fn a_waiting_write_needs_little_memory() {
+async fn future_of_a_pending_kv_write_takes_at_most_1032_bytes() {
     let server = server();
     let (mut client, stream) = tokio::io::duplex(1024);
     let http1 = Http1Stream::new(Box::new(stream), 4096, 0);

@@ -61,7 +61,7 @@ async fn configured_headers_are_on_every_response() {
 }
 
 #[tokio::test]
-async fn a_head_that_is_too_long_is_refused() {
+async fn oversized_request_headers_are_refused() {
     let bench = TestServer::with(Settings {
         header_bytes_max: 5000,
         ..settings()
@@ -159,7 +159,7 @@ async fn discovery_max_stale_allows_stale_catalog_reads() {
 }
 
 #[tokio::test]
-async fn a_blocked_key_is_not_read_through_extra_slashes() {
+async fn block_endpoints_cannot_be_bypassed_with_extra_slashes() {
     let bench = TestServer::with(Settings {
         block_endpoints: vec!["/v1/kv/secret".into()],
         ..settings()

@@ -94,7 +94,7 @@ fn random_write(random: &SeededRandom) -> (&'static str, String, Value) {
 }
 
 #[tokio::test]
-async fn a_body_changes_only_with_a_higher_index() {
+async fn index_increases_whenever_a_response_body_changes() {
     let bench = TestServer::new();
     let random = SeededRandom::new(1);
     let history = RevisionSettings {
@@ -134,7 +134,7 @@ async fn a_body_changes_only_with_a_higher_index() {
 }
 
 #[tokio::test]
-async fn a_destination_behind_a_wildcard_gateway_raises_the_index_of_its_endpoints() {
+async fn changing_a_destination_behind_a_wildcard_gateway_raises_the_health_index() {
     let bench = TestServer::new();
     let put = async |path: &str, body: Value| bench.send("PUT", path, body.to_string()).await;
     let gateway = json!({"Service": "out", "Kind": "terminating-gateway", "Port": 1});
@@ -164,7 +164,7 @@ async fn a_destination_behind_a_wildcard_gateway_raises_the_index_of_its_endpoin
 }
 
 #[tokio::test]
-async fn acls_the_ca_and_coordinates_change_only_with_a_higher_index() {
+async fn index_increases_whenever_an_acl_ca_or_coordinate_response_changes() {
     let bench = TestServer::with_acls();
     bench.start_ca();
     bench.register("a");

@@ -225,7 +225,7 @@ async fn peer_source_is_distinct_from_the_local_service_of_the_same_name() {
 }
 
 #[tokio::test]
-async fn a_name_with_the_default_namespace_is_matched() {
+async fn intention_match_accepts_a_name_with_the_default_namespace_prefix() {
     let bench = TestServer::new();
     bench
         .send("POST", PATH, intention("web", "db", "deny"))

@@ -90,7 +90,7 @@ async fn prefixes_are_listed_and_deleted() {
 }
 
 #[tokio::test]
-async fn keys_are_decoded_once() {
+async fn keys_are_percent_decoded_only_once() {
     let bench = TestServer::new();
     bench
         .put("/v1/kv/a%2Fb%20c+d%25/%C3%A4", "x")
@@ -250,7 +250,7 @@ async fn keys_that_newer_consul_rejects_are_written_with_a_warning() {
 }
 
 #[tokio::test]
-async fn with_validation_existing_keys_can_still_be_read_and_deleted() {
+async fn key_validation_does_not_prevent_reading_or_deleting_existing_keys() {
     let bench = TestServer::with(Settings {
         validate_kv_keys: true,
         ..settings()

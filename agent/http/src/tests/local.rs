@@ -169,7 +169,7 @@ async fn an_agents_service_may_have_several_ports() {
 }
 
 #[tokio::test]
-async fn a_blocking_query_waits_for_another_content_hash() {
+async fn hash_parameter_blocks_until_the_service_changes() {
     let bench = with_web().await;
     let first = bench.get("/v1/agent/service/web1").await;
     let hash = first.header("x-consul-contenthash").to_owned();

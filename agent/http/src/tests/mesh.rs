@@ -463,7 +463,7 @@ async fn agent_lists_proxies_promptly_while_servers_are_unresponsive() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_list_of_services_waits_for_the_defaults_of_a_slow_server() {
+async fn agent_service_list_waits_for_proxy_defaults_from_a_slow_server() {
     let bench = TestServer::new();
     let defaults =
         r#"{"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}"#;

@@ -12,7 +12,7 @@ async fn a_condition_that_cannot_be_decoded_prevents_the_write() {
 }
 
 #[tokio::test]
-async fn leader_overrides_discovery_max_stale() {
+async fn leader_parameter_overrides_discovery_max_stale() {
     let bench = TestServer::with(Settings {
         discovery_max_stale: Duration::from_secs(5),
         ..settings()

@@ -63,7 +63,7 @@ async fn check_for_an_unregistered_service_returns_404_to_the_service_owner() {
 
 /// Uses a paused clock, which advances only while all requests are waiting.
 #[tokio::test(start_paused = true)]
-async fn requests_that_wait_end_when_their_token_is_deleted() {
+async fn blocking_queries_end_when_their_token_is_deleted() {
     let bench = TestServer::with_acls();
     bench.grant(
         r#"agent "a" { policy = "read" } event_prefix "" { policy = "read" } operator = "read" service "web" { policy = "write" }"#,
@@ -208,7 +208,7 @@ async fn acl_filtered_responses_have_the_filtered_header() {
 }
 
 #[tokio::test]
-async fn only_a_client_without_acls_shows_its_diagnosis_for_an_unresolved_token() {
+async fn cluster_diagnosis_skips_the_token_check_only_in_an_outage_on_a_client_without_acls() {
     let path = "/v1/internal/ui/cluster?token=any";
     for (bench, in_outage) in [(TestServer::new(), 200), (TestServer::with_acls(), 500)] {
         bench.grant("");

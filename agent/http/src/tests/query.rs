@@ -204,7 +204,7 @@ async fn query_is_deleted_with_its_session() {
 }
 
 #[tokio::test]
-async fn the_near_node_comes_first_without_a_coordinate() {
+async fn node_named_in_near_comes_first_even_if_it_has_no_coordinate() {
     let bench = TestServer::new();
     let nodes: Vec<_> = (0..8).map(|number| format!("n{number}")).collect();
     for node in &nodes {

@@ -223,7 +223,7 @@ async fn body_that_is_not_a_list_of_operations_is_refused() {
 }
 
 #[tokio::test]
-async fn node_is_found_by_id_and_only_agent_nodes_keep_their_id() {
+async fn registration_may_change_the_id_of_an_external_node_but_not_of_an_agent_node() {
     let bench = TestServer::new();
     for (number, check, status) in [(1, "c", 200), (2, SERF_HEALTH, 200), (3, "c", 500)] {
         let id = Uuid::from_u128(number);
@@ -248,7 +248,7 @@ async fn node_is_found_by_id_and_only_agent_nodes_keep_their_id() {
 }
 
 #[tokio::test]
-async fn a_transaction_gives_only_an_external_node_a_new_id() {
+async fn transaction_can_change_the_node_id_only_of_an_external_node() {
     let bench = TestServer::new();
     let node = |verb: &str, id: u128, index: &Value| json!({"Node": {"Verb": verb, "Node": {"Node": "db", "ID": Uuid::from_u128(id), "ModifyIndex": index}}});
     let mut index = json!(0);

@@ -398,7 +398,7 @@ async fn cluster_overview_shows_problems_and_history_even_without_a_leader() {
 }
 
 #[tokio::test]
-async fn peered_services_are_empty() {
+async fn imported_and_exported_services_of_peers_are_empty_lists() {
     let bench = TestServer::new();
     for path in [
         "/v1/imported-services",

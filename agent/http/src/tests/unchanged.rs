@@ -31,7 +31,7 @@ fn instance(id: &str, name: &str, tag: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_row_that_is_not_selected_does_not_end_a_blocking_query() {
+async fn change_to_a_filtered_out_row_does_not_end_a_blocking_query() {
     let hidden = instance("1", "web", "old");
     let shown = instance("2", "web", "new");
     for path in [
@@ -49,7 +49,7 @@ async fn a_row_that_is_not_selected_does_not_end_a_blocking_query() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_config_entry_does_not_end_a_blocking_query() {
+async fn change_to_another_config_entry_does_not_end_a_blocking_query() {
     let writes = [
         (
             "/v1/config",
@@ -75,7 +75,7 @@ async fn another_config_entry_does_not_end_a_blocking_query() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_row_that_the_token_hides_does_not_end_a_blocking_query() {
+async fn change_to_a_row_hidden_by_acls_does_not_end_a_blocking_query() {
     let bench = TestServer::with_acls();
     bench.put("/v1/kv/secret/1", "").await.is(200, "true");
     bench.grant(r#"key_prefix "" { policy = "list" } key_prefix "secret/" { policy = "deny" }"#);
@@ -84,7 +84,7 @@ async fn a_row_that_the_token_hides_does_not_end_a_blocking_query() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unchanged_response_comes_at_the_end_of_the_wait_with_the_new_index() {
+async fn blocking_query_with_an_unchanged_response_times_out_with_the_new_index() {
     let bench = TestServer::new();
     let path = "/v1/health/service/web?tag=new&wait=16s";
     let index = bench.get(path).await.index();

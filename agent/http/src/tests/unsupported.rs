@@ -67,7 +67,7 @@ async fn peerings_are_empty_and_cannot_be_created() {
 }
 
 #[tokio::test]
-async fn no_metrics_are_proxied() {
+async fn metrics_proxy_returns_404() {
     let path = "/v1/internal/ui/metrics-proxy/api/v1/query?query=up";
     let off = TestServer::new();
     off.get(path).await.is(404, "UI is not enabled");
@@ -76,7 +76,7 @@ async fn no_metrics_are_proxied() {
 }
 
 #[tokio::test]
-async fn a_peer_exports_no_instances() {
+async fn health_query_for_a_peer_returns_an_empty_list() {
     let bench = TestServer::new();
     let body = r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web"}}"#;
     let put = bench.put("/v1/catalog/register", body).await;

@@ -552,7 +552,7 @@ async fn clone<A: Api>(
     token.drop_dead_links(&known, &names);
     if differs_from_clone(&token, &sent) {
         return Err(Error::bad_request(
-            "A clone has the permissions, locality and expiration time of its original: create a new token to get others",
+            "A clone has the permissions, locality and expiration time of its original: create a new token if these must differ",
         ));
     }
     let written = objects::write(server, &request, token, 0).await?;

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_possible_tokens_are_treated_as_secrets() {
+    fn token_is_redacted_only_if_it_may_be_a_real_secret() {
         let id = "0123abcd-5ec7-4e75-8ec7-e75ec7e75ec7";
         let found = Identity::Found(json!({}));
         assert!(found.is_secret("root-token") && !found.is_secret("anonymous"));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_identity_differs_from_a_missing_token() {
+    fn failed_token_lookup_is_audited_as_an_error_but_a_missing_token_is_not() {
         assert_eq!(Identity::Missing.into_auth(), json!({}));
         assert!(Identity::Unknown.into_auth()["error"].is_string());
     }

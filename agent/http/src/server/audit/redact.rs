@@ -222,7 +222,7 @@ mod tests {
     const ID: &str = "0123abcd-5ec7-4e75-8ec7-e75ec7e75ec7";
 
     #[test]
-    fn paths_have_no_secrets() {
+    fn secrets_in_paths_are_redacted() {
         for (path, wanted) in [
             ("/v1/kv/a%20b/ID", "/v1/kv/a b/ID"),
             ("/v1/kv/a/own-secret", "/v1/kv/a/<hidden>"),
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn token_is_not_replaced_in_the_route() {
+    fn route_pattern_is_not_redacted_even_if_it_contains_the_token() {
         for (path, token) in [
             ("/v1/kv/prod", "/v1/kv/prod"),
             ("/v1/snapshot", "snapshot"),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn log_has_no_secret_from_a_path() {
+    fn agent_log_hides_secrets_in_paths() {
         for (path, wanted) in [
             ("/v1/acl/token/S/clone", "/v1/acl/token/<hidden>"),
             ("/v1/acl/tokens/S", "/v1/acl/<hidden>"),
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn log_has_no_legacy_token() {
+    fn agent_log_hides_tokens_in_legacy_acl_paths() {
         assert_eq!(path_for_log("/v1/acl/info/S"), "/v1/acl/info/<hidden>");
     }
 

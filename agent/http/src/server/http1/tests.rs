@@ -150,7 +150,7 @@ async fn idle_connection_holds_no_large_buffer() {
 }
 
 #[tokio::test]
-async fn a_request_that_waits_holds_no_buffer() {
+async fn connection_holds_no_buffer_while_its_request_blocks() {
     let (mut client, http1) = pair();
     client
         .write_all(b"GET /a?index=1 HTTP/1.1\r\n\r\n")
