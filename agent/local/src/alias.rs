@@ -21,12 +21,12 @@ const HIDDEN_WAIT: Duration = Duration::from_secs(5);
 /// Pause after a failed query, plus a random time of up to the same length.
 const RETRY: Duration = Duration::from_millis(400);
 
-/// Reports the target's health on each change. The target is read with the check's token. The agent's token is a fallback only
-/// for a check from a configuration file, or if the check's token was deleted, so that the instance can still recover (safety
-/// rule 21).
+/// Watches the target of an alias check, and reports its health on each change. The target is read with the check's token. The
+/// agent's token is a fallback in two cases: the check comes from a configuration file, or its token was deleted. The fallback
+/// lets the instance still recover (safety rule 21).
 ///
-/// A server outage is not reported as a result, because the catalog would receive it after the outage and invalidate the check's
-/// sessions.
+/// A server outage is not reported as a check failure. The catalog would receive that failure after the outage, and would
+/// invalidate the sessions that depend on the check.
 pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &str, service: &str) {
     let Some(servers) = local.wait_for_servers().await else {
         return;

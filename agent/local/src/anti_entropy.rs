@@ -36,12 +36,12 @@ const LATE_WRITE_DELAY: Duration = Duration::from_secs(5);
 /// Random delay per node after servers become available, so that the agents do not all sync at once.
 const STAGGER_PER_NODE: Duration = Duration::from_millis(20);
 
-/// Upper bound of the stagger delay, unless that would mean more than 500 syncs per second.
+/// Maximum of the random delay before a sync. Large clusters use a longer delay, to stay within 500 syncs per second.
 const STAGGER_MAX: Duration = Duration::from_secs(3);
 const STAGGER_PER_NODE_MIN: Duration = Duration::from_millis(2);
 
-/// How long a registration waits for the catalog. Source: Consul's default of `rpc_hold_timeout`, for which its
-/// requests wait for a leader.
+/// How long a registration waits to be written to the catalog. The value is Consul's default `rpc_hold_timeout`, the time that
+/// its requests wait for a leader.
 const REGISTRATION_WAIT: Duration = Duration::from_secs(7);
 
 impl Local {
@@ -121,7 +121,7 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
 struct Driver<'a> {
     local: &'a Local,
     servers: &'a dyn Servers,
-    /// The `MemberPeriod` of this node and of each server at the last step.
+    /// The incarnations of this node and of each server, as of the last step.
     members: BTreeSet<MemberPeriod>,
     full_sync_at: Instant,
     /// When a read that was refused or incomplete is repeated.
@@ -141,8 +141,8 @@ impl Driver<'_> {
         let now = Instant::now();
         let members = self.servers.alive();
         if !members.is_subset(&self.members) {
-            // A server may have lost its data or restored a snapshot, or this node may have been removed while it was considered
-            // dead.
+            // Schedule a full sync. A server may have lost its data or restored a snapshot, or this node may have been removed
+            // from the catalog while it was considered dead.
             self.full_sync_at = self.full_sync_at.min(now + self.stagger());
         }
         self.members = members;
@@ -242,7 +242,7 @@ impl Driver<'_> {
 
         let now = Instant::now();
         let random = &*self.local.inner.env.random;
-        // Rows that cannot be read are written again, but only once for each full sync.
+        // After a failed or filtered read, rewrite the rows that could not be read. Do that only once per full sync.
         if failure.is_none() || self.full_sync_at <= started {
             let inventory = inventory.map_err(|error| Refusal::from(&error).cause);
             sync.observe(&mut self.local.table(), inventory);

@@ -1,4 +1,5 @@
-//! Prepares definitions for the table. Checks that were embedded in a service become separate definitions. Pure.
+//! Validates service and check definitions for the agent's local state. Checks that are embedded in a service become separate
+//! definitions. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -112,7 +112,8 @@ pub trait Servers: Send + Sync + 'static {
     fn servers_changed(&self) -> BoxFuture<'_, ()>;
 }
 
-/// One incarnation of a member. When a new one begins, the catalog may have lost rows that this agent wrote.
+/// One incarnation of a gossip member. When a member starts a new incarnation, the catalog may have lost rows that this agent
+/// wrote.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberPeriod {
     /// The node id.
@@ -186,9 +187,9 @@ struct Inner {
     /// Lock order: after `sync` and `runners`. Never held across disk I/O once the agent is running.
     table: Mutex<Table>,
     sync: Mutex<sync::SyncState>,
-    /// Incremented at each change.
+    /// The version of the local state, which is incremented on each change.
     version: watch::Sender<u64>,
-    /// The version up to which the anti-entropy task has tried to write the changes.
+    /// The latest version of the local state whose changes the anti-entropy task has tried to write to the catalog.
     attempted: watch::Sender<u64>,
     wants_full_sync: AtomicBool,
     /// `None` without a data directory.

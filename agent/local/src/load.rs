@@ -1,4 +1,4 @@
-//! Loads the table at startup, and applies configuration files to it.
+//! Loads the agent's services and checks at startup, and applies those from configuration files.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,8 @@ impl Local {
         let table = &mut *self.table();
         let now = Instant::now();
 
-        // Checks from either source may belong to services from the other, so stored checks come last.
+        // Load in this order: stored services, configuration files, stored checks. A check from either source may belong to a
+        // service from the other.
         let mut stored = persistence.load_definitions(table)?;
         let mut stored_checks = Definitions::default();
         std::mem::swap(&mut stored.checks, &mut stored_checks.checks);

@@ -9,8 +9,8 @@ use agent_config::service_definition::{CheckDefinition, Kind, RawDefinition};
 use agent_state::CheckStatus;
 use agent_types::Secret;
 
-/// Field of a stored maintenance check that holds the request's token, for a service from a configuration file. Only Consul uses
-/// it, after `agent takeover undo`, which cannot know that service's token.
+/// Field in a stored maintenance check that holds the request's token, if the service comes from a configuration file. Only
+/// Consul uses this token, after `agent takeover undo`. It is stored because that command cannot know the service's own token.
 pub(super) const CALLER_TOKEN: &str = "callertoken";
 
 /// The ID of the check for a service, or for the node if `service` is empty.

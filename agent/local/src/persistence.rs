@@ -92,7 +92,7 @@ impl Persistence {
             services: Directory::new(env.disk.clone(), data_dir.join("services")),
             results: Directory::new(env.disk.clone(), checks.join(directory::RESULTS)),
             checks: Directory::new(env.disk.clone(), checks),
-            // Every release skips names with a leading dot.
+            // The names of these directories start with a dot, because every release skips such names when it loads definitions.
             owners: Directory::new(env.disk.clone(), data_dir.join("checks/.owners")),
             exposed_ports: Directory::new(env.disk.clone(), data_dir.join("checks/.ports")),
             sidecar_ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
@@ -200,8 +200,8 @@ impl Persistence {
 
     /// Stores definitions before they enter the table. If the disk has no room for all of them, nothing changes.
     ///
-    /// `current` returns a check's state in the table. That state is stored first if the new definition has a better initial
-    /// status, which would otherwise apply after a crash.
+    /// `current` returns a check's current result. If the new definition has a healthier initial status, that result is stored
+    /// first. Otherwise the check would get the healthier status after a crash.
     pub(super) fn store_ahead(
         &mut self,
         definitions: &Definitions,
@@ -332,7 +332,8 @@ impl Persistence {
             };
 
             let outcome = self.results.write_unsynced(id, result, &json!(file));
-            // Without any file, a restart would also give a TTL check its initial status for a whole new TTL.
+            // After a failed write, make sure that a restart does not show the check as healthier. With no file at all, a TTL
+            // check would get its initial status for a whole new TTL.
             let would_look_better = stored.unwrap_or(CheckStatus::Passing) < result.status
                 || (stored.is_none() && result.expires.is_some());
             if outcome.is_err() && would_look_better {

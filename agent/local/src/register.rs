@@ -1,4 +1,4 @@
-//! The changes that the API makes to the table.
+//! Applies API requests to the agent's local state: registrations, deregistrations, TTL updates and maintenance mode.
 //!
 //! A registration is written to disk first, and fails if that write fails. Every other change may take an instance out of
 //! service, so it takes effect at once, and is stored as soon as the disk allows.

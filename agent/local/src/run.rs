@@ -110,7 +110,7 @@ pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>)
     let (first_run, mut running) = mpsc::channel(1);
     local.reconcile_runners(move |own| {
         if own.inherits_result {
-            // Runs at once, but does not delay the start.
+            // A check taken over from Consul runs immediately, but the agent's startup does not wait for it.
             return Some(mpsc::channel(1).0);
         }
         let is_early = were_healthy.contains(&own.definition.id)

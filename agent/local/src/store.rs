@@ -87,7 +87,7 @@ impl Local {
 pub(super) async fn run(local: Local) {
     let mut version = local.watch();
     let mut error = local.inner.store_error.subscribe();
-    // A check may have had a result since the table was loaded.
+    // Store once at the start, because a check may have produced a result since the table was loaded.
     version.mark_changed();
     loop {
         let due = async {

@@ -36,7 +36,7 @@ const ROUND_ROWS: usize = 4096;
 /// Backoff for a refused change. The first pause is short, because the missing token may be created at any moment.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_millis(2500));
 
-/// Each multiple of this many refused changes lengthens the retry pause by one base pause, which bounds the total retry rate.
+/// The retry pause grows by its base length for every this many refused changes. That bounds the total retry rate.
 const RETRIES_PER_PAUSE: usize = 64;
 
 /// The state of the sync.
@@ -107,7 +107,7 @@ impl SyncState {
         }
     }
 
-    /// Whether the catalog is known to show a check as at least as healthy as the table does.
+    /// Whether the catalog is known to have this check, with a status that is at least as healthy as the local one.
     pub(super) fn lists(&self, own: &LocalCheck) -> bool {
         self.listed(own)
             .is_some_and(|theirs| theirs.status <= own.row.status)
@@ -131,8 +131,8 @@ impl SyncState {
                 .collect();
             due.retain(|change| {
                 let due = self.retry_of(change).and_then(|retry| retry.due);
-                // A fallback removal is retried only after the status write is denied again. If the token has been fixed, the
-                // status must be written instead, and nothing removed.
+                // Retry a fallback removal only after the status update has been denied again. If the token has been fixed in the
+                // meantime, the status must be written and nothing removed.
                 if change.is_fallback {
                     return due.is_none();
                 }
@@ -241,8 +241,8 @@ impl SyncState {
             self.queue.finish(change);
             let retry = self.retries.remove(&key(change));
             let was_denied = retry.is_some_and(|retry| retry.refusal.iter().any(is_denial));
-            // A token has been fixed, so retry the denied read now. Reads have longer pauses, during which the status would still
-            // report the token problem.
+            // A previously denied write succeeded, so a token was fixed: retry the denied read now. Otherwise the status would
+            // keep reporting the token problem until the read's longer backoff ends.
             needs_read |= was_denied && self.unread.iter().any(is_denial);
         }
         self.confirmed
@@ -387,9 +387,10 @@ impl SyncState {
         };
         match self.confirmed.services.get(&own.row.id) {
             Some(theirs) if !theirs.is_certain => false,
-            // Another client may have changed the service's tags.
+            // Read first, because another client may have changed the service's tags.
             Some(_) if own.row.enable_tag_override => true,
-            // If the node was deregistered, the write would create it again without its failing checks.
+            // Read first if a node check is failing. If the node was deregistered, the write would recreate it without that
+            // check.
             _ => {
                 self.unread.is_none()
                     && table

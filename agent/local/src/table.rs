@@ -69,7 +69,7 @@ pub struct LocalCheck {
     pub(super) source: Source,
     /// `None` if it uses the token of its service.
     pub(super) token: Option<CatalogToken>,
-    /// The token of the last TTL update, used if ACLs deny the check's own token. It is never stored.
+    /// The token of the last TTL update (the lent token). It is used if ACLs deny the check's own token, and is never stored.
     lent_token: Option<CatalogToken>,
     /// The caller that registered the check. Its permissions limit the output that an alias check shows. It is never stored.
     registrant: Registrant,
@@ -85,7 +85,7 @@ pub struct LocalCheck {
     former_port: Option<u16>,
     /// The deadline for writing a changed output to the catalog.
     output_due: Option<Instant>,
-    /// When the TTL expires. For a slow check, when its next result is due at the latest.
+    /// When the TTL expires. For a slow check, the deadline for its next result.
     pub(super) expires: Option<Instant>,
     /// Since when the check has been continuously critical. An initial status without a result does not count.
     critical_since: Option<Instant>,
@@ -272,7 +272,7 @@ impl Table {
         }
     }
 
-    /// The token that a request has lent to a check.
+    /// The token of the last TTL update or maintenance request for this check, which is a fallback for syncing it.
     pub(super) fn lent_token(&self, check: &Check) -> Option<&CatalogToken> {
         if check.check_id.strip_prefix(crate::SERVICE_MAINTENANCE) == Some(&check.service_id) {
             self.services
@@ -349,7 +349,7 @@ impl Table {
 
         let (successes, failures) = match old.filter(|old| *old.definition == definition) {
             Some(same) => (same.successes, same.failures),
-            // The first result counts at once, as in Consul.
+            // Start both counters at their thresholds, so that the first result takes effect immediately, as in Consul.
             None => (
                 definition.success_before_passing,
                 definition.failures_before_critical,

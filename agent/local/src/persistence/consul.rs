@@ -128,7 +128,7 @@ impl Registrations {
             let (own, raw, unknown) =
                 check(&file).map_err(|error| Error::Definition(path, error))?;
             if let Kind::Ttl(ttl) = own.kind {
-                // The initial status holds for the first TTL.
+                // The check keeps its initial status until its first TTL expires.
                 let expires = (revision.modified + ttl).as_secs();
                 let content = result(&own.id, text(&file["Check"], "Status"), "", expires);
                 all.results
@@ -229,7 +229,7 @@ pub fn write_back(env: &Env, directory: &Path) -> Result<(), Error> {
                 file["Token"] = token.clone();
             }
 
-            // Consul versions that name files by SHA-256 rename these MD5-named files.
+            // Name the file by the MD5 of its ID. Consul versions that use SHA-256 names rename such files themselves.
             let path = target.join(format!(
                 "{:032x}",
                 u128::from_be_bytes(Md5::digest(id).into())

@@ -251,7 +251,7 @@ impl<T: Clone> Directory<T> {
 
     fn file(&self, id: &str) -> PathBuf {
         if id == RESULTS && self.is_of_checks() {
-            // The plain name belongs to the directory of results.
+            // Escape the ID `state`, because the results directory already has that name.
             return self.path.join("%73tate");
         }
         self.path.join(file_name(id))
@@ -287,7 +287,8 @@ fn file_name(id: &str) -> String {
         }
     }
     if name.len() > NAME_MAX {
-        // Append checksums of two different texts, because a collision of both is practically impossible.
+        // Keep the truncated name unique by appending checksums of the ID and of the full name. It is practically impossible that
+        // both collide.
         let id_checksum = crc32c::crc32c(id.as_bytes());
         let name_checksum = crc32c::crc32c(name.as_bytes());
         name.truncate(NAME_MAX - 20);

@@ -63,7 +63,7 @@ fn system_trust() -> Result<Arc<ClientConfig>, tls::Error> {
         return Ok(Arc::clone(config));
     }
     let mut config = Arc::unwrap_or_clone(ClientTls::default().load()?);
-    // Each run must see the service's current certificate.
+    // Disable session resumption, so that each run verifies the service's current certificate.
     config.resumption = Resumption::disabled();
     let config = Arc::new(config);
     *loaded = Some((Instant::now(), Arc::clone(&config)));

@@ -1,4 +1,4 @@
-//! The changes that make the catalog equal to the table. Pure.
+//! Computes the changes that make the catalog match the agent's local state. Does no I/O.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(super) struct Change {
     pub(super) service_name: String,
     pub(super) content: Content,
     pub(super) priority: Priority,
-    /// Whether the catalog shows an instance as healthier than it is, until this is written.
+    /// Whether the catalog shows an instance as healthier than it is until this change is written.
     pub(super) is_bad_news: bool,
     /// The tokens to try, in order. At least one.
     pub(super) tokens: Vec<CatalogToken>,
@@ -55,8 +55,9 @@ pub(super) struct Change {
     obeys_limit: bool,
     /// Stale catalog rows that this change overwrites. They are removed if the change is refused.
     outdates: Vec<Row>,
-    /// The row to remove if ACLs deny this status update. The removal has the same effect on traffic, and is the only write that
-    /// older servers allow the agent token: servers before 0.5.0 for a failure, and servers before 0.6.0 for a recovery.
+    /// The row to remove instead if ACLs deny this status update. The removal has the same effect on traffic, and older servers
+    /// let the agent token make no other write. That applies to failures on servers before 0.5.0, and to recoveries on servers
+    /// before 0.6.0.
     pub(super) fallback: Option<Row>,
     /// Whether this change is the `fallback` removal of another change.
     pub(super) is_fallback: bool,
@@ -128,7 +129,7 @@ pub(super) fn changes(
     let mut carried = BTreeSet::<&str>::new();
     // Services whose write was refused.
     let mut stuck = BTreeSet::<&str>::new();
-    // Services that keep their old checks for now.
+    // Services whose obsolete checks must stay in the catalog for now, because other changes to the service are pending.
     let mut changing = BTreeSet::<&str>::new();
     let mut removals = BTreeSet::new();
     for (id, own, theirs) in outer_join(&table.services, &confirmed.services) {
@@ -176,7 +177,8 @@ pub(super) fn changes(
 
         let cause = refused(&change);
         let is_denied = cause == Some(Cause::Acl);
-        // An agent may never be granted write access to its node. Services with valid tokens do not wait for that access.
+        // A denied node check does not block services that have valid tokens, because the agent may never get write access to its
+        // node.
         let holds_up_others = change.is_bad_news && !(is_denied && service.is_empty());
         if holds_up_others || cause.is_none() {
             changing.insert(service);
@@ -329,8 +331,8 @@ impl Diff<'_> {
         }
     }
 
-    /// Returns the tokens to try for a check. A failure or a recovery may use every token. Any other change needs the token of
-    /// the registration, or a lent token.
+    /// Returns the tokens to try for writing a check. A failure or a recovery may use every token. Any other change needs the
+    /// registration's token, or the token of the last TTL update or maintenance request (the lent token).
     fn tokens_of_check(&self, own: &LocalCheck) -> Vec<CatalogToken> {
         let registered = self.table.token_of_check(&own.row.check_id);
         let service = self.token_of_service(&own.row.service_id);
@@ -347,7 +349,8 @@ impl Diff<'_> {
         } else if is_failure || is_of_agent || self.is_recovery(own) {
             distinct(all)
         } else if theirs.is_some_and(|theirs| !theirs.is_certain) {
-            // The catalog may have a failure that the service's token has written.
+            // The catalog's row is uncertain, and may hold a failure that was written with the service's token. So try that token
+            // too.
             distinct([registered, lent, service])
         } else {
             distinct([registered, lent])

@@ -23,7 +23,8 @@ pub(super) struct Entry<T> {
     /// The token of the row's registration, which may also remove the row. `None` for a check that uses its service's token, and
     /// for a row that this agent does not know.
     pub(super) token: Option<CatalogToken>,
-    /// For a service, the tags of the definition that was written. Tags changed in the catalog override only these tags.
+    /// For a service, the tags in the definition that was written. Tags that other clients set in the catalog are kept only while
+    /// the definition still has these tags.
     pub(super) defined_tags: Option<Arc<[String]>>,
     /// False if the catalog may have another row, or none: ACLs hide it, or the outcome of a write is unknown.
     pub(super) is_certain: bool,
@@ -52,8 +53,8 @@ impl From<&LocalCheck> for Entry<Check> {
 }
 
 impl<T: PartialEq> Entry<T> {
-    /// Builds an entry for a row read from the catalog, with the token and tags of `origin`. For a redacted row, `is_original`
-    /// tells whether a known row is its unredacted form.
+    /// Builds an entry for a row that was read from the catalog, with the token and tags of `origin`. If ACLs redacted the row,
+    /// `is_original` tests whether a locally known row is its unredacted form.
     fn read(
         row: T,
         is_original: Option<impl Fn(&T) -> bool>,
@@ -161,7 +162,8 @@ impl Confirmed {
     pub(super) fn observe_nothing(&mut self, table: &mut Table, cause: Cause) {
         let mut kept = self.services.clone();
         if cause == Cause::Limit && self.node.is_none() && kept.is_empty() {
-            // The agent has just started, and a later read will get past the rate limit. Checks are written in the meantime.
+            // The agent has just started and its first read was rate-limited. Assume that the services are in the catalog until a
+            // later read succeeds. Checks are still written in the meantime.
             kept.extend(
                 table
                     .services

@@ -22,7 +22,7 @@ struct Waiting {
     change: Change,
     /// The number of the first plan in which the change had this content.
     since_plan: u64,
-    /// The last version of the table that did not need a change of this row.
+    /// The last version of the local state in which this row needed no write.
     after_version: u64,
 }
 

@@ -18,8 +18,8 @@ const GRPC_HEALTH_PATH: &str = "/grpc.health.v1.Health/Check";
 #[derive(Debug, Clone)]
 pub(super) struct ExposeConfig {
     service_id: String,
-    /// The name must match too, because ACLs cover only service names. Otherwise a proxy could take over the checks of any
-    /// instance, including their credentials.
+    /// The name of the destination service. It must match in addition to the ID, because ACLs cover only service names. Otherwise
+    /// a proxy could take over the checks of any instance, including their credentials.
     service_name: String,
     is_in_registration: bool,
     is_in_central_config: bool,

@@ -73,7 +73,7 @@ impl Table {
             self.authorize_service(permissions, &check.service_id, Write)?;
             self.authorize_check(permissions, id)?;
             if let Some(owner) = reserved_for(id).filter(|owner| *owner != check.service_id) {
-                // An ID that is reserved for a service that is not registered yet needs write access to the node.
+                // If the check ID is reserved for a service that is not registered yet, require write access to the node instead.
                 let owner = if self.has_owner(owner) { owner } else { "" };
                 self.authorize_service(permissions, owner, Write)?;
             }

@@ -118,8 +118,8 @@ impl Table {
         has_changed
     }
 
-    /// Expires the results from before a restart that the catalog does not have, so that only a new run can put an instance into
-    /// service. Returns whether anything changed.
+    /// Expires each result that was restored after a restart, unless the catalog also has it. That way, only a new run of the
+    /// check can put an instance into service. Returns whether anything changed.
     pub(crate) fn drop_kept_results(
         &mut self,
         is_listed: impl Fn(&LocalCheck) -> bool,
@@ -155,7 +155,7 @@ impl Table {
     ) -> bool {
         let before = self.checks.get(id).map(|check| check.row.status);
         let has_changed = self.set_row(id, status, output, now, random);
-        // Aliases do not show the output of a passing check.
+        // Skip the alias checks if this check stays passing, because they do not show a passing check's output.
         if has_changed && before.max(Some(status)) > Some(CheckStatus::Passing) {
             self.refresh_aliases(now);
         }
@@ -195,7 +195,8 @@ impl Table {
         }
 
         let same_status = check.row.status == status;
-        // A new check is critical, so its first failure changes only the output.
+        // Write the output of a first failure without delay. A new check is already critical, so that failure changes only the
+        // output.
         let explains_failure = status != CheckStatus::Passing && check.row.output.is_empty();
         let row = Arc::make_mut(&mut check.row);
         row.status = status;
@@ -269,7 +270,8 @@ impl Table {
                     row.output = result.output.clone();
                     continue;
                 }
-                // The service may have died with the agent, so only a new run improves on the initial status.
+                // Ignore a stored status that is healthier than the initial one, because the service may have died together with
+                // the agent.
                 _ if result.status < check.row.status => continue,
                 _ => (result.status, result.output.clone()),
             };
@@ -374,7 +376,7 @@ impl LocalCheck {
                 if self.failures >= definition.failures_before_critical {
                     Some(CheckStatus::Critical)
                 } else if self.failures >= definition.failures_before_warning {
-                    // A failure must not return a critical instance to service.
+                    // A failure must not improve a critical check to warning, which would return its instance to service.
                     Some(self.row.status.max(CheckStatus::Warning))
                 } else {
                     None

@@ -1,8 +1,8 @@
 //! Merges Consul's files into [`REGISTRATIONS`].
 //!
-//! Consul may run again after a takeover, and its files then lack the changes that were made through this agent. So only the
-//! files that differ from a baseline are applied. They win a conflict, because Consul ran last. The baseline is replaced at the
-//! end, so the next start repeats an interrupted merge.
+//! Consul may run again after a takeover, and its files then lack the changes that were made through this agent. So the merge
+//! applies only those of Consul's files that have changed since they were last copied (the baseline). In a conflict Consul's file
+//! wins, because Consul ran last. The baseline is updated at the end, so the next start repeats an interrupted merge.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -63,7 +63,8 @@ impl Baseline {
     /// Infers the baseline for a directory written by release 0.5.0, which did not store a baseline.
     fn infer(data_dir: &Path, consul: &Registrations) -> io::Result<Self> {
         let own = data_dir.join(REGISTRATIONS);
-        // The directory last changed at the copy or while this agent ran, so older files of Consul were copied.
+        // This agent's directory was last modified during the copy or later, while this agent ran. So any of Consul's files that
+        // is older than the directory has been copied.
         let copied = modified(&own)?;
         let mut baseline = Self::of(consul, |revision| revision.modified <= copied);
 
@@ -111,7 +112,8 @@ pub(super) fn store(
         (&own, Baseline::load(env, data_dir, consul)?)
     };
 
-    // A default check without a file has the revision of its sidecar, and changes only with that sidecar.
+    // A sidecar's default check may have no file. It then has the sidecar's revision, and counts as changed only if the sidecar
+    // has changed.
     for (id, check) in &consul.checks {
         let service = text(&check.content["Definition"], "serviceid");
         if baseline.services.get(service) == Some(&check.revision) {
