@@ -179,7 +179,7 @@ impl Definitions {
 
 /// Warns that a check is being replaced by another with the same ID.
 pub(super) fn warn_about_shared_id(CheckDefinition { id, service_id, .. }: &CheckDefinition) {
-    tracing::warn!(target: "agent", "A check is replaced by another one with the same ID; to keep both, give each its own: check={id} service={service_id:?}");
+    tracing::warn!(target: "agent", "A check is replaced by another one with the same ID; to keep both, give each its own ID: check={id} service={service_id:?}");
 }
 
 /// Removes the checks from a service, in the order of [`ServiceDefinition::checks`].

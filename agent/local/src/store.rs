@@ -59,7 +59,7 @@ impl Local {
                 tracing::warn!(target: "agent", "failed to store services and checks in the data directory, will retry: {error}")
             }
             None => {
-                tracing::info!(target: "agent", "the data directory has all services and checks again")
+                tracing::info!(target: "agent", "all services and checks are stored in the data directory again")
             }
         }
         self.inner.store_error.send_replace(error);

@@ -193,7 +193,7 @@ async fn restored_check_expires_in_time_although_the_clock_was_set_back() {
 }
 
 #[tokio::test]
-async fn files_take_precedence_over_persisted_services() {
+async fn configuration_files_take_precedence_over_persisted_services() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let web = |port: u16| json!({"name": "web", "port": port});
@@ -275,7 +275,7 @@ async fn scripts_run_only_from_permitted_sources() {
 }
 
 #[tokio::test]
-async fn other_checks_of_a_service_stay_unless_replaced() {
+async fn registering_a_service_again_keeps_its_other_checks_unless_replacement_is_requested() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let two = json!({"name": "web", "checks": [{"ttl": "1h"}, {"ttl": "1h"}]});
@@ -696,7 +696,7 @@ async fn denied_service_is_written_when_the_tokens_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn alias_of_another_node_fails_for_a_denial_but_not_for_an_outage() {
+async fn remote_alias_check_fails_on_an_acl_denial_but_not_on_a_server_outage() {
     for (error, wanted) in [
         (RpcError::NoLeader, CheckStatus::Passing),
         (RpcError::Denied("no".into()), CheckStatus::Critical),
@@ -716,7 +716,7 @@ async fn alias_of_another_node_fails_for_a_denial_but_not_for_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn proxy_is_denied_to_an_unresolved_caller() {
+async fn proxy_lookup_is_denied_if_the_callers_token_is_unresolved() {
     let web = json!({"name": "web", "port": 80, "connect": {"sidecar_service": {"port": 81, "check": {"ttl": "1h"}}}});
     let local = TestAgent::new().restart(&[web]).await;
     assert!(local.open_view().owns_proxy("web-sidecar-proxy"));

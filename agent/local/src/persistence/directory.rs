@@ -28,7 +28,7 @@ pub(super) enum FileError {
     Json(#[from] serde_json::Error),
     #[error("format version {found}, but this binary supports up to {supported}")]
     UnsupportedVersion { found: u32, supported: u32 },
-    #[error("the file of {id:?} must be {}", expected.display())]
+    #[error("the file for the ID {id:?} must be named {}", expected.display())]
     WrongName { id: String, expected: PathBuf },
     #[error(transparent)]
     Content(#[from] Error),

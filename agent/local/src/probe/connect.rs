@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn runs_share_the_system_cas_until_they_are_reloaded() {
+    async fn tls_checks_share_the_system_cas_until_they_are_reloaded() {
         let settings = TlsSettings {
             check: &Tls::default(),
             agent: None,

@@ -37,7 +37,7 @@ pub(super) async fn run_at(env: &Env, engine: &str, container: &str, args: &[Str
     let engine = Engine { env, engine };
     match engine.execute(container, args).await {
         Err(error) => critical(format!(
-            "failed to run {:?} in container {container:?} by {}: {error}",
+            "failed to run {:?} in container {container:?} through the Docker engine at {}: {error}",
             args.join(" "),
             engine.engine
         )),

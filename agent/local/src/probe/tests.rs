@@ -38,7 +38,7 @@ async fn serve(answers: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn http_check_follows_the_status_code() {
+async fn http_check_status_depends_on_the_response_code() {
     for (line, wanted) in [
         ("200 OK", Passing),
         ("204 No Content", Passing),
@@ -236,7 +236,7 @@ async fn silent_udp_port_passes_within_a_short_timeout() {
 }
 
 #[tokio::test]
-async fn script_check_follows_the_exit_code() {
+async fn script_check_status_depends_on_the_exit_code() {
     for (script, wanted) in [
         ("echo out; echo err >&2", (Passing, "out\nerr\n")),
         ("echo so so; exit 1", (Warning, "so so\n")),

@@ -483,7 +483,7 @@ fn missed_ttl_makes_a_check_critical() {
 }
 
 #[test]
-fn thresholds_count_consecutive_results() {
+fn status_changes_only_after_the_configured_number_of_consecutive_results() {
     let mut test = TestTable::new();
     test.check(json!({"Name": "c", "TCP": "h:1", "Interval": "1s", "SuccessBeforePassing": 2, "FailuresBeforeWarning": 2, "FailuresBeforeCritical": 3}));
     let mut after = Vec::new();
@@ -507,7 +507,7 @@ fn thresholds_count_consecutive_results() {
 }
 
 #[test]
-fn failure_does_not_improve_a_critical_check() {
+fn failed_run_does_not_turn_a_critical_check_into_a_warning() {
     let mut test = TestTable::new();
     test.check(json!({"Name": "c", "TCP": "h:1", "Interval": "1s", "SuccessBeforePassing": 2, "FailuresBeforeWarning": 1, "FailuresBeforeCritical": 3}));
     for result in [Critical, Passing, Critical] {
@@ -547,7 +547,7 @@ fn service_that_is_critical_for_too_long_is_deregistered() {
 }
 
 #[test]
-fn only_time_in_critical_leads_to_deregistration() {
+fn only_time_in_critical_status_counts_towards_deregistration() {
     let mut test = TestTable::new();
     let limit = "DeregisterCriticalServiceAfter";
     let web = json!({"Name": "web", "Check": {"TTL": "1h", limit: "1m"}});

@@ -37,7 +37,7 @@ fn status(local: &Local, id: &str) -> CheckStatus {
 }
 
 #[tokio::test]
-async fn kept_removed_and_replaced_embedded_checks_stay_so_after_a_restart() {
+async fn changes_to_the_embedded_checks_of_a_service_survive_a_restart() {
     let (agent, disk) = with_disk();
     let local = agent.restart(&[]).await;
     for name in ["kept", "removed", "state"] {
@@ -252,7 +252,7 @@ async fn full_disk_refuses_registrations_but_not_failures_or_deregistrations() {
 }
 
 #[tokio::test]
-async fn sidecars_from_files_keep_their_ports() {
+async fn sidecars_from_configuration_files_keep_their_ports_after_a_restart() {
     let agent = TestAgent::new();
     let files = ["a", "b"].map(
         |name| json!({"name": name, "connect": {"sidecar_service": {"check": {"ttl": "1h"}}}}),
@@ -287,7 +287,7 @@ async fn deregistration_of_an_unknown_service_waits_for_its_pending_registration
 }
 
 #[tokio::test]
-async fn exposed_checks_keep_their_ports() {
+async fn exposed_checks_keep_their_ports_after_a_restart() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let http = json!({"http": "http://127.0.0.1:1/", "interval": "1000h"});

@@ -82,7 +82,7 @@ impl Host {
 }
 
 #[test]
-fn later_swap_applies_only_what_consul_has_changed() {
+fn repeated_takeover_applies_only_what_consul_has_changed() {
     for host in [Host::swapped(), Host::swapped_without_baseline()] {
         host.register_in_consul("again");
         let obstacle = host.path("registrations/services/again.tmp");
@@ -115,7 +115,7 @@ fn merge_after_undo_without_a_baseline_adopts_consuls_services() {
 }
 
 #[test]
-fn later_swap_keeps_the_last_ttl_update() {
+fn repeated_takeover_keeps_the_latest_ttl_update() {
     let host = Host::new();
     let own = "registrations/checks/state/c";
     let passing = |expires: u64| json!({"CheckID": "c", "Status": "passing", "Expires": expires});
@@ -148,7 +148,7 @@ fn sidecar_without_check_files_gets_the_default_checks() {
 }
 
 #[test]
-fn alias_takes_its_result_from_the_catalog() {
+fn converted_alias_check_takes_its_result_from_the_catalog() {
     let host = Host::new();
     host.write(
         "checks/c",

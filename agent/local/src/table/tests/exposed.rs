@@ -83,7 +83,7 @@ fn checks_keep_their_ports_and_wait_for_a_free_port() {
 }
 
 #[test]
-fn central_setting_outlives_a_new_registration_of_the_proxy() {
+fn central_expose_checks_setting_survives_a_new_registration_of_the_proxy() {
     let mut test = TestTable::with_web();
     test.put(proxy(json!({})));
     assert_eq!(test.exposed_ports(), [0]);

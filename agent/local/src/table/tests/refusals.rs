@@ -207,7 +207,7 @@ fn change_to_a_failing_check_is_written_despite_the_rate_limit_of_its_token() {
 }
 
 #[test]
-fn lent_token_writes_its_check_but_not_the_service() {
+fn token_of_a_ttl_update_is_used_to_sync_the_check_but_not_its_service() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
@@ -295,7 +295,7 @@ fn denied_checks_are_written_with_the_new_token_of_their_service() {
 }
 
 #[test]
-fn id_moves_to_a_new_service_whose_token_cannot_overwrite_the_old_row() {
+fn service_id_can_be_reused_although_the_new_token_cannot_overwrite_the_old_row() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.put(json!({"Name": "api", "Token": "api"}));
@@ -315,7 +315,7 @@ fn id_moves_to_a_new_service_whose_token_cannot_overwrite_the_old_row() {
 }
 
 #[test]
-fn hidden_service_is_removed_after_a_restart() {
+fn deregistered_service_that_acls_hide_is_removed_from_the_catalog_after_a_restart() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
@@ -336,7 +336,7 @@ fn filtered_read_does_not_cancel_a_deregistration() {
 }
 
 #[test]
-fn critical_instance_never_passes_between_two_writes() {
+fn catalog_never_shows_a_critical_instance_as_passing_during_a_sync() {
     let mut test = TestTable::new();
     let checks = vec![json!({"TTL": "1h"}); 3];
     for n in 0..70 {
@@ -454,7 +454,7 @@ fn rows_that_the_agent_may_not_read_are_still_compared() {
 }
 
 #[test]
-fn last_check_stays_until_its_replacement_is_accepted() {
+fn last_check_of_a_service_stays_in_the_catalog_until_its_replacement_is_written() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
@@ -466,7 +466,7 @@ fn last_check_stays_until_its_replacement_is_accepted() {
 }
 
 #[test]
-fn recovery_waits_for_a_refused_failure_of_the_same_instance() {
+fn recovery_is_not_synced_while_a_failure_of_the_same_instance_is_refused() {
     let mut test = TestTable::new();
     test.put_passing("web");
     test.report("web", Critical);
@@ -528,7 +528,7 @@ fn refused_read_does_not_reset_overridden_tags() {
 }
 
 #[test]
-fn healthy_node_check_from_a_file_without_a_token_does_not_fail_instances() {
+fn instances_stay_passing_when_a_healthy_node_check_in_a_file_has_no_token() {
     for (agent_rules, result) in [(NODE_WRITE, Some(Passing)), ("", None)] {
         let mut test = TestTable::with_acls();
         test.agent_rules = agent_rules;
