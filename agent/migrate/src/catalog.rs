@@ -4,9 +4,9 @@
 //! unknown services from them. So the migration never writes to an agent's node on the new side, and never registers that check
 //! there.
 //!
-//! With [`CatalogScope::All`] a node `web1` of an old agent is registered under its name, for DNS and ACL rules, but without
-//! its id, so that a new agent on the same host can take the name. The services which that agent lacks are then registered
-//! on `web1-migrated`.
+//! With [`CatalogScope::All`], the node of an old agent, such as `web1`, is copied too. It keeps its name, which DNS and ACL
+//! rules depend on. Its ID is not copied, so that a new agent on the same host can take over the name. After that, the services
+//! that the new agent lacks are registered on the node `web1-migrated`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,7 +124,7 @@ impl<'a> NodeRow<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
     Serving,
-    /// A check has had no result yet. Only a TTL check can fail without output.
+    /// A check has had no result yet. That is inferred from its empty output, because only a TTL check can fail without output.
     Unchecked,
     Failing,
     Maintenance,
@@ -169,7 +169,7 @@ impl Agents {
         agents
     }
 
-    /// The state of an instance on the agent of the new side that it has moved to.
+    /// The health of an instance on the new cluster's agent, if the instance has moved there.
     fn state(&self, row: &NodeRow<'_>, service: &Value) -> Option<State> {
         let id = text(service, "ID").to_owned();
         let state = self.services.get(&(row.name.to_lowercase(), id));

@@ -40,8 +40,8 @@ impl Write<'_> {
 pub(crate) struct Comparison<'a> {
     /// The writes to make, ordered by [`Write::step`].
     pub(crate) writes: Vec<Write<'a>>,
-    /// Names of objects that are deleted together with their parent, and get no request of their own. Deleting the checks first
-    /// would make an instance pass.
+    /// Names of objects that are deleted together with their parent, and get no request of their own. If an instance's checks
+    /// were deleted first, the instance would briefly count as passing.
     pub(crate) implied: BTreeSet<&'a str>,
     /// Names of objects that belong to the new side alone.
     pub(crate) only_new: Vec<&'a str>,
@@ -119,8 +119,8 @@ fn was_copied(copied: Option<&Inventory>, name: &str, object: &Object) -> bool {
     before.is_some_and(|before| is_same(&before.value, &object.value))
 }
 
-/// Whether an object of the new side is an unmodified copy. Links count as a modification only if their number has grown, because
-/// deleting or renaming a policy or role changes them too.
+/// Whether an object in the new cluster is an unmodified copy. Its links to policies and roles count as modified only if there
+/// are more of them, because deleting or renaming a policy or role also changes the links.
 fn is_unchanged_copy(copied: Option<&Inventory>, name: &str, object: &Object) -> bool {
     let Some(before) = copied.and_then(|copied| copied.objects.get(name)) else {
         return false;

@@ -112,8 +112,8 @@ fn named(inventory: &mut Inventory, mut row: Value) {
     }
 }
 
-/// Lists the new side's copies of renamed objects under their new names, so that they are updated instead of replaced. Replacing
-/// a policy would remove it from its tokens.
+/// Handles objects that were renamed in the old cluster: lists their copies under the new names, so that the copies are updated
+/// instead of replaced. Replacing a policy would remove it from its tokens.
 pub(crate) fn follow_renames(copied: &Inventory, old: &Inventory, new: &mut Inventory) {
     let gone: BTreeMap<&str, &str> = copied
         .objects
@@ -131,8 +131,8 @@ pub(crate) fn follow_renames(copied: &Inventory, old: &Inventory, new: &mut Inve
     }
 }
 
-/// Lists the new side's objects under the old side's spelling of their names, for a new side that ignores letter case.
-/// Otherwise the deletion of one spelling would remove what was just written under the other.
+/// Lists the new cluster's objects under the old cluster's spelling of their names. This is needed if the new cluster ignores
+/// letter case: deleting one spelling would remove the object that was just written under the other.
 pub(crate) fn match_letter_case(old: &Inventory, new: &mut Inventory) {
     let surplus = new
         .objects

@@ -27,9 +27,9 @@ const PIECES_AT_ONCE: usize = 4;
 const BATCHES_AT_ONCE: usize = 4;
 /// Number of small requests that are sent concurrently.
 const SMALL_REQUESTS_AT_ONCE: usize = 16;
-/// Maximum number of attempts to look up the session of a key, whose sessions may end before each lookup.
+/// Maximum number of attempts to look up the session that locks a key. The session may end before each lookup.
 const SESSION_LOOKUPS_MAX: usize = 5;
-/// The mark (content hash) that stands for a key without a copy.
+/// The placeholder content hash for a key that has no copy in the new cluster.
 const NOT_COPIED: u64 = 0;
 
 /// The key/value stores of both sides, below a prefix.
@@ -65,7 +65,7 @@ pub(crate) struct LastCopy {
     pub(crate) marks: Copied,
     /// Index of the old side before it was read.
     pub(crate) index: u64,
-    /// The marks that an unfinished update may have written; [`NOT_COPIED`] for a deletion.
+    /// The content hashes of the values that an unfinished update may have written, by key; [`NOT_COPIED`] for a deletion.
     attempted: RefCell<Copied>,
 }
 
@@ -202,8 +202,9 @@ impl Keys<'_> {
     ) -> Result<Tally, Error> {
         self.recover(last).await?;
         let (old, index) = list(self.old, self.prefix).await?;
-        // A lower index means that the old side was restored, so its missing keys are not deletions. Consul's index for a prefix
-        // also decreases when old tombstones are reaped; then all keys are read again, and nothing changes.
+        // A lower index means that the old cluster was restored from a snapshot, so its missing keys are not treated as
+        // deletions. Consul's index for a prefix also decreases when old tombstones are reaped. That is harmless: all keys are
+        // read again, and nothing changes.
         let is_restored = index < last.index;
 
         let gone = last

@@ -192,7 +192,8 @@ impl<'a> Migration<'a> {
         Ok(tallies)
     }
 
-    /// Whether the new side's sessions are destroyed. Their holders may have released the locks on the other side long ago.
+    /// Whether the migration destroys the new cluster's sessions. It does so when it prunes all keys, because the holders may
+    /// have released their locks in the old cluster long ago.
     fn ends_sessions(&self) -> bool {
         let Options {
             prunes,
@@ -320,7 +321,7 @@ impl<'a> Migration<'a> {
                     ] {
                         watch(&self.old, kind, path);
                     }
-                    // A service that moved to a new agent is no longer copied.
+                    // Also watch the new cluster, because a service must no longer be copied once it has moved to a new agent.
                     if self.options.scope == CatalogScope::All {
                         watch(self.new.reader(), kind, "/v1/catalog/services");
                         watch(self.new.reader(), kind, "/v1/health/state/any");

@@ -16,7 +16,7 @@ pub(crate) struct Object {
     pub(crate) at_creation: Map<String, Value>,
     /// The object's ID in its own cluster, which is the last segment of its API path. IDs may differ between clusters.
     pub(crate) id: String,
-    /// Objects of a lower stage are written earlier, and deleted later.
+    /// The position in the write order. Objects of a lower stage are written earlier and deleted later.
     pub(crate) stage: u8,
     /// Name of the parent object, such as the node of a service.
     pub(crate) parent: Option<String>,

@@ -1,4 +1,4 @@
-//! Copies the kinds that are compared as whole inventories: all but keys.
+//! Copies every kind of object except KV keys. For each kind, the full lists of both clusters are compared.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,7 +29,8 @@ pub(crate) struct Objects<'a> {
     pub(crate) scope: CatalogScope,
     pub(crate) prunes: bool,
     pub(crate) only_local_tokens: bool,
-    /// Whether only agent nodes are followed. Writers have then moved to the new side, so its external services are more recent.
+    /// Whether only changes to agent nodes are still copied. In that phase, writers have already moved to the new cluster, so its
+    /// external services are more recent.
     pub(crate) follows_agents_only: bool,
     pub(crate) observer: &'a dyn Observer,
     pub(crate) validate: Validate,
@@ -154,8 +155,8 @@ impl Objects<'_> {
 
             let tally = summarize(written, &old, &comparison, &refused);
             for (name, _) in &refused {
-                // Record the previous version instead, so that the next update retries. A deletion, now or later, needs that
-                // version too.
+                // Record the previous version of a refused object as the copied one, so that the next update retries the write.
+                // That version is also needed to delete the object, now or later.
                 old.objects.remove(name);
                 if let Some(former) = last.and_then(|last| last.inventory.objects.get(name)) {
                     old.objects.insert(name.clone(), former.clone());
@@ -235,7 +236,8 @@ impl Objects<'_> {
             inventory::prune_tokens(&mut old, &mut new, old_rows, new_rows, &own);
         } else if self.prunes {
             for (name, object) in &mut new.objects {
-                // Keep objects that this agent rejects: they were never migrated, so their absence is not a deletion.
+                // Do not prune objects that this agent's validation rejects. They could never be migrated, so their absence from
+                // the source does not mean that they were deleted.
                 object.is_maintained = old.left_out.iter().all(|omission| {
                     omission.name != *name && Some(&omission.name) != object.parent.as_ref()
                 }) && (self.validate)(self.kind, &object.value).is_none();

@@ -47,7 +47,7 @@ pub(crate) async fn check(
         && of_old
             .iter()
             .any(|server| of_new.iter().any(|other| is_same_server(server, other)))
-        // After a takeover, both products know the same servers.
+        // After a takeover, Consul and this agent list the same servers, so also require that both sides run the same product.
         && old.is_consul().await? == new.is_consul().await?
     {
         return Err(Error::SameCluster);

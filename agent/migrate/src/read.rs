@@ -151,7 +151,7 @@ async fn with_details(side: &ReadOnly, kind: Kind, rows: Vec<Value>) -> Result<V
         .await
 }
 
-/// Adds services and checks to nodes. In a catalog of external nodes, services of agents do not matter.
+/// Adds each node's services and checks. If only external nodes are copied, the services of agent nodes are not read.
 async fn with_everything_on_them(
     side: &ReadOnly,
     nodes: Vec<Value>,

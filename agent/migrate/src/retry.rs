@@ -18,7 +18,7 @@ pub(crate) const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum pause, not counting jitter.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// Words in the body of a 500 that say that there was no leader, or that the connection to it broke.
+/// Phrases in the body of a 500 response that indicate a missing leader or a broken connection to the leader.
 const OUTAGES: [&str; 11] = [
     "No cluster leader",
     "leadership",

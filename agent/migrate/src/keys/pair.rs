@@ -137,7 +137,8 @@ pub(crate) struct Differences {
     pub(crate) same: Vec<(String, u64)>,
 }
 
-/// Compares entries of the old side with those of the new side; or, if they were copied before, with the copy.
+/// Compares the old cluster's entries with the new cluster's. If `copied` is set, compares them with the hashes from the previous
+/// copy instead.
 pub(crate) fn compare(old: Vec<Pair>, new: &[Pair], copied: Option<&Copied>) -> Differences {
     let new: HashMap<&str, &Pair> = new.iter().map(|pair| (pair.key.as_str(), pair)).collect();
     let mut differences = Differences::default();
