@@ -287,7 +287,7 @@ pub(crate) fn renaming_warning(registration: &Value) -> Option<String> {
     let name = text(registration, "Node");
     let origin = registration["NodeMeta"][ORIGIN].as_str()?;
     (name != origin).then(|| format!(
-        "Warning: the services that the new agent of {origin} lacks, or has not checked yet, are on the node {name}, which ACL rules for the name {origin} do not cover. Register them with the new agent"
+        "Warning: some services of {origin} are on the node {name}, because the new agent lacks them or has not checked them yet. ACL rules for the name {origin} do not cover that node. Register the services with the new agent"
     ))
 }
 

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn first_copy_makes_the_new_side_equal_and_deletes_nothing() {
+    fn first_copy_makes_the_new_cluster_match_the_old_and_deletes_nothing() {
         let old = texts(&[("a", "1"), ("b", "2"), ("c", "3")]);
         let new = texts(&[("b", "2"), ("c", "other"), ("own", "x")]);
         let comparison = compare(None, &old, &new);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_the_old_side_are_followed_and_those_of_the_new_side_kept() {
+    fn update_copies_changes_from_the_old_cluster_and_keeps_those_in_the_new() {
         let before = texts(&[
             ("changed", "1"),
             ("both", "1"),
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_unchanged_copy_is_deleted() {
+    fn copy_is_deleted_only_if_the_new_cluster_has_not_changed_it() {
         let before = texts(&[("gone", "1"), ("taken-over", "1")]);
         let new = texts(&[("gone", "1"), ("taken-over", "2"), ("own", "1")]);
         let nothing = Inventory::default();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn maintained_objects_are_deleted_and_repaired_without_a_former_copy() {
+    fn objects_owned_by_the_migration_are_repaired_or_deleted_even_on_the_first_copy() {
         let maintained = |text| Object {
             is_maintained: true,
             ..object(text)
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn node_is_kept_while_the_new_side_has_its_own_objects_on_it() {
+    fn node_is_not_deleted_while_the_new_cluster_has_its_own_objects_on_it() {
         let node = object("node");
         let own = Object {
             stage: 1,

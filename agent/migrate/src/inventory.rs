@@ -257,7 +257,7 @@ fn settle_secrets(old: &mut Inventory, new: &Inventory) {
         } else if owner.is_none() && new.objects.contains_key(&accessor) {
             old.impossible.push(crate::Omission {
                 name: accessor,
-                reason: "the new cluster has a token with this accessor ID and a different secret ID: delete it there"
+                reason: "the new cluster has a token with this accessor ID and a different secret ID: delete that token from the new cluster"
                     .to_owned(),
             });
         } else {
@@ -282,7 +282,7 @@ pub(crate) fn prune_tokens(
     {
         let accessor = text(row, "AccessorID");
         if accessor == text(own, "AccessorID") {
-            old.fail(accessor, "only the new cluster has it, and this command uses it: run it with another management token");
+            old.fail(accessor, "this token exists only in the new cluster, but this command is using it: run the command with another management token");
             continue;
         }
         let token = new.objects.entry(accessor.to_owned()).or_default();
@@ -306,7 +306,7 @@ pub(crate) fn leave_out_expiring(old: &mut Inventory, new: &Inventory, now: Time
     };
     for (accessor, token) in std::mem::take(&mut old.objects) {
         if expires_soon(&token) && !new.objects.contains_key(&accessor) {
-            old.leave_out(accessor, "it expires in about a minute or less, and no token can be created for so short a time");
+            old.leave_out(accessor, "the token expires in about a minute or less, and no token can be created with such a short lifetime");
         } else {
             old.objects.insert(accessor, token);
         }
@@ -413,7 +413,7 @@ fn query(inventory: &mut Inventory, mut row: Value) {
         .chain([service])
         .any(|target| !text(target, "Peer").is_empty())
     {
-        return inventory.fail(name, "it names a peer, and peerings are not copied");
+        return inventory.fail(name, "the query names a peer, and peerings are not copied");
     }
     add(inventory, name, row, id);
 }
@@ -426,7 +426,7 @@ fn report_other_ids(old: &mut Inventory, new: &Inventory) {
     });
     for (name, id, there) in ids.collect::<Vec<_>>() {
         let reason = format!(
-            "its ID {id} is {there} in the new cluster: delete it there, and copy it again. Only agents since 0.3.0 keep IDs"
+            "the query has the ID {there} in the new cluster instead of {id}: delete it there, and copy it again. Only agents since 0.3.0 keep IDs"
         );
         old.fail(name, reason);
     }

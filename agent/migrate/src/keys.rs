@@ -443,7 +443,7 @@ impl Keys<'_> {
                 }
                 continue 'pairs;
             }
-            self.observer.note(&format!("Warning: the session of key {} cannot be read without session:read. If it deletes its keys, the copy will outlive it", pair.key));
+            self.observer.note(&format!("Warning: the session of key {} cannot be read without session:read. If the session deletes its keys when it ends, the copied key will remain", pair.key));
             lasting.push(pair);
         }
         Ok((lasting, ephemeral))

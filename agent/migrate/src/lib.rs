@@ -84,7 +84,7 @@ pub enum Error {
         kind: Kind,
     },
     /// A cluster with ACLs was given no valid token.
-    #[error("{side}: it denies requests without a token, and the token is missing or unknown")]
+    #[error("{side}: requests need an ACL token, and the token is missing or unknown")]
     NoToken {
         /// The cluster.
         side: Side,

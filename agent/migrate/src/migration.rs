@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn watch_that_fails_is_reported() {
+    async fn failing_blocking_query_is_reported_to_the_observer() {
         let server = ScriptedServer::start(&[(403, "ACL not found"), (200, "[]")]).await;
         let client = Client::new(&server.address).expect("an address");
         let watch = Watch {

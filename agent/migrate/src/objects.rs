@@ -305,7 +305,7 @@ impl Objects<'_> {
                 Ok(())
             }
             id => Err(Refusal::lasting(format!(
-                "the new cluster gave it another ID, {id}"
+                "the new cluster gave the query another ID, {id}"
             ))),
         }
     }
@@ -349,7 +349,7 @@ fn summarize(
         .left_out
         .extend(comparison.diverged.iter().map(|name| Omission {
             name: (*name).to_owned(),
-            reason: "the new cluster has changed it since it was copied".to_owned(),
+            reason: "the new cluster has changed this object since it was copied".to_owned(),
         }));
     tally.only_new.extend(comparison.only_new.iter().copied());
     // Objects that earlier rounds wrote count as written, although they are equal by now.
@@ -368,7 +368,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn object_of_a_failed_update_is_deleted_when_the_old_side_deletes_it() {
+    fn object_written_by_a_failed_update_is_deleted_when_the_old_cluster_deletes_it() {
         let mut last = LastCopy::default();
         let nothing = Inventory::default();
         let mut token = Inventory::default();

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_secrets_are_refused() {
+    fn listing_with_redacted_secrets_is_refused() {
         let rows = [json!({"SecretID": "s"}), json!({"SecretID": "<hidden>"})];
         let refused = refuse_hidden_secrets(Side::Old, Kind::Tokens, &rows);
         assert!(matches!(refused, Err(Error::Hidden { .. })));

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn instance_that_is_registered_during_the_list_has_its_checks() {
+    async fn instance_registered_during_the_listing_is_returned_with_its_checks() {
         let answers = [
             (200, r#"[{"Node": "a"}]"#),
             (200, "[]"),

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_outlast_an_outage_and_refusals_are_final() {
+    async fn requests_are_retried_during_an_outage_but_not_after_a_rejection() {
         let outage = [(0, ""), (500, "No cluster leader"), (200, "[]")];
         assert_eq!(send(&outage).await, (200, 3));
         let refused = [(403, "Permission denied"), (200, "")];
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_outage_has_a_limit_and_an_unclear_error_a_shorter_one() {
+    async fn retries_stop_sooner_for_an_unknown_error_than_for_an_outage() {
         let random = SeededRandom::new(1);
         for (body, longest) in [
             ("No cluster leader", OUTAGE_TIME_MAX),

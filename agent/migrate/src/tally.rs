@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn planned_objects_are_not_present_yet() {
+    fn objects_that_are_only_planned_do_not_count_as_present() {
         let mut tally = Tally {
             is_plan: true,
             same: 2,
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn all_names_are_counted_and_some_kept() {
+    fn all_names_are_counted_but_only_the_first_1000_are_kept() {
         let mut names = Names::default();
         for n in 0..NAMES_MAX {
             names.push(&n.to_string());

@@ -141,7 +141,7 @@ fn copy_of_a_service_is_deleted_when_it_moves_to_a_new_agent() {
 }
 
 #[test]
-fn same_endpoint_on_another_node_counts_as_moved() {
+fn service_with_the_same_name_address_and_port_on_another_node_counts_as_moved() {
     let old = [agent("web1", &[("web", 80)])];
     let mut moved = agent("host-7", &[("web", 80)]);
     moved["Node"]["Address"] = "address of web1".into();
@@ -200,7 +200,7 @@ fn critical(check: &str, output: &str) -> Value {
 }
 
 #[test]
-fn copy_stays_until_the_new_agent_has_a_check_result() {
+fn copied_service_is_kept_until_the_new_agent_has_a_check_result() {
     let old = [agent("web1", &[("web", 80)])];
     for (check, output, stays) in [
         ("c", "", true),
@@ -227,7 +227,7 @@ fn maintenance_mode_only_on_the_old_agent_is_a_failure() {
 }
 
 #[test]
-fn instance_keeps_a_check_with_any_status_and_letter_case() {
+fn check_is_copied_despite_an_unknown_status_or_a_different_letter_case() {
     let mut row = node("ext", &[("Db", 5432)], &[("sql", "db")]);
     row["Checks"][0]["Status"] = "unknown".into();
     let (old, _) = inventories(CatalogScope::External, &[row], &[]);

@@ -39,7 +39,7 @@ fn token_row(accessor: &str, secret: &str) -> Value {
 }
 
 #[test]
-fn token_keeps_accessor_and_secret_and_names_its_policies() {
+fn copied_token_keeps_its_accessor_and_secret_and_links_policies_by_name() {
     let (name, object) = only(Kind::Tokens, token_row("a1", "s1"));
     assert_eq!((name.as_str(), object.id.as_str()), ("a1", "a1"));
     let wanted = json!({"Description": "web", "Local": false, "Policies": [{"Name": "p1"}]});
@@ -116,7 +116,7 @@ fn anonymous_token_is_changed_and_never_created() {
 }
 
 #[test]
-fn entries_are_divided_into_intentions_and_others() {
+fn intentions_are_listed_separately_from_other_config_entries() {
     let rows = [
         json!({"Kind": "service-defaults", "Name": "web", "Hash": 1, "Namespace": "default"}),
         json!({"Kind": "service-intentions", "Name": "web", "Sources": [
@@ -204,7 +204,7 @@ fn binding_rules_are_matched_although_their_ids_differ() {
 }
 
 #[test]
-fn similar_binding_rules_stay_apart() {
+fn similar_binding_rules_are_not_merged() {
     let rules = [("a", "web"), ("b", "web"), ("b", "db")]
         .map(|(description, name)| json!({"Description": description, "BindVars": {"Name": name}}));
     let reversed: Vec<_> = rules.iter().rev().cloned().collect();
@@ -224,7 +224,7 @@ fn renamed_built_in_policy_is_linked_by_its_id() {
 }
 
 #[test]
-fn auth_method_equals_its_copy_with_defaults() {
+fn auth_methods_that_differ_only_in_default_values_are_equal() {
     let copy = json!({"Name": "ci", "MaxTokenTTL": "0s", "TokenLocality": "local"});
     let (old, new) = inventories(Kind::AuthMethods, &[json!({"Name": "ci"})], &[copy]);
     assert_eq!(old, new);
@@ -260,7 +260,7 @@ fn entry_whose_name_changes_its_letter_case_is_not_deleted() {
 }
 
 #[test]
-fn failover_targets_equal_their_datacenters() {
+fn failover_targets_compare_equal_to_a_list_of_the_same_datacenters() {
     let query = |failover: Value| only(Kind::Queries, json!({"Service": {"Failover": failover}}));
     assert_eq!(
         query(json!({"Targets": [{"Peer": "", "Datacenter": "west"}]})),

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_copy_only_changes_of_the_old_side_count() {
+    fn after_the_first_copy_only_changes_in_the_old_cluster_are_written() {
         let copied = Copied::from([("a".to_owned(), pair("a", "1").mark()), ("b".to_owned(), 0)]);
         let old = vec![pair("a", "1"), pair("b", "1"), pair("c", "1")];
         let found = compare(old, &[pair("a", "changed on the new side")], Some(&copied));
@@ -275,14 +275,14 @@ mod tests {
     }
 
     #[test]
-    fn large_entry_is_written_as_it_is() {
+    fn large_entry_is_written_as_a_raw_put() {
         let request = pair("a b", "value").put().unwrap();
         assert_eq!(request.path, "/v1/kv/a%20b?flags=0");
         assert_eq!(request.body, b"value");
     }
 
     #[test]
-    fn keys_that_look_like_unclean_paths_are_escaped_whole() {
+    fn slashes_and_dots_are_escaped_in_keys_with_empty_or_dot_segments() {
         for (key, wanted) in [
             ("", "/v1/kv/"),
             ("a/b.c/", "/v1/kv/a/b.c/"),

@@ -54,7 +54,7 @@ async fn key_whose_name_is_redirected_is_written_in_a_transaction() {
 }
 
 #[tokio::test]
-async fn keys_whose_common_prefix_is_redirected_are_read_by_a_shorter_one() {
+async fn keys_whose_common_prefix_is_redirected_are_read_by_a_shorter_prefix() {
     let entries = r#"[{"Key": "app/.env", "Flags": 0}, {"Key": "app/.git", "Flags": 0}]"#;
     let list = r#"["app/.env", "app/.git"]"#;
     let old = [(200, list), (301, ""), (200, entries)];
@@ -63,7 +63,7 @@ async fn keys_whose_common_prefix_is_redirected_are_read_by_a_shorter_one() {
 }
 
 #[tokio::test]
-async fn key_that_cannot_be_read_is_named_and_the_others_are_copied() {
+async fn unreadable_key_is_reported_and_the_others_are_copied() {
     let large: &str = "x".repeat(PIECE_BYTES_MAX + 1).leak();
     let list = r#"["a", "b\u0001"]"#;
     let a = r#"[{"Key": "a", "Flags": 0, "Value": "eA=="}]"#;
@@ -89,7 +89,7 @@ async fn key_whose_name_is_not_utf8_is_reported() {
 }
 
 #[tokio::test]
-async fn key_of_a_failed_update_is_deleted_when_the_old_side_deletes_it() {
+async fn key_written_by_a_failed_update_is_deleted_when_the_old_cluster_deletes_it() {
     let large: &str = "x".repeat(PIECE_BYTES_MAX + 1).leak();
     let b = (200, r#"[{"Key": "b", "Flags": 0}]"#);
     let done = (200, "true");
