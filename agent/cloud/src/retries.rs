@@ -65,7 +65,7 @@ impl Retries {
         ..Self::JOB
     };
 
-    /// Disables retries of connection failures, for a server that may not exist and has a fallback.
+    /// Disables retries after connection failures. Use it for a server that may not exist, if the caller has a fallback.
     pub(crate) fn without_connects(self) -> Self {
         Self {
             connects: false,
@@ -96,7 +96,8 @@ impl Retries {
             else {
                 return match result {
                     Ok(answer) => Ok(Answer { attempts, ..answer }),
-                    // The request for credentials failed, not this one, and its error already includes its number of attempts.
+                    // Do not add the number of attempts. It was the request for credentials that failed, and its error already
+                    // has that number.
                     Err(error) if error.stage == Stage::Credentials => Err(error),
                     Err(error) => Err(NoAnswer {
                         text: error.text + &after(attempts),

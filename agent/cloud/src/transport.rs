@@ -270,7 +270,7 @@ async fn exchange(
         retry_after: seconds.map(|seconds| Duration::from_secs(seconds.into())),
         attempts: 1,
     };
-    // S3 sends the status of a copy before it is complete, so the body may still be an error.
+    // For a copy request, S3 sends the success status before the copy is complete, so the body may still report an error.
     if method == Method::PUT && status.is_success() && answer.code().is_some() {
         answer.status = StatusCode::INTERNAL_SERVER_ERROR;
     }

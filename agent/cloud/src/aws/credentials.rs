@@ -36,8 +36,8 @@ const RENEWED_BEFORE: SignedDuration = SignedDuration::from_mins(5);
 /// What credentials are needed for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Snapshots in S3. The role of the instance is used only on request: a Job whose own credentials are missing must not
-    /// write the cluster's secrets with those of its node.
+    /// Snapshots in S3. The EC2 instance's role is used only if explicitly enabled. Otherwise a Job that lacks its own
+    /// credentials would upload the cluster's secrets with the credentials of its node.
     Snapshots,
     /// `retry_join`.
     Discovery,
@@ -161,8 +161,8 @@ impl Source {
         if let Some(role) = WebIdentity::new(env, region, session)? {
             return Ok(Self::WebIdentity(role));
         }
-        // Amazon's SDKs read profiles before this endpoint. Release 0.2.0 read no profiles, and this order keeps the identity of
-        // its users unchanged.
+        // Check the container endpoint before profiles, although Amazon's SDKs do the opposite. Release 0.2.0 read no profiles,
+        // so this order keeps its users on the same identity.
         if let Some(endpoint) = ContainerEndpoint::new(env)? {
             return Ok(Self::Container(endpoint));
         }

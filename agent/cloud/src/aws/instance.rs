@@ -80,8 +80,8 @@ impl InstanceMetadata {
         Ok(api::json::<Issued>(&self.url, &answer)?.into())
     }
 
-    /// Gets the IMDSv2 session token. As in Amazon's SDKs, returns `None` if the service does not support tokens, or if its
-    /// response is lost, which the hop limit causes in containers.
+    /// Gets the IMDSv2 session token. As in Amazon's SDKs, returns `None` if the service does not support tokens or if its
+    /// response is lost. In containers, the hop limit can drop that response.
     async fn session_token(&self, retries: &Retries) -> Result<Option<String>, api::Error> {
         let url = api::below(&self.url, &["latest", "api", "token"], &[]);
         let headers = [("x-aws-ec2-metadata-token-ttl-seconds", "300".to_owned())];

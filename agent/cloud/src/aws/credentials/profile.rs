@@ -45,7 +45,7 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
     };
 
     let mut profile: Option<BTreeMap<String, String>> = None;
-    // The second file takes precedence.
+    // Read `credentials` last, so that it takes precedence over `config`.
     for (variable, file, sections) in [
         ("AWS_CONFIG_FILE", "config", in_config),
         (
