@@ -33,7 +33,7 @@ pub enum Error {
     #[error(transparent)]
     ParseEndpoint(#[from] api::Error),
     /// `endpoint` has a part that may be secret.
-    #[error("endpoint cannot have a user, a password or a query: remove it")]
+    #[error("endpoint cannot have a user, a password or a query: remove that part of the URL")]
     EndpointWithSecret,
     /// The provider does not have this argument. The list contains the arguments that it has.
     #[error("unknown setting {0:?}: the settings are {known}", known = .1.join(", "))]

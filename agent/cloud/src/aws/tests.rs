@@ -49,7 +49,7 @@ async fn instances_of_all_pages_are_found_despite_throttling() {
 }
 
 #[tokio::test]
-async fn instance_provides_region_and_role_with_or_without_a_session_token() {
+async fn region_and_role_are_read_from_imdsv1_and_imdsv2() {
     for (token, has_header) in [
         ((200, "session"), true),
         ((404, ""), false),
@@ -91,7 +91,7 @@ async fn instance_provides_region_and_role_with_or_without_a_session_token() {
 }
 
 #[tokio::test]
-async fn variables_can_forbid_the_instance_metadata() {
+async fn environment_variables_can_disable_the_instance_metadata() {
     let disabled = (instance::DISABLED, "true");
     let (found, mock) = search(EC2, &[METADATA, disabled], &[]).await;
     assert!(

@@ -22,7 +22,7 @@ const INTERFACES: &str = r#"{"nextLink": null, "value": [
     {"tags": {"role": "server"}}]}"#;
 
 #[tokio::test]
-async fn client_secret_finds_the_interfaces_with_the_tag() {
+async fn tagged_interfaces_are_found_with_a_client_secret() {
     let entry = format!("{BY_TAG} tenant_id=t secret_access_key=\"a+b=\"");
     let variables = [
         MOCKS[0],
@@ -50,7 +50,7 @@ async fn client_secret_finds_the_interfaces_with_the_tag() {
 }
 
 #[tokio::test]
-async fn managed_identity_finds_a_scale_set_after_an_update_of_the_metadata_service() {
+async fn scale_set_is_found_with_a_managed_identity_despite_transient_metadata_errors() {
     let entry =
         "provider=azure resource_group=\"a/b\" vm_scale_set=set client_id=c endpoint=http://MOCK";
     let variables = [MOCKS[1], ("ARM_SUBSCRIPTION_ID", "sub")];

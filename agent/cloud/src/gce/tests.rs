@@ -29,7 +29,7 @@ const INSTANCES: ScriptedAnswer = (
 );
 
 #[tokio::test]
-async fn instance_provides_project_and_token_and_all_pages_are_read() {
+async fn all_pages_are_listed_with_the_project_and_token_from_instance_metadata() {
     let busy = r#"{"error": {"code": 403, "errors": [{"reason": "rateLimitExceeded"}]}}"#;
     let answers = [
         (200, "own"),

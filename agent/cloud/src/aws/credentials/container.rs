@@ -32,7 +32,7 @@ const LINK_LOCAL_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "{variable} names {server}: without https, only this machine and the addresses of ECS and EKS are allowed"
+        "{variable} points to {server}: without https, only this machine and the addresses of ECS and EKS are allowed"
     )]
     NotAllowed {
         variable: &'static str,
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_leaves_the_machine_only_with_tls() {
+    fn plain_http_is_allowed_only_for_loopback_and_the_ecs_and_eks_addresses() {
         for (url, allowed) in [
             ("http://169.254.170.23/v1/credentials", true),
             ("http://[fd00:ec2::23]/v1/credentials", true),

@@ -122,7 +122,7 @@ async fn sources_are_chosen_in_the_order_of_amazons_sdks() {
         (&[file, container], "AWS_ROLE_ARN is not set"),
         (
             &[("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://192.0.2.1/x")],
-            "AWS_CONTAINER_CREDENTIALS_FULL_URI names http://192.0.2.1: without https",
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI points to http://192.0.2.1: without https",
         ),
     ];
     for (set, wanted) in cases {
@@ -229,7 +229,7 @@ async fn rejections_are_not_retried_and_never_show_the_token() {
 }
 
 #[tokio::test]
-async fn an_answer_without_credentials_is_an_error_that_quotes_nothing_secret() {
+async fn response_without_credentials_gives_an_error_that_contains_no_secret() {
     let part = "<AccessKeyId>A</AccessKeyId><SecretAccessKey>hidden</SecretAccessKey><Expiration>2999-01-01T00:00:00Z</Expiration>";
     let json = r#"{"AccessKeyId":"A","SecretAccessKey":["hidden"]}"#;
     for (is_role, body, wanted) in [
