@@ -84,7 +84,8 @@ pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Op
     None
 }
 
-/// Checks the signature too: self-signed certificates, and the CAs of a rotation, often have the same subject.
+/// Whether `issuer` issued `certificate`. The signature is verified too, because self-signed certificates, and the old and new CA
+/// of a rotation, often have the same subject.
 fn is_issued_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     certificate.issuer().as_raw() == issuer.subject().as_raw()
         && certificate

@@ -140,7 +140,7 @@ impl fmt::Debug for ClientVerifier {
 
 impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // Empty, because the mesh's roots change: clients present any certificate that they have.
+        // Send no CA hints, because the mesh's roots change. Without hints, clients present whatever certificate they have.
         &[]
     }
 

@@ -183,7 +183,8 @@ impl Tls {
     /// If a working certificate would be replaced by one that other agents refuse.
     pub fn check_replacement(&self, Prepared(new): &Prepared, now: i64) -> Result<(), Error> {
         let old = self.active.load();
-        // A client's first certificate may be meant for HTTPS alone.
+        // A client agent without a certificate has no working one to protect, and its first certificate may be meant only for
+        // HTTPS.
         let works = (self.is_server || old.settings.rpc.has_certificate())
             && old.defect.is_none()
             && self.certificate_ends().is_none_or(|end| now <= end);
@@ -415,8 +416,8 @@ impl ActiveConfig {
     ) -> Result<Self, Error> {
         let AutoEncrypt { own, mesh } = auto_encrypt;
         let verify_name = settings.verify_server_hostname;
-        // Computed first: if the files change meanwhile, the digest may be outdated, but never ahead of the active
-        // files.
+        // Compute the digest before loading the files. If they change in between, the digest may describe older files than the
+        // active ones, but never newer ones.
         let digest = digest(&settings.rpc)?;
         let rpc_in = setup::incoming(&settings.rpc, None, mesh.as_ref())?;
         let https = setup::api(&settings.https, own.as_ref())?;

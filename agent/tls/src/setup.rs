@@ -62,7 +62,8 @@ pub(super) fn incoming(
     };
 
     if verifies_clients {
-        // A resumed session is not verified, so it would outlive the client's certificate and its CA.
+        // Disable session resumption. A resumed session is not verified again, so it would outlive the client's certificate and
+        // its CA.
         config.session_storage = Arc::new(NoServerSessionStorage {});
     }
     let config = Arc::new(config);
@@ -161,7 +162,7 @@ pub(super) fn for_checks(
     {
         config.client_auth_cert_resolver = Arc::clone(own) as _;
     }
-    // Each run must see the service's current certificate.
+    // Disable session resumption, so that each run of a check verifies the service's current certificate.
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
