@@ -32,7 +32,7 @@ pub enum Defect {
     #[error("agents refuse the certificate {}, because it or its intermediate has expired: renew it", .0.display())]
     Expired(PathBuf),
     /// The certificate in this file is not valid before this date.
-    #[error("agents refuse the certificate {} before {}: install it then, or correct the clock of this machine or of the issuer", .0.display(), .1)]
+    #[error("agents refuse the certificate {} before {}: install it after that time, or correct the clock of this machine or of the issuer", .0.display(), .1)]
     NotYetValid(PathBuf, String),
     /// The server's certificate in this file fails the verification that this server applies to other servers. The string is the
     /// reason.

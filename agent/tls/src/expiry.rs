@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn certificate_with_a_short_lifetime_is_reported_when_its_renewal_is_late() {
+    fn short_lived_certificate_causes_a_warning_only_if_its_renewal_is_late() {
         let mut warnings = ExpiryWarnings::default();
         let certificate = file(0, 10 * DAY);
         assert_eq!(warnings.due(&certificate, 5 * DAY), [""; 0]);

@@ -190,7 +190,7 @@ impl Tls {
             && self.certificate_ends().is_none_or(|end| now <= end);
         match &new.defect {
             Some(defect) if works => Err(Error::Setup(format!(
-                "{defect}. Only a restart accepts these files"
+                "{defect}. To use these files anyway, restart the agent"
             ))),
             _ => Ok(()),
         }
@@ -300,7 +300,7 @@ impl Tls {
         };
         let date = expiry::date(at);
         if self.reported.is_new(from, &date) {
-            tracing::warn!(target: "agent", "refused the TLS certificate of {whose}: it expired at {date}. Replace it there, then run 'agent reload' there");
+            tracing::warn!(target: "agent", "refused the TLS certificate of {whose}: it expired at {date}. Replace the certificate on that machine, then run 'agent reload' there");
         }
     }
 

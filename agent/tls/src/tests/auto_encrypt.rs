@@ -69,7 +69,7 @@ impl Mesh {
 }
 
 #[tokio::test]
-async fn agents_of_the_mesh_are_accepted_but_not_as_servers() {
+async fn mesh_agent_certificate_is_accepted_as_a_client_but_not_as_a_server() {
     let files = Files::new();
     let server = issuing_server(&files, "verify_incoming = true");
     let mesh = Mesh::new(1);

@@ -90,7 +90,7 @@ async fn only_certificates_issued_by_a_valid_ca_are_trusted() {
 }
 
 #[test]
-fn self_signed_certificate_is_not_issued_by_another_with_its_subject() {
+fn certificate_with_the_same_subject_is_not_mistaken_for_the_issuer_of_a_self_signed_one() {
     let files = Files::new();
     for name in ["own", "peer"] {
         files.trust(name, |params| {
@@ -136,7 +136,7 @@ fn refuses_reload(old: &Config, new: &Config, now: i64) -> bool {
 }
 
 #[test]
-fn reload_keeps_a_working_certificate_instead_of_one_that_servers_refuse() {
+fn reload_keeps_the_working_certificate_if_servers_would_refuse_the_new_one() {
     let files = Files::new();
     files.trust("expired", |params| {
         params.not_after = rcgen::date_time_ymd(2001, 1, 1)
@@ -215,7 +215,7 @@ fn only_sessions_without_a_client_certificate_are_resumed() {
 }
 
 #[test]
-fn certificate_expires_with_its_required_intermediate() {
+fn certificate_counts_as_expired_when_its_required_intermediate_expires() {
     let files = Files::new();
     let root_key = KeyPair::from_pem(&files.own.key).unwrap();
     let root = rcgen::Issuer::from_ca_cert_pem(&files.own.cert, root_key).unwrap();
