@@ -70,7 +70,7 @@ impl LeftOut {
     }
 }
 
-/// The reason for records that no user has written.
+/// The reason given for leaving out Consul's internal records, which contain no user data.
 pub(crate) const INTERNAL: &str = "only Consul's servers use it";
 
 impl LeftOutItem {

@@ -127,7 +127,7 @@ pub(super) fn token(fields: Value) -> Result<AclToken, Refused> {
         return Err(Refused(LEGACY, fields.accessor));
     }
     let mut grants = AclGrants::from(fields.grants);
-    // In the old ACL system, the type alone allowed everything.
+    // In the legacy ACL system, a token of type `management` had all permissions without any policy.
     if fields.legacy_type == "management" && grants.policies.is_empty() {
         grants.policies.push(GLOBAL_MANAGEMENT);
     }
@@ -273,8 +273,8 @@ pub(super) fn binding_rule(fields: Value) -> Result<AclBindingRule, Refused> {
     })
 }
 
-/// Returns the ACL tables, or `None` if they have no token other than the anonymous one. Every Consul with ACLs enabled has that
-/// token, and a cluster with no other token could not be managed.
+/// Returns the ACL tables, or `None` if the anonymous token is their only token. Consul creates that token whenever ACLs are
+/// enabled, and a cluster with no other token could not be managed.
 pub(super) fn used(mut acl: ImportedAcl) -> Option<ImportedAcl> {
     // Consul matches auth method names case-insensitively, but our state links them by the exact stored name.
     let of_rules = acl.rules.iter_mut().map(|rule| &mut rule.auth_method);

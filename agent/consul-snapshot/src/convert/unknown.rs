@@ -78,7 +78,8 @@ const CA_ROOT: Known = Known(
      RotatedOutAt PrivateKeyType PrivateKeyBits",
     &[],
 );
-// A CA that needs `IntermediateCert` or `State` has no root key in the snapshot, and is reported as a whole.
+// `IntermediateCert` and `State` count as known although they are not converted. A CA that needs them has no root key in the
+// snapshot, so the whole CA is reported as left out.
 const CA_KEY: Known = Known("ID PrivateKey RootCert IntermediateCert", &[]);
 const CA_CONFIG: Known = Known(
     "ClusterID Provider Config State ForceWithoutCrossSigning",
