@@ -94,7 +94,11 @@ pub(crate) fn read_with(
                 sums = Some(read_text(&mut file)?);
                 continue;
             }
-            other => return Err(Error::Damaged(format!("it has an unknown file {other:?}"))),
+            other => {
+                return Err(Error::Damaged(format!(
+                    "the archive has an unknown file {other:?}"
+                )));
+            }
         }
         found.push((name, file.sum()));
     }

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrapped_snapshot_is_unwrapped_and_others_stay_as_they_are() {
+    fn wrapped_snapshot_is_unwrapped_and_other_input_is_returned_unchanged() {
         let pieces = ["ab", "", "c"].map(Bytes::from);
         let wrapped = Bytes::from(wrap(&About::new(1, 2, 3, 4), &pieces).unwrap());
         assert_eq!(unwrap_own(&wrapped, 1 << 30).unwrap(), "abc");

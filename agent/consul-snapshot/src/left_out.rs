@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_counted_and_the_first_are_named() {
+    fn left_out_records_are_all_counted_but_only_the_first_few_are_named() {
         let mut left_out = LeftOut::default();
         for number in 0..7 {
             left_out.add("Session", "its node is missing", &format!("s{number}"));

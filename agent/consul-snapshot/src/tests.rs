@@ -487,7 +487,7 @@ fn unknown_types_are_named_and_skipped() {
 }
 
 #[test]
-fn named_ports_are_kept_and_unknown_fields_are_losses() {
+fn named_ports_are_converted_and_unknown_fields_are_reported_as_lost() {
     let ports = json!([{"Name": "http", "Port": 80, "Default": true}, {"Name": "admin", "Port": 81, "Default": false, "New": 1}]);
     let web = json!({"ID": "web", "Service": "web", "Port": 0, "Ports": ports, "Meta": {"a": "b"}, "Unset": {"Mode": ""}});
     let role = json!({"Name": "r", "NodeIdentities": [{"NodeName": "n", "New": true}]});
@@ -528,7 +528,7 @@ fn legacy_token_is_left_out_only_if_it_has_embedded_rules() {
 }
 
 #[test]
-fn a_session_depends_on_the_checks_in_both_fields() {
+fn session_checks_are_merged_from_checks_and_node_checks() {
     let session =
         json!({"Node": "n", "NodeChecks": ["serfHealth"], "Checks": ["serfHealth", "db"]});
     let converted = convert_records(vec![

@@ -39,7 +39,7 @@ struct Limited<'a, R> {
 impl<R: Read> Read for Limited<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let left = self.reads_left.checked_sub(1);
-        self.reads_left = left.ok_or_else(|| io::Error::other("it has too many values"))?;
+        self.reads_left = left.ok_or_else(|| io::Error::other("the record has too many values"))?;
         self.inner.read(buffer)
     }
 }
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn times_of_messagepack_have_three_lengths() {
+    fn messagepack_timestamps_of_all_three_lengths_are_decoded() {
         let seconds = 1_800_000_000_u32;
         let long = (500_000_000_u64 << 34) | u64::from(seconds);
         let longest = [&5_u32.to_be_bytes()[..], &(-1_i64).to_be_bytes()].concat();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_not_taken_for_times() {
+    fn strings_are_not_mistaken_for_timestamps() {
         for text in ["", "\u{1}", "fifteen letters", "\u{1}fifteen bytes!"] {
             assert_eq!(time(text.as_bytes()), None, "{text:?}");
         }
