@@ -20,8 +20,8 @@ const OLD_NAME: &str = "agent.log";
 /// Pause after a failed rotation, in milliseconds. The old file stays in use.
 const RETRY_MS: i64 = 60_000;
 
-/// Number of digits of the timestamp in the name of a rotated file. Files with a date or a counter in their name belong to other
-/// programs.
+/// Number of digits of the timestamp in a rotated file's name. It distinguishes these files from those of other programs, which
+/// have a date or a counter in their name.
 const TIME_DIGITS: usize = 19;
 
 /// The open log file.

@@ -315,7 +315,8 @@ impl<S: Subscriber> Layer<S> for LineLayer {
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        // A library's warning may be shown as DEBUG, but no event is shown as more severe than it is.
+        // This hint filters out nothing that would be shown. An event's level may be lowered, as for a library's warning, but is
+        // never raised.
         Some(match self.0.wanted.load(Ordering::Relaxed) {
             0 => LevelFilter::ERROR,
             1 => LevelFilter::WARN,

@@ -24,7 +24,7 @@ pub struct Line<'a> {
     pub fields: Vec<(&'static str, Value)>,
 }
 
-/// Module and level under which an event is shown.
+/// Returns the module and the level with which an event is shown in the log.
 ///
 /// The agent's own events are shown unchanged. openraft's warnings are shown as DEBUG, because openraft warns about every
 /// unreachable peer at every heartbeat, whereas the `consul` and `raft` modules log that once. For other libraries, only warnings
