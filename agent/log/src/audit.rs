@@ -109,7 +109,7 @@ impl AuditLog {
             .await
             .is_err()
         {
-            tracing::warn!(target: "agent", "The last records of the audit log are lost: its file does not respond");
+            tracing::warn!(target: "agent", "The last records of the audit log are lost: writing them to the file timed out");
         }
     }
 }

@@ -100,7 +100,7 @@ async fn file_that_another_program_moves_is_created_again() {
 }
 
 #[tokio::test]
-async fn records_without_a_file_are_counted_and_the_gap_is_recorded() {
+async fn records_lost_while_the_file_is_unavailable_are_counted_in_a_gap_record() {
     let dir = tempfile::tempdir().unwrap();
     let obstacle = dir.path().join("logs");
     let path = dir.path().join("logs/audit.json");
@@ -136,7 +136,7 @@ async fn stalled_file_does_not_block_and_every_record_is_written_or_counted() {
 }
 
 #[tokio::test]
-async fn moved_target_of_a_link_is_created_again() {
+async fn audit_file_behind_a_symlink_is_recreated_after_it_is_moved() {
     let dir = tempfile::tempdir().unwrap();
     let [link, target, moved] = ["link", "target", "moved"].map(|name| dir.path().join(name));
     std::os::unix::fs::symlink(&target, &link).unwrap();
