@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn each_purpose_leaves_the_reserve_and_the_other_shares_untouched() {
+    fn no_descriptor_use_can_take_the_reserve_or_the_share_of_another_use() {
         // The figures of docs/reference/limits.md.
         for (limit, reserve, share, most) in [
             (256, 128, 4, 100),

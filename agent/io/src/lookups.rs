@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn abandoned_lookup_is_shared_until_it_ends() {
+    async fn later_callers_share_a_running_lookup_that_its_first_caller_abandoned() {
         let (release, released) = std::sync::mpsc::channel();
         drop(join_or_start("silent.test", move |_| {
             released.recv().unwrap()

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn idle_connections_are_probed() {
+    async fn tcp_keepalive_is_enabled_with_the_configured_idle_time() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let stream = TcpStream::connect(address).await.unwrap();

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn first_byte_that_is_not_text_is_reported() {
+    fn position_of_the_first_invalid_byte_is_reported() {
         let cases: [(&[u8], usize, usize); 8] = [
             (b"abc\xe9d", 1, 3),
             (b"a\n\nb\xe9d", 3, 4),
