@@ -10,7 +10,7 @@ pub(super) struct Unsent {
     pub(super) count: u64,
     /// Sum of a counter's increments, or the last value of a gauge.
     pub(super) value: f64,
-    /// Every `2^halvings`th value of a sample.
+    /// The values of a sample, downsampled to one in every `2^halvings`.
     pub(super) samples: Vec<f32>,
     halvings: u32,
 }
