@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn longest_prefix_decides_and_a_block_wins_a_tie() {
+    fn longest_matching_prefix_decides_and_a_block_rule_wins_a_tie() {
         let mut filter = Filter {
             allowed: vec!["c.http.GET".into(), "c.raft".into(), "c.both".into()],
             blocked: vec!["c.http".into(), "c.raft.apply".into(), "c.both".into()],

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_have_whole_lines() {
+    fn datagrams_are_split_only_at_line_ends() {
         let found: Vec<&str> = datagrams("a\nb\ncc\ntoo long\nd\n", 5).collect();
         assert_eq!(found, ["a\nb\n", "cc\n", "too long\n", "d\n"]);
     }

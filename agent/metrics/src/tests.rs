@@ -23,7 +23,7 @@ fn summary(metrics: &Metrics) -> serde_json::Value {
 }
 
 #[test]
-fn labels_from_requests_have_a_limit() {
+fn number_of_label_values_from_requests_is_limited() {
     let (_, metrics) = metrics(Settings::default());
     for number in 0..LABELLED_METRICS_MAX + 10 {
         metrics.count_bounded("asked", &[("service", &number.to_string())]);
@@ -90,7 +90,7 @@ fn a_clock_that_goes_back_loses_no_counts() {
 }
 
 #[test]
-fn a_timer_records_milliseconds_into_the_same_sample() {
+fn timer_records_milliseconds_into_the_sample_with_the_same_name() {
     let (_, metrics) = metrics(Settings::default());
     let timer = metrics.timer("api.http", &[("path", "v1_kv_")]);
     timer.record(Duration::from_micros(1500));
@@ -180,7 +180,7 @@ fn prefix_and_filter_apply_only_to_pushed_metrics() {
 }
 
 #[test]
-fn nothing_is_kept_for_a_push_without_a_sink() {
+fn values_are_not_buffered_for_pushing_if_no_sink_is_configured() {
     let (_, metrics) = metrics(Settings::default());
     metrics.sample("a", &[], 1.0);
     assert_eq!(metrics.take_unsent(), []);
@@ -198,7 +198,7 @@ fn former_leader_does_not_report_leader_gauges() {
 }
 
 #[test]
-fn only_the_quantiles_of_a_recent_timer_expire() {
+fn quantiles_expire_only_for_a_timer_created_with_recent_timer() {
     let (clock, metrics) = metrics(Settings {
         prometheus: true,
         ..Settings::default()
