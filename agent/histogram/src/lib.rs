@@ -8,7 +8,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Buckets per power of two. The lower end of a bucket differs from its values by at most an eighth.
+/// Number of buckets for each power of two. With 8, a bucket's lower bound differs from any value in it by at most an eighth.
 const STEPS: usize = 8;
 
 /// Number of buckets: one per value below [`STEPS`], then [`STEPS`] for each remaining power of two.
