@@ -23,9 +23,9 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// The log filter, given the value of OPERATOR_LOG. `run` logs what it does; the other
-    /// sub-commands print their results. kube-client logs every agent that does not respond yet as
-    /// an error, so that module is off unless the variable names it.
+    /// Returns the log filter, given the value of OPERATOR_LOG. Only `run` logs its progress; the other sub-commands print their
+    /// results. kube-client logs an error for every agent that does not respond yet, so its logs are off unless OPERATOR_LOG
+    /// enables that module by name.
     pub fn log_filter(&self, configured: Option<&str>) -> String {
         match self.command {
             Command::Run(_) => format!(
@@ -63,7 +63,7 @@ enum Command {
 /// Runs one sub-command.
 ///
 /// # Errors
-/// The message for the user, in one sentence.
+/// The sub-command failed. The error is a one-sentence message for the user.
 pub async fn run(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Command::Run(args) => run::run(args).await,

@@ -24,8 +24,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECTIONS_MAX: usize = 64;
 /// Maximum lifetime of a connection.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(60);
-/// Delay after a failed accept: the process has no file descriptors left, and an immediate retry
-/// would only use CPU.
+/// Delay after a failed `accept`. The cause is a lack of file descriptors, so an immediate retry would only waste CPU.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// State that the endpoints report.

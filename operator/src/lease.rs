@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use operator_api::k8s::{annotate, set_label};
 use operator_api::names;
 
-/// Duration of a Lease without renewal.
+/// How long a Lease stays valid after its last renewal.
 pub(crate) const DURATION: Duration = names::OPERATOR_LEASE_DURATION;
 /// Time after the last renewal at which the leader stops writing.
 const WRITE_TIME: Duration = Duration::from_secs(10);
@@ -85,7 +85,7 @@ pub(crate) struct Elector {
     /// The namespace that this operator watches. Empty for all.
     watched: String,
     held: Held,
-    /// Resource version of the Lease, and since when it is unchanged.
+    /// The Lease's resource version, and the time when this process first saw that version.
     seen: Option<(Option<String>, Instant)>,
 }
 
@@ -147,7 +147,7 @@ impl Elector {
     /// requests. This prevents late writes under the next leader: requests, especially those to agents, may take longer than the
     /// Lease remains valid. A request that was already sent has [`DURATION`] - [`WRITE_TIME`] to arrive.
     pub(crate) async fn keep(&mut self) {
-        // A pause after a slow attempt would use up the time for the next one.
+        // Retry at fixed intervals. A fixed pause after a slow attempt would leave no time for the next attempt.
         let mut attempts = tokio::time::interval(INTERVAL);
         attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while let Some(left) = self.held.write_time_left() {
@@ -179,7 +179,7 @@ impl Elector {
         self.held.set(None);
         let released = async {
             match self.clear_holder().await {
-                // The last renewal was still in flight and was applied between the read and the write.
+                // Retry after a conflict: the last renewal was still in flight, and was applied between this read and this write.
                 Err(kube::Error::Api(status)) if status.code == 409 => self.clear_holder().await,
                 result => result,
             }
@@ -208,8 +208,8 @@ impl Elector {
     /// Reads the Lease and updates it if possible. Returns whether this replica is the leader.
     async fn turn(&mut self) -> Result<bool, CallError> {
         let lease = within_time_limit(self.api.get_opt(&self.name)).await?;
-        // Take the time after the read, so that another replica's Lease is never considered expired too early, and before the
-        // write, so that this replica never overestimates its own Lease.
+        // Take the timestamp between the read and the write. After the read, so that another replica's Lease is never considered
+        // expired too early. Before the write, so that this replica never overestimates how long its own Lease lasts.
         let now = Instant::now();
         let version = lease.as_ref().and_then(Lease::resource_version);
         self.seen.take_if(|(seen, _)| *seen != version);
@@ -244,7 +244,8 @@ impl Elector {
         };
         match written {
             Ok(_) => Ok(true),
-            // A renewal may conflict with an earlier, delayed renewal, so it returns an error. The next read shows the holder.
+            // A conflict means that another replica won, except for a renewal, which may conflict with this replica's own delayed
+            // renewal. In that case, return the error; the next read shows who holds the Lease.
             Err(kube::Error::Api(status)) if status.code == 409 && action != Action::Renew => {
                 Ok(false)
             }

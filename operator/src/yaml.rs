@@ -1,6 +1,7 @@
 //! Reading of YAML files, with limits.
 //!
-//! serde_yaml parses a whole document, in quadratic time, before it checks the depth. It also copies an alias for each use.
+//! The limits are checked first, because serde_yaml checks the depth only after it has parsed a whole document, which takes
+//! quadratic time. It also makes a copy for each use of an alias.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -31,7 +32,7 @@ pub(crate) fn read_file(path: &Path) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// YAML with enums as maps, and not as tags.
+/// Serializes a value as YAML, and writes enums as maps instead of YAML tags.
 pub(crate) fn without_tags(value: &impl serde::Serialize) -> anyhow::Result<String> {
     let mut text = Vec::new();
     singleton_map_recursive::serialize(value, &mut serde_yaml::Serializer::new(&mut text))?;

@@ -145,7 +145,8 @@ async fn lead(
 
     tokio::select! {
         () = work => {}
-        // Let the Lease expire, so that in-flight requests arrive before another replica becomes the leader.
+        // Let the Lease expire instead of releasing it, so that in-flight requests arrive before another replica becomes the
+        // leader.
         () = overdue => {
             tracing::warn!(limit = ?SHUTDOWN_TIME_MAX, "reconciles did not finish in time, exiting");
             return Ok(());

@@ -110,8 +110,8 @@ fn resource(
                 rows(page, described, &link, "", schema)?;
             }
 
-            // List the resource's top-level rules under `spec`: like the spec, the labels and names that they check are written
-            // by users.
+            // List the resource's top-level rules in the `spec` section. They check labels and names, which users write, just
+            // like the spec.
             let own = (part == "spec").then_some(root);
             let rules: Vec<_> = own.into_iter().chain([schema]).flat_map(rules).collect();
             if !rules.is_empty() {
@@ -166,7 +166,8 @@ fn rows(
             text = text.replace(&format!(" At most {max}."), "");
         }
 
-        // A free-form object declares only the fields that it rejects, and a validation rule already lists those.
+        // A free-form object gets no rows for nested fields. Its schema declares only forbidden fields, and its validation rule
+        // already lists them.
         let mut has_rows =
             own.is_none() && field.x_kubernetes_preserve_unknown_fields != Some(true);
         let object = items(field).unwrap_or(field);

@@ -54,7 +54,7 @@ fn next_try(failure: &Failure) -> String {
     format!("{options} the annotation {} a new value", names::RETRY)
 }
 
-/// Replaces the planner's text of this step in the messages of a status.
+/// Rewrites the messages in a status: the planner's Kubernetes wording of `step` is replaced by the wording for local processes.
 pub(super) fn reword(status: &mut ConsulClusterStatus, step: &Step) {
     let (planned, local) = match step {
         Step::Stalled(cause) => (cause.to_string(), stall(cause)),

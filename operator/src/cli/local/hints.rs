@@ -72,13 +72,13 @@ pub(super) fn for_foreground(local: &Local, leader: &str, file: Option<&Path>) -
     hints
 }
 
-/// How to stop the agents that outlive the operator.
+/// The hint that shows how to stop agents that keep running after the operator exits.
 pub(super) fn down(local: &Local) -> Hint {
     let command = format!("{} local down {}", own_command(), selector(local));
     Hint::command("stop the agents", command)
 }
 
-/// How to start a stopped cluster.
+/// The hint that shows how to start a stopped cluster.
 pub(super) fn resume(local: &Local) -> Hint {
     Hint::command("start it", resume_command(local))
 }

@@ -71,8 +71,8 @@ pub(super) fn is_cluster(dir: &Path) -> bool {
     })
 }
 
-/// The resource as it was last used. Without `state.json` it is derived from the agents' data
-/// directories.
+/// Returns the ConsulCluster that was last used in this directory. If `state.json` is missing, it is derived from the agents'
+/// data directories.
 pub(super) fn cluster(cluster_dir: &ClusterDir, state: &State) -> anyhow::Result<ConsulCluster> {
     if let Some(cluster) = &state.cluster {
         return Ok(cluster.clone());
@@ -88,7 +88,7 @@ pub(super) fn cluster(cluster_dir: &ClusterDir, state: &State) -> anyhow::Result
         bail!("{dir} has neither state.json nor server data");
     };
     let includes_all = |count: usize| servers.iter().all(|(_, number)| *number < count);
-    // The smallest allowed number of servers that includes all found ones.
+    // Use the smallest allowed server count that covers the ordinals of all servers that were found.
     let count = operator_api::crd::SERVER_COUNTS
         .into_iter()
         .find(|count| usize::try_from(*count).is_ok_and(includes_all));

@@ -1,4 +1,4 @@
-//! Checks that `operator local up` runs before it starts or changes agents.
+//! Preflight checks, which `operator local up` runs before it starts or changes agents.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
@@ -14,8 +14,8 @@ use operator_local::{Local, Tokens, desired_state};
 use operator_plan::agent_config::splits_gossip;
 use operator_plan::plan::Desired;
 
-/// How long an address may be in use before the start fails: the kernel releases the address of a
-/// killed agent after a moment.
+/// How long to retry binding an address that is in use before the start fails. The kernel takes a moment to release the address
+/// of a killed agent.
 const ADDRESS_TIME_MAX: Duration = Duration::from_secs(1);
 /// Interval between attempts to bind an address that is in use.
 const ADDRESS_INTERVAL: Duration = Duration::from_millis(10);

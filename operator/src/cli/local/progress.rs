@@ -1,4 +1,4 @@
-//! Progress output: one line per step with its time, followed by the log lines that prove it.
+//! Progress output: one line per step with its time, followed by the agents' log lines that confirm the step.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use agent_types::colour::{Palette, Tone};
 use super::hints::Hint;
 use operator_local::Evidence;
 
-/// How long a wait lasts before it is printed on an output that is not a terminal.
+/// How long a wait must last before it is printed, if the output is not a terminal.
 const PRINT_AFTER: Duration = Duration::from_secs(2);
 
 /// Moves to the start of the line, and erases it.
@@ -71,7 +71,7 @@ impl Progress {
         self.print(&hint.paint(self.palette));
     }
 
-    /// Prints the log lines that prove a step.
+    /// Prints the agents' log lines that confirm a step.
     pub(super) fn evidence(&mut self, evidence: &[Evidence]) {
         for Evidence { node, line } in evidence {
             self.detail(&format!("{node}: {line}"));
@@ -118,7 +118,7 @@ impl Progress {
         format!("{time}  {}", self.palette.paint(tone, text))
     }
 
-    /// Errors are ignored: a closed output must not interrupt the bootstrap.
+    /// Writes the text to standard output. Errors are ignored, because a closed output must not interrupt the bootstrap.
     fn show(&self, text: &str) {
         let _ = crate::cli::print(text);
     }

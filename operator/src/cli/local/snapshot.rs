@@ -69,9 +69,9 @@ fn check(bytes: &bytes::Bytes) -> Result<archive::About> {
     Ok(about)
 }
 
-/// Writes to a temporary file first, so that the final name always has a complete file.
+/// Writes the snapshot to a temporary file and then renames it, so that `path` never holds a partial snapshot.
 fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    // The state contains tokens, and the private key of the certificate authority.
+    // The snapshot contains tokens and the CA's private key.
     let mut file = UnfinishedFile::create(path)?;
     file.write(bytes)?;
     file.finish()

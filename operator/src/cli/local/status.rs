@@ -22,7 +22,7 @@ use operator_plan::findings::{Access, Findings};
 use operator_plan::observe::Observed;
 use operator_plan::plan::{Step, plan};
 
-/// Time limit for the diagnosis. Without a leader, the agent waits two seconds twice.
+/// Time limit for the diagnosis. It allows for a cluster without a leader, where the agent makes two waits of two seconds each.
 const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(6);
 
 /// Arguments of `operator local status`.
@@ -104,8 +104,8 @@ pub(super) fn current(local: &Local, observed: &Observed, step: &Step) -> Consul
     status
 }
 
-/// Whether `/proc/locks` lists no lock on the directory's lock file. Probing by taking the lock could make an operator fail that
-/// starts at the same time.
+/// Whether the directory's lock file is unlocked, according to `/proc/locks`. The lock is not taken as a test, because an
+/// operator that starts at that moment would fail to get it.
 fn is_unlocked(dir: &Path) -> bool {
     let Ok(file) = dir.join(LOCK).metadata() else {
         return true;

@@ -20,8 +20,7 @@ use operator_local::{Local, address, process, program};
 use operator_plan::observe::Observed;
 use operator_plan::plan::{ClusterState, Launch, Plan, Stall, Step, Waiting};
 
-/// Interval between observations while a change is in progress. Agents need 50 to 100 ms for most
-/// of them.
+/// Interval between observations while a change is in progress. Agents complete most changes in 50 to 100 ms.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between observations for changes that take longer than [`SLOW_AFTER`].
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -152,7 +151,7 @@ struct Up {
     ever_steady: bool,
     /// The last printed reason why the operator is idle.
     rests: Option<String>,
-    /// The last step and its error, if it failed. A retry prints only a new error.
+    /// The last step and its error, if the step failed. On a retry, the error is printed only if it has changed.
     failure: Option<(Step, String)>,
     kept: Option<(ConsulClusterStatus, Instant)>,
     /// The hints printed at the last steady state, so that they are not repeated.
@@ -212,7 +211,8 @@ impl Up {
 
         let known = locate::base(&state, &found);
         let base = args.bind_base.unwrap_or(known);
-        // Servers know each other by ID, not by address, but a running server keeps its address.
+        // Addresses may change between runs, because servers identify each other by ID. But a running server cannot change its
+        // address.
         if base != known && !found.is_empty() {
             bail!(
                 "the servers in {} use addresses starting at {known} and keep them until `operator local down`",
