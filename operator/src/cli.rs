@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn explicit_log_level_keeps_kube_logs_off() {
+    fn setting_a_log_level_does_not_enable_kube_client_logs() {
         let filter =
             <super::Cli as clap::Parser>::parse_from(["operator", "run"]).log_filter(Some("debug"));
         assert!(

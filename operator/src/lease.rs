@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_taken_only_when_it_was_seen_unchanged_for_its_whole_duration() {
+    fn another_replicas_lease_is_taken_only_after_a_full_duration_without_renewal() {
         let seconds = Duration::from_secs;
         assert_eq!(decide(None, "a", seconds(0)), Action::Create);
         for (lease, unchanged, action) in [

@@ -21,7 +21,7 @@ enum LimitError {
         "line {line} is nested more than {DEPTH_MAX} deep: look for a bracket that is not closed"
     )]
     Depth { line: usize },
-    #[error("at line {line}, the aliases expand to more than {mib} MiB: use fewer", mib = SIZE_MAX >> 20)]
+    #[error("at line {line}, the aliases expand to more than {mib} MiB: use fewer aliases", mib = SIZE_MAX >> 20)]
     Size { line: usize },
 }
 

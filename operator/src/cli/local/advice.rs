@@ -21,7 +21,7 @@ pub(super) fn stall(stall: &Stall) -> String {
             format!("{failure}; it was rolled back; {}", next_try(failure))
         }
         Stall::NotRolledBack { failure, .. } => format!(
-            "{failure}; it was stopped, but cannot be rolled back; {}",
+            "{failure}; the rollout was stopped, but cannot be rolled back; {}",
             next_try(failure)
         ),
         Stall::DataLost { cluster } => format!(
@@ -48,7 +48,7 @@ pub(super) fn retry(failure: &Failure) -> String {
 
 fn next_try(failure: &Failure) -> String {
     let options = match failure.retry_at {
-        Some(at) => format!("it is tried again at {at:.0}, or when you give"),
+        Some(at) => format!("the change is tried again at {at:.0}, or when you give"),
         None => "correct the cluster's file, or try again by giving".to_owned(),
     };
     format!("{options} the annotation {} a new value", names::RETRY)

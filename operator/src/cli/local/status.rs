@@ -164,7 +164,7 @@ fn access(local: &Local, server: &str) -> Access {
 fn resume_step(local: &Local, step: &Step) -> diagnosis::Step {
     let text = match step {
         Step::Stalled(stall) => format!(
-            "No operator is running for this cluster, and one would stall: {}. Then run it:",
+            "No operator is running for this cluster, and an operator would stall: {}. After that, start the operator:",
             advice::stall(stall)
         ),
         _ => "No operator is running for this cluster, so nothing is repaired. Run it until the cluster is ready:".to_owned(),

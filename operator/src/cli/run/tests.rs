@@ -102,7 +102,7 @@ fn stop_after(time: Duration) -> watch::Receiver<bool> {
 
 /// The signal times cover the election and the first two renewals.
 #[tokio::test(start_paused = true)]
-async fn the_lease_is_released_whenever_the_signal_arrives() {
+async fn lease_is_released_on_shutdown_regardless_of_signal_timing() {
     let mut left_held = Vec::new();
     for time in (0..6000).step_by(30).map(Duration::from_millis) {
         let server = LeaseServer::default();
@@ -158,7 +158,7 @@ async fn the_lease_is_kept_after_two_unanswered_requests() {
 
 /// Some of the edits happen between the read and the write of a renewal.
 #[tokio::test(start_paused = true)]
-async fn a_changed_lease_is_lost_only_if_it_names_another_holder() {
+async fn leadership_survives_a_lease_edit_unless_the_holder_changes() {
     for time in (1000..4000).step_by(150).map(Duration::from_millis) {
         for holder in ["a", "b"] {
             let server = LeaseServer::default();
@@ -191,7 +191,7 @@ async fn a_slow_read_does_not_shorten_the_lease_of_another_replica() {
 
 /// `install.yaml` is generated from the chart.
 #[test]
-fn grace_period_covers_the_longest_shutdown() {
+fn pod_grace_period_covers_the_longest_shutdown() {
     for file in ["install.yaml", "operator.yaml"] {
         let path = format!("{}/../deploy/{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(path).unwrap();
