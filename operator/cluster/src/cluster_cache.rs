@@ -17,11 +17,11 @@ use operator_plan::plan::{Progress, Report, Step};
 use operator_plan::problem::Problem;
 use operator_runtime::Key;
 
-/// Age at which supporting objects are read again without a reported change, in case a watch missed
-/// one.
+/// Maximum time between reads of the supporting objects. They are read again even if no change was reported, in case a watch
+/// missed one.
 const SUPPORT_AGE_MAX: Duration = Duration::from_secs(1800);
-/// Replaces [`SUPPORT_AGE_MAX`] while an object cannot be applied. An idle cluster then retries on every reconcile, but a
-/// changing cluster, which reconciles much more often, does not.
+/// Used instead of [`SUPPORT_AGE_MAX`] while an object cannot be applied. It is short enough that an idle cluster retries the
+/// object on every reconcile. A changing cluster is reconciled much more often, and retries only at this interval.
 const PROBLEM_AGE_MAX: Duration = Duration::from_secs(10);
 /// Age at which a steady cluster is fully reconciled, in case a watch missed a change.
 const STEADY_AGE_MAX: Duration = Duration::from_secs(600);
@@ -46,14 +46,15 @@ struct CacheEntry {
     writer: Option<Option<String>>,
     /// The fields of the last written status that the API server dropped, because its CRD is older.
     pruned: Option<(Vec<Alarm>, Vec<Remedy>)>,
-    /// The `status.reason` that an older CRD dropped. Tracked separately, because the field was added after the lists.
+    /// The `status.reason` that the API server dropped because its CRD is older. Tracked separately from `pruned`, because the
+    /// CRD got this field later than the alarms and remedies.
     pruned_reason: Option<String>,
     /// Time of the last reconciliation.
     reconciled_at: Option<Instant>,
     repeated: u32,
     failures: u32,
     support: Option<AppliedSupport>,
-    /// Number of changes of supporting objects, so that a change during an update is noticed.
+    /// Counts the changes of supporting objects, to detect a change that happens while the operator applies them.
     support_changes: u64,
     applied_changes: u64,
     /// Number of changes that the watches reported.
@@ -62,7 +63,7 @@ struct CacheEntry {
     relabeled: Option<RelabelState>,
 }
 
-/// The supporting objects when they were applied.
+/// The result of the last apply of the supporting objects.
 struct AppliedSupport {
     state: SupportState,
     at: Instant,
@@ -75,7 +76,7 @@ struct Steady {
     check: SteadyCheck,
     versions: Versions,
     since: Instant,
-    /// Whether the watch has yet to report the renewal of `status.observedTime`.
+    /// Whether the operator has refreshed `status.observedTime`, and the watch has not reported that write yet.
     awaits_renewal: bool,
 }
 
@@ -208,7 +209,7 @@ impl ClusterCache {
         }
     }
 
-    /// The state in which `spec.commonMetadata` was last applied to all objects.
+    /// The cluster's state at the time when `spec.commonMetadata` was last applied to all objects.
     pub(super) fn relabeled(&self, key: &Key) -> Option<RelabelState> {
         self.0.lock().get(key)?.relabeled.clone()
     }

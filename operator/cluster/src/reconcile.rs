@@ -103,7 +103,8 @@ pub(super) fn reconcile_cluster<'a>(
             };
             if let Err(Error::Impossible(problem)) = &applied {
                 match (&step, &next) {
-                    // Only log the problem: the fallback step either fulfils the spec or reports why it cannot.
+                    // Only log the problem. The planner has a fallback step, which either applies the spec or reports why it
+                    // cannot be applied.
                     (Step::Resize { .. } | Step::CheckImage { .. } | Step::CheckConfig { .. } | Step::CheckRollback { .. }, Some(_)) => {
                         tracing::info!(namespace = key.0, cluster = key.1, %problem, "cannot {step}");
                     }
@@ -126,8 +127,8 @@ pub(super) fn reconcile_cluster<'a>(
         relabeled?;
 
         let has_problems = !driver.problems().is_empty();
-        // An unfinished rollout needs polling: no watch event fires when a node agent's node has been unresponsive long enough to
-        // be skipped.
+        // Keep polling while a rollout is unfinished. A node agent is skipped once its node has been unresponsive for long
+        // enough, and no watch event marks that moment.
         let is_finished = driver.unfinished().is_none();
         let rests = is_settled && is_finished && !has_problems && security_delay.is_none();
         let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().clone());
@@ -141,8 +142,8 @@ pub(super) fn reconcile_cluster<'a>(
         }
 
         let same = worker.cache.planned(key, &step);
-        // If the cluster is steady and the status only shows a wait, use the steady interval: watches report the node agents'
-        // progress.
+        // The requeue delay depends on the planned step, unless the status shows a stall. So a steady cluster whose status shows
+        // a wait keeps the steady interval, which is enough because watches report the node agents' progress.
         let paced = if matches!(shown, Step::Stalled(_)) { &shown } else { &step };
         let mut pause = security_delay.unwrap_or_else(|| requeue::after(paced, same));
         if driver.rollouts().is_updating() {
@@ -192,7 +193,8 @@ fn report<'a>(
             }
         }
 
-        // Runs before the outcome is recorded, so that a refused ConsulRestore gets a deadline like other objects.
+        // Create the ConsulRestore before the outcome is recorded. If the API server refuses it, it then gets the same deadline
+        // as other refused objects.
         let restore = driver.apply_initial_restore(observed, step).boxed().await?;
 
         let is_steady = *step == Step::Steady;
@@ -258,12 +260,13 @@ fn report<'a>(
             worker.publish(&reference, &event).await;
         }
 
-        // Summarize only after publishing the Events: Events outlive the conditions, so they must not refer to them.
+        // Publish the Events before summarizing. A summary refers to the conditions, and an Event must not, because it outlives
+        // them.
         summarize(&mut status, &shown);
         let now = driver.now();
         let is_old = match &status.observed_time {
             Some(at) => now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX,
-            // An older CRD drops the field.
+            // An older CRD drops `observedTime`. In that case, rewrite the status only if another operator wrote it last.
             None => status.operator.as_ref() != Some(&worker.identity),
         };
         let changed = is_changed(stored.as_ref(), &status);
