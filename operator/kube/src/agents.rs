@@ -64,7 +64,7 @@ impl Target {
         }
     }
 
-    /// Builds an error for this agent that is neither a 403 nor a 500.
+    /// Builds an error for this agent, with `is_forbidden` and `is_internal` unset.
     fn error(&self, reason: impl ToString) -> AgentError {
         AgentError {
             node: self.node.clone(),
@@ -74,7 +74,7 @@ impl Target {
         }
     }
 
-    /// A copy of this target that uses only `token` for requests that the servers answer.
+    /// A copy of this target that uses `token`, and no other token, for requests that are forwarded to the servers.
     fn with_token(&self, token: &str) -> Target {
         let credentials = AgentCredentials {
             management: Some(token.to_owned()),
@@ -233,8 +233,8 @@ impl Agents {
         target.credentials.https.is_some() && Box::pin(client.has_expired_certificate()).await
     }
 
-    /// Queries all agents and returns the answers of those that respond. The leader is queried first, so a server that has the
-    /// leader's last log entry has every write that was acknowledged at that time.
+    /// Queries all agents and returns the answers of those that respond. The leader is queried first. So if a server has the last
+    /// log entry that the leader reported, it has every write that was acknowledged before the query.
     pub async fn ask_all(
         &self,
         targets: &[Target],
@@ -258,7 +258,8 @@ impl Agents {
             all.extend(self.ask(&group, &mut silences).await);
         }
 
-        // If another server is the leader, some answers may be older than the leader's. Query the others again.
+        // If the leader is not the expected server, it was not queried first, and other answers may be older than its own. Query
+        // the other agents again.
         let found = agent_query::leader(&all);
         if let Some(found) = found.filter(|found| Some(found.as_str()) != leader) {
             let again: Vec<_> = targets

@@ -63,7 +63,8 @@ impl Kube {
             Step::StartFirst(launch) => self.start_first(launch).await,
             Step::StartServers(launches) => self.start(launches, 0).await,
             Step::StartAgain(launch) => self.start(std::slice::from_ref(launch), 0).await,
-            // All servers with volumes belong to the cluster, so one apply restarts them together.
+            // Every server that has a volume belongs to the cluster, so restart all of them with a single update of the
+            // StatefulSet.
             Step::RestartDead(launch) => {
                 let back = self.with_volumes();
                 self.start(std::slice::from_ref(launch), back).await
@@ -167,11 +168,12 @@ impl Kube {
             return changed("the bootstrap is already recorded");
         }
 
-        // Create the claim only after these checks. It would be left behind if the cluster has to be renamed.
+        // Check for name conflicts before creating the claim. A conflict forces the user to rename the cluster, which would leave
+        // the claim behind.
         let set = names::server(&self.name);
         self.find_own(Kind::StatefulSet, &set).await?;
         self.check_claim(number).await?;
-        // The Secret exists before the first pod, so the cluster is never without its protection.
+        // Create the Secret before the first pod, so that the cluster never runs without its security features.
         self.create_initial_secrets().await?;
 
         let mut record = BootstrapRecord {
@@ -216,8 +218,8 @@ impl Kube {
             .await
     }
 
-    /// The only place that sets `-bootstrap`. The StatefulSet is created, never applied, so a stale
-    /// observation, a retry or a second operator cannot add the flag to an existing one.
+    /// Starts the first server. This is the only place that sets `-bootstrap`. The StatefulSet is created and never updated here,
+    /// so a stale observation, a retry or a second operator cannot add the flag to an existing StatefulSet.
     async fn start_first(&mut self, launch: &Launch) -> Result<(), Error> {
         if !matches!(observe::bootstrap_state(&self.cluster), BootstrapState::Reserved(name) if name == launch.name)
         {
@@ -251,7 +253,8 @@ impl Kube {
         self.apply_servers(replicas).await
     }
 
-    /// The replica count that covers all desired servers that have a volume, or else all servers that were hibernated.
+    /// The replica count that includes every desired server that has a volume. For a hibernated cluster, it is the number of
+    /// servers that were stopped.
     pub(super) fn with_volumes(&self) -> usize {
         if let Some(hibernation) = self.objects.hibernation() {
             return hibernation.servers;
@@ -298,8 +301,8 @@ impl Kube {
         self.recreate_pod(own).await
     }
 
-    /// Whether the disruption budget would refuse to evict this server, because another server is not ready or there are only
-    /// two. A node drain then cannot evict a server either.
+    /// Whether the disruption budget would refuse to evict this server, because another server is not ready or the cluster has
+    /// only two servers. In that case, a node drain cannot evict a server either.
     fn is_budget_spent(&self, own: usize) -> bool {
         let pods = self.objects.server_pods(&self.name);
         let others: Vec<_> = pods.filter(|(number, _)| *number != own).collect();
@@ -355,7 +358,8 @@ impl Kube {
         };
 
         if pod_status::has_bootstrap_template(set) {
-            // In a single-server cluster, the template without the flag has not been applied yet.
+            // The template still has `-bootstrap`, as happens in a single-server cluster. Apply the template without the flag
+            // first.
             return self.apply_servers(replica_count(set)).await;
         }
 
@@ -369,13 +373,15 @@ impl Kube {
         }
 
         let has_expired = self.facts.has_expired(server);
-        // An eviction could block forever: the budget waits for pods that only become ready once they can reach this server.
+        // An unreachable server is deleted, because its eviction could block forever: the disruption budget waits for the other
+        // pods, and they only become ready once they can reach this server.
         let is_unreachable = has_expired || self.facts.balancers.has_lost(number, pod);
         // The disruption budget does not allow the eviction of a pod that is not ready.
         let down = pod_status::agent_address(pod).is_none() || !pod_status::is_ready(pod);
         let keeps_address = objects::advertising(pod.spec.as_ref())
             == objects::advertising(pod_status::template_pod(set));
-        // Recreating the pod at the same revision is enough to drop the flag and pick up the current certificate and address.
+        // These pods need no new revision. Recreating them is enough to drop `-bootstrap` and to load the current certificate and
+        // address.
         let needs_restart_only =
             (is_unreachable && keeps_address) || pod_status::has_bootstrap_flag(pod.spec.as_ref());
 
@@ -402,8 +408,8 @@ impl Kube {
             return Ok(());
         }
 
-        // Claims that are deleted with the StatefulSet have it as their owner. They may have data
-        // that is not visible here.
+        // Do not delete a StatefulSet that owns claims, because Kubernetes would delete the claims with it. Their volumes may
+        // hold data that the operator cannot see.
         let claims = self.objects.claims.iter();
         let mut owners = claims.flat_map(|claim| claim.owner_references());
         if owners.any(|owner| Some(&owner.uid) == set.metadata.uid.as_ref()) {
@@ -412,8 +418,8 @@ impl Kube {
             );
         }
 
-        // Only a running server can report that it has no data. Annotate the claims, or these servers would be started again to
-        // check.
+        // Annotate the claims as empty. Only a running server can report that it has no data, so without the annotation these
+        // servers would be started again just to check.
         let note =
             json!({"metadata": {"annotations": {names::RESERVED_BY: self.cluster.metadata.uid}}});
         let uid = set.metadata.uid.clone();

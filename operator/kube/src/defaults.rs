@@ -16,13 +16,13 @@ use operator_api::crd::ConsulCluster;
 /// Value of [`names::DEFAULTS`].
 pub(super) const RELEASE: &str = "0.4.0";
 
-/// Whether the resource, a pod or a template has the annotation.
+/// Whether the resource, pod or template has the annotation [`names::DEFAULTS`].
 pub(super) fn are_noted(metadata: &ObjectMeta) -> bool {
     let annotations = metadata.annotations.as_ref();
     annotations.is_some_and(|all| all.contains_key(names::DEFAULTS))
 }
 
-/// Fills in the defaults, unless the servers were started without them.
+/// Fills in the defaults, unless the servers were started without them and the user has not requested them.
 pub(super) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
     let name = cluster.name_any();
     let template = |set: &StatefulSet| {

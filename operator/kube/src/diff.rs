@@ -6,8 +6,8 @@ use serde_json::Value;
 use super::names;
 use operator_api::crd::quantity;
 
-/// Pod fields that the API server omits when they are `false`, 0 or an empty string. It keeps other fields with such values,
-/// because they have a different default or are labels or annotations.
+/// Pod fields that the API server omits when they are `false`, 0 or an empty string. Other fields keep such values, either
+/// because their default is different or because they are labels or annotations.
 const OMITTED: [&str; 8] = [
     "initialDelaySeconds",
     "medium",

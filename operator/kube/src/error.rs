@@ -115,7 +115,7 @@ impl Error {
         }
     }
 
-    /// Whether requests about other objects may still succeed.
+    /// Whether the error concerns only one object, so that requests for other objects may still succeed.
     pub(super) fn is_about_one_object(&self) -> bool {
         match self {
             Error::Changed(_) | Error::Impossible(_) => true,
@@ -144,7 +144,8 @@ impl Error {
     /// the API server are hidden, because they need no action.
     pub fn is_reported(&self, failures: u32) -> bool {
         if self.status().is_some_and(|status| status.code == 429) {
-            // A disruption budget may refuse an eviction for ever.
+            // A refused eviction is normal for a while, but a disruption budget may keep refusing forever, so report it
+            // eventually.
             return failures >= REFUSED_EVICTIONS;
         }
         !self.is_passing() && (!self.is_outage() || failures >= OUTAGE_FAILURES)
@@ -172,8 +173,8 @@ impl Error {
             return Duration::ZERO;
         };
         let Some(details) = &status.details else {
-            // An overloaded API server answers in plain text. The number is only in a header, which
-            // the client library drops.
+            // An overloaded API server responds in plain text, with the delay only in a header that the client library drops. So
+            // assume one second for status 429.
             return Duration::from_secs(u64::from(status.code == 429));
         };
         if is_about_budget(status) {

@@ -64,8 +64,8 @@ impl Reader<'_> {
         Ok(agents)
     }
 
-    /// Whether the pods must be listed, which is only the case while a change may be in progress. Otherwise a large Kubernetes
-    /// cluster, in which some node is always down, would need a listing in every reconcile.
+    /// Whether the pods must be listed. They are listed only while a change may be in progress. Listing them whenever a pod is
+    /// unavailable would mean a listing in every reconcile, because a large Kubernetes cluster always has some node down.
     fn needs_node_agent_pods(&self, set: &DaemonSet, objects: &KubeObjects) -> bool {
         let status = set.status.clone().unwrap_or_default();
         let is_updating = stored_record(set).is_some()
@@ -143,7 +143,8 @@ impl Kube {
         };
         let record = self.rollouts.record(Role::NodeAgents);
 
-        // After a revert, the former template is needed until the DaemonSet has it again.
+        // After the spec is reverted, keep the annotation with the previous template until the DaemonSet uses that template
+        // again.
         let is_applied = self
             .wanted(PodRole::ClientAgents)
             .is_some_and(|wanted| wanted.revision == set.revision());

@@ -100,7 +100,7 @@ pub fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
         workloads = rollout::workloads(snapshot, &wanted, &mut checks);
     }
 
-    // Until the spec has passed its check, agents start with the revision and the image that they have.
+    // Until the changed spec has passed its check, agents keep starting with their current revision and image.
     let is_held = image_check.is_some();
     let image = snapshot.image(is_held)?;
     let desired = desired::desired_state(snapshot, &wanted, is_held);
@@ -166,7 +166,7 @@ pub(super) fn bootstrap_state(cluster: &ConsulCluster) -> BootstrapState {
     }
 }
 
-/// An agent of which only the process is known.
+/// An agent that is known to be running, with no other information.
 pub(super) fn running_agent(running: Running) -> Agent {
     Agent {
         process: Process::Running(running),
@@ -345,7 +345,8 @@ impl KubeObjects {
             return Process::Absent;
         };
         let revision = trial::revision_of_missing(set, number);
-        // The refusal may concern another pod, with a different revision.
+        // The StatefulSet's creation error may concern another pod with a different revision. Use it only if this pod has the
+        // template's revision, or the error names this pod.
         let pod = format!("{}-{number} ", name(&set.metadata.name));
         let refusal = self
             .pod_refusal(set)
@@ -388,8 +389,8 @@ impl KubeObjects {
         token.into_iter().cloned().collect()
     }
 
-    /// Infers from the claim whether the volume has Raft data. It is assumed to, unless the claim was created for a bootstrap
-    /// that is not complete. `is_formed` says whether any agent reports a cluster.
+    /// Infers from the claim whether the volume has Raft data. A volume is assumed to have data, unless its claim was created for
+    /// a bootstrap that is not complete. `is_formed` says whether any agent reports a cluster.
     fn raft_data(
         &self,
         cluster: &ConsulCluster,
@@ -408,7 +409,7 @@ impl KubeObjects {
         let uid = cluster.metadata.uid.as_ref();
         let was_empty = uid.is_some() && claim.annotations().get(names::RESERVED_BY) == uid;
         match bootstrap_state {
-            // No client has access before the cluster ID is recorded, so the first server has no data worth keeping.
+            // Applications cannot write before the cluster ID is recorded, so the first server has no data worth keeping.
             BootstrapState::Reserved(reserved) if reserved == slot => RaftData::Blank,
             // The server was stopped without data, and no cluster exists that could have replicated any to it.
             BootstrapState::Reserved(_) if was_empty && !is_formed => RaftData::Blank,

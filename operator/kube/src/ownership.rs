@@ -49,8 +49,8 @@ pub(super) fn ownership(object: &ObjectMeta, cluster: &ConsulCluster) -> Ownersh
         };
     }
 
-    // The Secret and the volumes that outlive a resource have these labels and no controller. So do
-    // objects that were restored from a backup, or whose resource was deleted without them.
+    // An object with the cluster's labels and no controller belongs to this cluster. That covers the Secret and the volumes that
+    // outlive a resource, objects restored from a backup, and objects that were orphaned when their resource was deleted.
     if object
         .labels
         .as_ref()

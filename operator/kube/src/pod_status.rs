@@ -371,7 +371,8 @@ pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
         return None;
     }
     if let Some(status) = agent_container(pod) {
-        // An init container may run next to the agent, so it only counts before the agent starts.
+        // Report an init container's problem only before the agent has started, because an init container may also be a sidecar
+        // that runs next to the agent.
         let problem = container_problem(status);
         if problem.is_none() && is_delayed(pod, now) {
             return init_problem(pod);

@@ -82,7 +82,7 @@ impl<'a> Reader<'a> {
             secrets.own.as_ref(),
         );
         let (answers, silences) = if secrets.problem.is_some() {
-            // No agent would accept a request.
+            // The cluster's Secret is unusable, so no agent would accept a request. Skip the queries.
             Default::default()
         } else {
             let leader = targets::recorded_leader(&cluster);
@@ -139,8 +139,8 @@ impl<'a> Reader<'a> {
         Ok((services, map.and_then(|map| map.data).unwrap_or_default()))
     }
 
-    /// Finds an older ConsulCluster that has the cluster ID of claims without an owner annotation. Only searched before servers
-    /// start, so that an operator upgrade stops no running server.
+    /// Finds the original owner of claims that have a cluster ID but no owner annotation: an older ConsulCluster with the same
+    /// cluster ID. The search only runs before servers start, so that an operator upgrade stops no running server.
     async fn original(&self, objects: &KubeObjects) -> Result<Option<String>, Error> {
         let has_servers = objects.server_pods(self.name).next().is_some();
         if has_servers || self.cluster.spec.hibernate {
@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
         let resource = ApiResource::erase::<ConsulCluster>(&());
         let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &resource);
         let Ok(all) = or_refusal(api.list(&ListParams::default()).await)? else {
-            // The operator may only list single namespaces.
+            // The operator has no permission to list ConsulClusters in all namespaces.
             return Ok(None);
         };
 
@@ -307,7 +307,8 @@ impl Reader<'_> {
             };
             match ownership::check(self.cluster, Kind::StatefulSet, &name, &set.metadata) {
                 Ok(()) => *place = Some(set),
-                // A foreign StatefulSet is reported later, when the cluster needs its name.
+                // The StatefulSet has another owner. That is reported later, when the operator needs to create one with this
+                // name.
                 Err(Error::Impossible(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -387,7 +388,8 @@ impl Reader<'_> {
         let mut failures = events(self.api(), fields).await?;
         failures.retain(|event| observe::is_lasting(event, now));
         if !found.checks.is_empty() {
-            // If an agent on another node has the volume, this Event is emitted only once, so it need not be lasting.
+            // Accept even a single attach failure. If an agent on another node is using the volume, Kubernetes emits this Event
+            // only once.
             let fields = "involvedObject.kind=Pod,reason=FailedAttachVolume";
             let attach = events(self.api(), fields).await?;
             let is_of_check = |event: &Event| {

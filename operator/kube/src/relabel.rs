@@ -58,8 +58,8 @@ fn pod_changes(cluster: &ConsulCluster, live: &ObjectMeta) -> Option<Value> {
 }
 
 impl Kube {
-    /// Updates the metadata of all objects. `done` is the result of the previous call. Returns the state in which all objects are
-    /// up to date, if there is one to remember.
+    /// Applies `spec.commonMetadata` to all objects. `done` is the result of the previous call. Returns the state to pass to the
+    /// next call, or `None` if there is nothing to remember.
     ///
     /// # Errors
     /// Transient API errors, or more objects need a patch than one reconcile may send.
@@ -99,7 +99,8 @@ impl Kube {
         let daemon_set = self.objects.daemon_set.as_ref();
         let awaits_labels = daemon_set.and_then(generation_label).is_some();
 
-        // Keys removed from the spec are detected on pods and claims. Before the first pod exists, all objects must be listed.
+        // A key that was removed from the spec shows up as a leftover on pods and claims. If none of those exist yet, all objects
+        // must be listed to find leftovers.
         let shows_removal = !self.objects.pods.is_empty() || !self.objects.claims.is_empty();
         let is_unchanged = match done {
             Some(done) => done == state,
@@ -164,7 +165,7 @@ impl Kube {
         sets.filter(|set| Fallback::of(set).is_none() && Gate::of(set) == Gate::Open)
     }
 
-    /// The label by which its controller counts a pod as updated. None unless the pod has the template's revision.
+    /// The label that makes the workload's controller count a pod as updated. `None` unless the pod has the template's revision.
     fn updated_label(&self, pod: &ObjectMeta) -> Option<(&'static str, &String)> {
         if let Some(set) = &self.objects.daemon_set
             && has_revision_of(set, pod)
@@ -176,7 +177,8 @@ impl Kube {
         let mut pods = self.objects.pods.iter();
         let pod = pods.find(|observed| observed.metadata.uid == pod.uid)?;
 
-        // The revision label reflects neither `-bootstrap` nor a resize or restart in progress.
+        // A pod with the right revision label may still be outdated: it may run with `-bootstrap`, be resizing, or be due for a
+        // restart.
         let is_due = pod_status::has_bootstrap_flag(pod.spec.as_ref())
             || pod.annotations().contains_key(names::RESIZING)
             || pod_status::is_restart_due(set, pod, self.now());

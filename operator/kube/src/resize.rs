@@ -125,7 +125,8 @@ pub(super) fn observe(
         Need::Restart => None,
     };
     if pod.annotations().contains_key(names::RESIZING) {
-        // The label no longer describes the resources, even after a revert or a rollback.
+        // After a resize request, the revision label no longer describes the pod's resources, even if the spec is reverted or
+        // rolled back.
         running.is_stale = true;
     }
 }
@@ -134,8 +135,8 @@ impl Kube {
     /// Asks Kubernetes to give a running server the resources in the spec.
     ///
     /// # Errors
-    /// [`Error::Impossible`] if Kubernetes refuses. The problem blocks servers if a restart would not
-    /// help.
+    /// [`Error::Impossible`] if Kubernetes refuses the resize. If a new pod would be refused too, the problem also blocks server
+    /// restarts.
     pub(super) async fn resize(&mut self, server: &str) -> Result<(), Error> {
         let set = names::server(&self.name);
         let number = self.number(server)?;
@@ -184,7 +185,8 @@ impl Kube {
         // Also set the controller's revision label. Otherwise the StatefulSet counts the pod as not updated, and
         // KubeStatefulSetUpdateNotRolledOut fires.
         if let Some(set) = &self.objects.servers {
-            // A resize can be complete before the trial of its template has begun.
+            // Wait until the StatefulSet has the new template, because a resize can finish before that template's trial has
+            // begun.
             if set.revision() != wanted || !pod_status::is_processed(set) {
                 return Ok(Vec::new());
             }

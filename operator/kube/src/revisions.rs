@@ -35,7 +35,7 @@ impl Kube {
         self.facts.wanted.iter().find(|wanted| wanted.role == role)
     }
 
-    /// Whether pods with this label take over the configuration of the spec without a restart.
+    /// Whether pods with this revision label can get the spec's configuration without a restart.
     fn is_current(&self, revision: &String) -> bool {
         self.facts
             .wanted
@@ -49,8 +49,8 @@ impl Kube {
         set.is_some_and(|set| self.objects.node_agents.is_rolling(set))
     }
 
-    /// The revision label and ConfigMap of each pod, and of each revision that a pod would get if it were recreated before its
-    /// turn.
+    /// The revision labels and ConfigMaps that are in use: those of existing pods, and those that a pod would get if it were
+    /// recreated before the rollout reaches it.
     fn revisions_in_use(&self) -> Vec<(String, Option<String>)> {
         let files = |pod: &Option<PodSpec>| mounted_files(pod.as_ref()).map(str::to_owned);
         let mut in_use = Vec::new();
@@ -113,7 +113,8 @@ impl Kube {
         &self,
         observed: &Observed,
     ) -> Result<Vec<Problem>, Error> {
-        // Until the bootstrap is reserved, the cluster has no Secret, on which its revisions depend.
+        // Write nothing before the bootstrap server is recorded. The revisions depend on the cluster's Secret, which is only
+        // created at that point.
         let is_new = observed.bootstrap == Default::default() && observed.servers.is_empty();
         if is_new {
             return Ok(Vec::new());

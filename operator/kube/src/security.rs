@@ -109,7 +109,7 @@ impl Kube {
         for message in self.rebuild_message().into_iter().chain(message) {
             outcome.report(message);
         }
-        // A renewal must not slow down the step that it accompanies.
+        // A certificate renewal runs alongside another step, so it must not set the requeue delay and slow that step down.
         if scope != Scope::Renewal
             && let Some(delay) = delay
         {

@@ -48,7 +48,8 @@ pub struct Snapshot {
     pub(super) silences: BTreeMap<String, Silence>,
     /// A snapshot or restore that is running. Only read before a hibernation.
     pub(super) running_backup: Option<String>,
-    /// `NAMESPACE/NAME` of an older ConsulCluster with the cluster ID of claims that name no owner.
+    /// `NAMESPACE/NAME` of an older ConsulCluster that has the same cluster ID as this cluster's claims. Only set if the claims
+    /// have no owner annotation.
     pub(super) original: Option<String>,
     pub(super) copy: CopyObjects,
     pub(super) safety_snapshot: SafetySnapshotLookup,

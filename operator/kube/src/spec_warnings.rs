@@ -1,4 +1,4 @@
-//! Parts of a valid spec that do not have the effect that their author expects. Pure.
+//! Warnings about settings that are valid but do not have the effect that the user probably expects. Pure.
 
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};

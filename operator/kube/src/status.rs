@@ -13,7 +13,8 @@ impl Kube {
         let mut status =
             operator_plan::status::status(&self.cluster, &self.desired, observed, step, now);
 
-        // Only steps write these records, and the observation is older than the step.
+        // Take these fields from the last written status. Only steps change them, and the observation was made before the step
+        // ran.
         let written = self.cluster.status.as_ref();
         status.bootstrap_server = written.and_then(|status| status.bootstrap_server.clone());
         status.replaced_servers =

@@ -31,7 +31,7 @@ pub struct SteadyCheck {
     versions: Versions,
     targets: Arc<[Target]>,
     leader: Option<String>,
-    /// Digest of all answers, because they are only compared.
+    /// Hash of all agents' answers. The answers themselves are not stored, because they are only compared.
     digest: u64,
     /// The agents' token, if ACLs are enabled. It disappears when a snapshot of another cluster is restored.
     agent_token: Option<Token>,

@@ -61,12 +61,13 @@ pub async fn acquire(
         let is_pending =
             |pod: &&Pod| pod.metadata.uid == last.uid && pod.metadata.deletion_timestamp.is_none();
         if (last.holder, holder) == (Holder::Operator, Holder::Operator) {
-            // Reuse a recent lock. A write for each refused eviction would trigger the next reconcile immediately.
+            // Reuse the operator's own recent lock. Rewriting it after each refused eviction would trigger the next reconcile
+            // immediately.
             if last.uid == pod.metadata.uid && age < HOLD_TIME_MAX {
                 return Ok(set.clone());
             }
         } else if age < EXPIRY && let Some(other) = pods.iter().find(is_pending)
-            // The operator keeps its lock while an eviction is refused.
+            // The operator keeps its lock while an eviction is refused, so that lock does not block stopping the same pod.
             && (last.holder == Holder::Plugin || last.uid != pod.metadata.uid)
         {
             return Err(Error::Changed(format!(
@@ -89,7 +90,8 @@ pub async fn acquire(
 /// # Errors
 /// An API error. The lock then expires by itself.
 pub async fn release(api: &Api<StatefulSet>, locked: &StatefulSet) -> Result<(), Error> {
-    // Overwrite the annotation instead of removing it. Removal could restore the state that another holder has observed.
+    // Overwrite the annotation instead of removing it. Without the annotation, the StatefulSet could look unchanged to another
+    // holder whose observation predates this lock.
     write(
         api,
         locked,

@@ -1,4 +1,4 @@
-//! The rollout gate: a pod that is recreated before its turn gets the last good template. Pure.
+//! The rollout gate, which gives the last good template to any pod that is recreated before the rollout reaches it. Pure.
 //!
 //! The StatefulSet controller enforces the gate, so it also works while no operator runs. The controller creates pods below
 //! `updateStrategy.rollingUpdate.partition` from `status.currentRevision`, and all others from the template.
@@ -38,7 +38,7 @@ pub(super) struct Fallback {
     pub balancer: Option<Pools>,
     /// The pod for which the gate was last [`Gate::Open`].
     turn: Option<Turn>,
-    /// UID of the restored StatefulSet in which `status.currentRevision` was set again.
+    /// UID of the StatefulSet, if it was restored from a backup and the operator has already reset its `status.currentRevision`.
     pub restored: Option<String>,
 }
 
@@ -110,8 +110,8 @@ impl Fallback {
         }
     }
 
-    /// Records that the pod with this ordinal is being replaced, and returns the gate that lets it through. `None` while that
-    /// gate would also let another pod through.
+    /// Records that the pod with this ordinal is being replaced, and returns a gate that gives it the current template. Returns
+    /// `None` while that gate would give the template to another pod too.
     pub(super) fn give_turn(
         &mut self,
         objects: &KubeObjects,
@@ -142,7 +142,8 @@ impl Fallback {
         Some(Gate::Open)
     }
 
-    /// The gate to use between turns. It is never wider than the current gate.
+    /// The gate to use between two pod replacements. It never gives the current template to more pods than the existing gate
+    /// does.
     pub(super) fn gate(&self, objects: &KubeObjects, set: &StatefulSet, now: Timestamp) -> Gate {
         let is_pending = |turn: &Turn| {
             let pod = objects.pod_of(set, turn.ordinal);
@@ -192,7 +193,7 @@ fn is_due(objects: &KubeObjects, set: &StatefulSet, ordinal: usize, now: Timesta
     agent.stopping && agent.lost.is_empty()
 }
 
-/// Whether the controller is about to create a pod with another ordinal, and has not failed at that.
+/// Whether the controller is about to create a pod with another ordinal. A pod whose creation was refused does not count.
 fn is_other_due(objects: &KubeObjects, set: &StatefulSet, ordinal: usize, now: Timestamp) -> bool {
     let is_refused =
         |other| objects.pod_refusal(set).is_some() && objects.pod_of(set, other).is_none();
@@ -200,9 +201,9 @@ fn is_other_due(objects: &KubeObjects, set: &StatefulSet, ordinal: usize, now: T
         .any(|other| other != ordinal && !is_refused(other) && is_due(objects, set, other, now))
 }
 
-/// Whether an open partition would endanger a needed pod: all pods from ordinal `first` on are updated, and one of them is ready
-/// while another pod is down. After any template edit, the controller deletes the pods above the partition regardless of the
-/// disruption budget.
+/// Whether a partition at ordinal `first` puts a needed pod at risk. That is the case if all pods from `first` on are updated,
+/// and one of them is ready while another pod is down. After any further template edit, the controller would delete the pods
+/// above the partition regardless of the disruption budget.
 fn exposes_needed_pod(
     objects: &KubeObjects,
     set: &StatefulSet,

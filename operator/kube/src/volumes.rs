@@ -67,7 +67,7 @@ pub(super) fn unusable(live: &KubeObjects, cluster: &ConsulCluster) -> Vec<Probl
         let metadata = &claim.metadata;
         let spec = claim.spec.as_ref()?;
         let creator = claim.labels().get(names::CLUSTER_UID)?;
-        // A claim that is being restored from a backup has no volume yet either.
+        // Pending does not imply empty: a claim that is being restored from a backup has no volume yet either.
         let is_empty = claim.status.as_ref()?.phase.as_deref() == Some("Pending")
             && spec.volume_name.is_none()
             && spec.data_source.is_none()

@@ -60,7 +60,8 @@ pub fn ignore_not_found<T>(deleted: Result<T, kube::Error>) -> Result<(), kube::
 /// Maximum number of attempts to patch an object whose status keeps changing, as happens while a pod stops.
 const PATCH_ATTEMPTS: usize = 5;
 
-/// Merge patch of a StatefulSet, unless its spec or annotations have changed since it was read.
+/// Applies a merge patch to a StatefulSet, and retries if only its status has changed. Fails if its spec or annotations have
+/// changed since it was read.
 pub(crate) fn patch_despite_status<'a>(
     api: &'a Api<StatefulSet>,
     seen: &'a StatefulSet,
@@ -232,9 +233,8 @@ impl Kube {
         Err(Error::Changed(format!("{kind:?} {name} already exists")))
     }
 
-    /// Updates the StatefulSet with that metadata and replaces its lists. An apply only removes
-    /// elements that an earlier apply set, so elements from manual edits would remain. Returns what
-    /// the API server stored.
+    /// Updates the StatefulSet whose metadata is `live`, and returns what the API server stored. Also replaces the lists of
+    /// containers and volumes, because a server-side apply would keep elements that were added manually.
     pub(crate) async fn update_workload(
         &self,
         object: &dyn Object,

@@ -134,7 +134,7 @@ impl Kube {
             Published {
                 namespace,
                 text: text_of(&map).to_owned(),
-                // A time far in the future must not hold up a rotation.
+                // Use the absolute value, so that a timestamp far in the future does not block a CA rotation.
                 age_seconds: changed.map(|time| self.now().duration_since(time).as_secs().abs()),
             }
         };

@@ -94,7 +94,8 @@ impl Kube {
                 continue;
             }
             match self.delete_own(Kind::Job, &name).await {
-                // Ignore a refusal, so that it blocks no agent. Kubernetes deletes the Job after an hour anyway.
+                // If the API server refuses the deletion, ignore that, so that no agent is blocked. Kubernetes deletes the Job
+                // after an hour anyway.
                 Err(error)
                     if matches!(error, Error::Impossible(_)) || error.refusal().is_some() => {}
                 other => other?,

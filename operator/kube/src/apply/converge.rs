@@ -68,12 +68,15 @@ impl LiveObject {
     }
 }
 
-/// The existing supporting objects by kind and name. A kind that the operator may not list has the API server's refusal instead.
+/// The existing supporting objects by kind and name. If the operator may not list a kind, the entry holds the API server's error
+/// instead.
 type LiveObjects = BTreeMap<Kind, Result<BTreeMap<String, LiveObject>, Refused>>;
 
-/// Number of servers that a node drain may evict at a time. With one or two voters, the quorum needs every voter, so none may be
-/// evicted, except in a single-server cluster. `needed` also forbids evictions. It is set while the first server has the only
-/// copy of the data, and during a step that results in two servers, because a drain may follow immediately.
+/// Number of servers that a node drain may evict at a time.
+///
+/// It is 0 with one or two voters, because the quorum then needs every voter; a single-server cluster is the exception. It is
+/// also 0 if `needed` is set. The caller sets `needed` while the first server has the only copy of the data, and during a step
+/// that leaves two servers, because a drain may follow immediately.
 fn evictable(voters: usize, wanted: usize, needed: bool) -> i32 {
     let each_counts = voters == 2 || (voters == 1 && wanted > 1);
     if needed || each_counts { 0 } else { 1 }
@@ -110,9 +113,9 @@ impl Kube {
         }
     }
 
-    /// Whether there are two servers, or will be after this step. The disruption budget counts
-    /// pods, and the loss of one of two voters is the loss of the quorum. With three ready pods
-    /// there are three voters, and the budget itself refuses an eviction as soon as one is missing.
+    /// Whether the cluster has two servers, or will have after this step. With two voters, losing one loses the quorum, and the
+    /// disruption budget cannot know that, because it only counts pods. Three servers need no special case: three ready pods are
+    /// three voters, and the budget refuses an eviction as soon as one is missing.
     fn are_two(&self, step: &Step) -> bool {
         let replicas = self.objects.replicas(Mode::Server);
         let left = match step {
@@ -216,11 +219,12 @@ impl Kube {
                 names::RECOVERY | names::CLONE | names::MOVED if wanted.whole => {
                     has_leftovers = true
                 }
-                // Preserve these orders, because nothing would write them again.
+                // Keep the clone and move orders, because no later step would write them again.
                 names::CLONE | names::MOVED => {
                     files.insert(key, text);
                 }
-                // Reset the file instead of omitting it: an apply does not remove a key that another manager has restored.
+                // Write an empty object instead of omitting the file. A server-side apply does not remove a key that another
+                // field manager has restored.
                 names::LIVE_SETTINGS_FILE => {
                     files.entry(key).or_insert_with(|| "{}".to_owned());
                 }
@@ -321,10 +325,11 @@ impl Kube {
     /// Transient API errors.
     pub async fn apply_revisions(&mut self, observed: &Observed) -> Result<(), Error> {
         if self.workloads_applied {
-            // The refusal of the last step may have changed this rollout.
+            // Store the servers' rollout again, because it may have changed when the previous step was refused.
             return Attempts::default().note(self.store_rollout(Mode::Server).await);
         }
-        // Label resized pods first, while the StatefulSet controller is still up to date with the StatefulSet.
+        // Label resized pods first. That needs the StatefulSet controller to have processed the latest spec, and the writes below
+        // may change the spec.
         let mut problems = self.label_resized().await?;
         let mut attempts = Attempts::default();
         for mode in [Mode::Server, Mode::Client] {
@@ -372,9 +377,13 @@ impl Kube {
 
     /// Reverts manual changes to the StatefulSets and updates their templates. Returns problems for those that cannot be applied.
     ///
-    /// These StatefulSets are left unchanged: one with `-bootstrap` during the bootstrap (a step removes the flag), those of a
-    /// hibernated cluster until its servers are back, and one whose pods are affected by a known problem. Replica counts are
-    /// changed only by steps.
+    /// A StatefulSet is left unchanged in these cases:
+    ///
+    /// - It has `-bootstrap` and the bootstrap is still running. A step removes the flag.
+    /// - The cluster is hibernated and its servers are not back yet.
+    /// - A known problem affects its pods.
+    ///
+    /// Only steps change replica counts.
     ///
     /// # Errors
     /// Transient API errors.

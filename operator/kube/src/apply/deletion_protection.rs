@@ -1,7 +1,8 @@
 //! Finds out whether Kubernetes enforces `spec.deletionProtection`.
 //!
-//! The policy in `deploy/deletion-protection.yaml` refuses the deletion. It also refuses a status with the message
-//! [`PROBE`], so a dry run shows that it is in force. The operator needs no permission to delete clusters for that.
+//! The policy in `deploy/deletion-protection.yaml` refuses the deletion. It also refuses a status update with the message
+//! [`PROBE`]. So a dry run of that update shows whether the policy is enforced, and the operator needs no permission to delete
+//! clusters.
 
 use kube::api::PostParams;
 
@@ -14,7 +15,8 @@ use operator_plan::status::deletion_protected;
 const PROBE: &str = "deletion-protection-probe";
 
 impl Kube {
-    /// Adds the condition `DeletionProtected`. Returns false if the spec asks for a protection that is not confirmed.
+    /// Adds the condition `DeletionProtected`. Returns false if the spec enables deletion protection and its enforcement could
+    /// not be confirmed.
     pub async fn add_protection_status(
         &self,
         status: &mut ConsulClusterStatus,

@@ -1,8 +1,8 @@
 //! Takes over volumes that hold the data of another ConsulCluster, once the spec confirms the takeover.
 //!
-//! The owner, `NAMESPACE/NAME`, is recorded in an annotation on each claim and in a file on each volume. A foreign annotation
-//! stops the operator, whatever the agents' version. A foreign file stops the agent itself, which covers a StatefulSet that was
-//! restored too and a claim that lost its annotations.
+//! The owner, `NAMESPACE/NAME`, is recorded in an annotation on each claim and in a file on each volume. If the annotation names
+//! another owner, the operator stops, whichever version the agents have. If the file names another owner, the agent itself
+//! refuses to start. The file covers the cases in which the StatefulSet was restored too, or a claim lost its annotations.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ impl Kube {
         self.delete_pods().await
     }
 
-    /// Orders the servers to become a new cluster at their next start, with the data of `voter`.
+    /// Orders the servers to form a new cluster from the data of `voter` at their next start.
     pub(crate) async fn clone_volumes(&mut self, voter: &str) -> Result<(), Error> {
         let id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
         let order = json!({"raft_clone": {
@@ -43,8 +43,9 @@ impl Kube {
         self.take_over(None, names::MOVED, order).await
     }
 
-    /// Writes the order and takes over the claims. Safe after a crash: until the first claim names the new owner, the step is
-    /// planned again. After that, the order is already in place, and the usual steps start the servers.
+    /// Writes the clone or move order for the agents, and then takes over the claims. This is safe if the operator crashes. Until
+    /// the first claim names the new owner, the step is planned again. After that, the order already exists, and the usual steps
+    /// start the servers.
     async fn take_over(&mut self, id: Option<Uuid>, key: &str, order: String) -> Result<(), Error> {
         let mut status = self.cluster.status.clone().unwrap_or_default();
         // The data is adopted, so `restoreFrom` and `bootstrap.from` are skipped.
@@ -61,8 +62,8 @@ impl Kube {
         let Some(live) = &self.objects.servers else {
             return Ok(());
         };
-        // Apply the spec's template before the servers start, because a restored template would join the Service of the original
-        // cluster.
+        // Apply the spec's template before the servers start. Pods from a restored template would join the original cluster
+        // through its Service.
         let set = self.wanted_set(Mode::Server, self.with_volumes())?;
         let stored = self.update_workload(&set, &live.metadata).await?;
         self.objects.servers = Some(stored);

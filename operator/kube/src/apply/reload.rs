@@ -25,7 +25,7 @@ impl Kube {
         let mut targets = self.targets();
         targets.retain(|target| agents.contains(&target.node));
 
-        // The annotation's value must also change when the settings are rolled back.
+        // Add a suffix during a rollback, so that the annotation changes then too.
         let direction = if self.rollouts.holds_spec() {
             "-back"
         } else {

@@ -34,7 +34,7 @@ fn update(live: &Service, wanted: &Service) -> Update {
     }
 
     let balances = old.type_ == new.type_ && new.type_.as_deref() == Some("LoadBalancer");
-    // Some platforms choose a class if the spec has none.
+    // Compare `loadBalancerClass` only if the operator sets it or has set it, because some platforms fill in a default class.
     let is_ours = new.load_balancer_class.is_some()
         || own_fields(&live.metadata).any(|set| !set["f:spec"]["f:loadBalancerClass"].is_null());
     if balances && is_ours && old.load_balancer_class != new.load_balancer_class {
@@ -108,7 +108,8 @@ impl Kube {
                 self.check_ownership(kind, name, &live.metadata)?;
                 self.try_address(service).await?;
                 self.delete_found(kind, &live.metadata).await?;
-                // A Service with a finalizer is gone only after its load balancer. A watch then triggers the recreation.
+                // A Service with a finalizer remains until its load balancer is deleted, so it cannot be recreated yet. A watch
+                // event triggers the recreation later.
                 if live.metadata.finalizers.is_none() {
                     self.write(service, None).await?;
                 }

@@ -22,8 +22,8 @@ impl Kube {
             return Ok(());
         }
 
-        // A recreated StatefulSet skips the check and has no revision to roll back to, so its template must match all existing
-        // pods.
+        // Recreate the StatefulSet only if its template matches all existing pods. A recreated StatefulSet skips the pre-rollout
+        // check, and has no revision to roll back to.
         let keeps_pods = || -> Result<bool, Error> {
             let image = self.image()?;
             let wanted = objects::servers(&self.cluster, &image, 0, None);

@@ -1,4 +1,4 @@
-//! Translates the targets of a rollout into the template and the partition of a StatefulSet. None of this stops a pod.
+//! Sets the pod template and the partition of a StatefulSet according to its rollout. Nothing here stops a pod.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
@@ -43,8 +43,8 @@ impl Kube {
         Ok(set)
     }
 
-    /// The revision label that pods should have. While a change waits for its check, this is the revision of the current
-    /// template.
+    /// The revision label that pods should have. While a spec change waits for its pre-rollout check, this is the revision of the
+    /// current template.
     pub(crate) fn wanted_revision(&self, mode: Mode) -> &str {
         self.desired.revision_of(mode)
     }
@@ -172,8 +172,8 @@ impl Kube {
         Box::pin(self.update_workload(&object, &set.metadata)).await
     }
 
-    /// Updates the rollout gate: closes it after a pod's turn, rolls back a failed template, and removes it when the trial is
-    /// over.
+    /// Updates the rollout gate. Closes the gate after a pod has been replaced, rolls back a failed template, and removes the
+    /// gate when the trial is over.
     pub(crate) async fn apply_gate(&mut self, mode: Mode) -> Result<(), Error> {
         let set = self.objects.set(mode);
         let Some((set, mut fallback)) = set.zip(set.and_then(Fallback::of)) else {
@@ -203,7 +203,8 @@ impl Kube {
 
         let gate = fallback.gate(&self.objects, set, self.now());
         if let Some(revision) = fallback.lost_fallback(&self.objects, set) {
-            // Try only once: the controller reverts this if the restored backup lacked the ControllerRevision.
+            // Set `currentRevision` only once. If the restored backup lacked that ControllerRevision, the StatefulSet controller
+            // reverts the value.
             if fallback.restored == set.metadata.uid {
                 self.warn_unguarded(
                     "the StatefulSet has lost its former revision; complete or revert the change",

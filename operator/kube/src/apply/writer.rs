@@ -19,7 +19,7 @@ use operator_plan::plan::{Desired, Plan, Stall, Step};
 use operator_plan::problem::Problem;
 use operator_plan::security::{ClusterSecrets, UserSecrets};
 
-/// The apply stage of one reconcile, and its only writer.
+/// The apply stage of one reconcile. All writes of the reconcile go through this type.
 pub struct Kube {
     pub(crate) shared: Arc<Shared>,
     pub(crate) namespace: String,
@@ -27,10 +27,11 @@ pub struct Kube {
     /// The resource with its defaults.
     pub(crate) cluster: ConsulCluster,
     pub(crate) desired: Desired,
-    /// The objects of the snapshot. Each write stores its result here, so that the next write uses the new resource version.
+    /// The Kubernetes objects from the read stage. Each write stores its result here, so that the next write uses the new
+    /// resource version.
     pub(crate) objects: KubeObjects,
     pub(crate) facts: Facts,
-    /// The time of the snapshot.
+    /// When the cluster was observed.
     pub(crate) observed_at: Timestamp,
     /// The rollouts of the plan that is being applied.
     pub(crate) rollouts: Rollouts,
@@ -127,7 +128,7 @@ impl Kube {
         }
     }
 
-    /// Sets the rollouts whose targets the following writes carry out.
+    /// Sets the planned rollouts, which the following writes carry out.
     pub fn set_rollouts(&mut self, rollouts: Rollouts) {
         self.rollouts = rollouts;
     }

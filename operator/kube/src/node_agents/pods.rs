@@ -1,4 +1,4 @@
-//! Summarizes the pods of the DaemonSet, and selects those by which a change is judged. Pure.
+//! Summarizes the pods of the DaemonSet, and selects the pods that decide whether a change has succeeded. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,7 +93,8 @@ impl AgentPod {
         })
     }
 
-    /// Whether the pod is unavailable because its node is dead, or had no working agent before the change.
+    /// Whether the pod is unavailable for a reason other than the change: its node is dead, or the node had no working agent
+    /// before the change.
     pub(super) fn is_excused(&self, unavailable_nodes: &BTreeSet<&str>) -> bool {
         match self.state {
             State::Lost => true,
@@ -127,7 +128,7 @@ impl NodeAgents {
         !self.is_current(set) || self.pods.iter().any(|pod| pod.is_outdated(&revision))
     }
 
-    /// Whether a node has no pod, or the status counts an unready pod that was not found.
+    /// Whether pods are missing: a node has no pod, or the DaemonSet's status counts more unready pods than were listed.
     pub(super) fn lacks_pods(&self, set: &DaemonSet) -> bool {
         let status = set.status.clone().unwrap_or_default();
         let unready = self.pods.iter().filter(|pod| pod.state != State::Ready);
@@ -184,7 +185,8 @@ pub(super) fn is_processed(set: &DaemonSet) -> bool {
 
 /// The nodes in the annotation [`names::UNAVAILABLE_NODES`].
 ///
-/// A node that fills up later is not excused: a backlog of pending pods could displace every agent in turn.
+/// Only nodes that were unavailable before the change are recorded. A node that runs out of capacity later is not added, because
+/// a backlog of pending pods could then displace the agents one after the other.
 pub(super) fn recorded_unavailable_nodes(set: &DaemonSet) -> BTreeSet<&str> {
     let note = set.annotations().get(names::UNAVAILABLE_NODES);
     note.map_or("", String::as_str).split_whitespace().collect()

@@ -72,10 +72,10 @@ pub(super) fn adapt(wanted: &mut DaemonSet, live: &DaemonSet, agents: &NodeAgent
     }
 }
 
-/// Number of excused pods that count against `maxUnavailable`.
+/// Number of pods that count against `maxUnavailable` although the change did not make them unavailable.
 fn count_skipped(revision: &str, unavailable_nodes: &BTreeSet<&str>, agents: &NodeAgents) -> usize {
-    // Skip outdated pods: Kubernetes replaces an unavailable outdated pod immediately, and not every version counts it before
-    // that.
+    // Do not count outdated pods. Kubernetes replaces an unavailable outdated pod immediately, and not every Kubernetes version
+    // counts it against `maxUnavailable` before that.
     agents
         .pods
         .iter()
@@ -111,8 +111,8 @@ fn unavailable_nodes<'a>(
     let recorded = recorded_unavailable_nodes(live);
     let present = live.revision();
 
-    // When one unproven template replaces another, excuse no further nodes: the first may have broken them. A rollback may excuse
-    // more nodes, because its target is proven.
+    // If one untested template replaces another, add no nodes to the list, because the first template may have broken their
+    // agents. A rollback may add nodes, because its target template is known to work.
     let good = former_template(live).map(|former| pod_status::template_revision(&former));
     let is_present_proven = good.as_ref().is_none_or(|good| *good == present);
     let is_rollback = good.is_some_and(|good| good == revision);
@@ -121,7 +121,8 @@ fn unavailable_nodes<'a>(
         return recorded;
     }
 
-    // If no agent is ready, the nodes are not the cause. Excusing all of them would leave no pod to judge the change by.
+    // If no agent is ready, the nodes are not the cause. Listing all nodes as unavailable would leave no pod that shows whether
+    // the change works.
     let is_any_ready = agents.pods.iter().any(|pod| pod.state == State::Ready);
 
     let mut nodes = BTreeSet::new();
@@ -131,7 +132,8 @@ fn unavailable_nodes<'a>(
         let was_recorded = recorded.contains(node);
         let is_unavailable = match pod.state {
             State::Unschedulable => was_recorded || pod.revision == present,
-            // Do not excuse an agent that the failed change has broken: it should work again after the rollback.
+            // Do not list a node whose agent was broken by the failed change, because that agent should work again after the
+            // rollback.
             State::Unready => is_any_ready && (was_recorded || is_present_proven),
             State::Ready | State::Lost => false,
         };
@@ -161,7 +163,8 @@ fn needs_pause(revision: &str, live: &DaemonSet, agents: &NodeAgents) -> bool {
         return true;
     }
 
-    // The status shows whether the controller has seen the labels, but not whether misscheduled pods are updated.
+    // The DaemonSet's status shows whether its controller has seen the new pod labels. But it does not count misscheduled pods as
+    // updated, so those are added here.
     let status = live.status.clone().unwrap_or_default();
     let mut updated = status.updated_number_scheduled.unwrap_or(0);
     let label = generation_label(live);

@@ -56,9 +56,8 @@ pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, 
     }
 }
 
-/// Removes the temporary data volume, and keeps the gossip state temporary. A keyring that missed a
-/// rotation would lock the client out, and the member list of a restored volume is that of another
-/// cluster.
+/// Removes the `emptyDir` data volume, and mounts an `emptyDir` for the gossip state only. The gossip state must not persist: a
+/// keyring that missed a rotation would lock the client out, and a restored volume would have the member list of another cluster.
 fn keep_data(template: &mut Template) {
     let volumes = template.pod().volumes.get_or_insert_default();
     volumes.retain(|volume| volume.name != "data");

@@ -26,14 +26,15 @@ const MOUNT: &str = "/consul/revision";
 /// Volume with the recovery orders of the shared ConfigMap, without its configuration.
 const ORDERS_VOLUME: &str = "consul-orders";
 
-/// Name of the common copy, which clients read. In the servers' ConfigMap, it holds the last configuration that passed its trial.
+/// Name of the common copy of the configuration files, which clients read. In the servers' ConfigMap, this copy holds the last
+/// configuration that passed its trial.
 const COMMON: &str = "agent";
 
 /// Maximum configuration size for which all copies fit in a 1 MiB ConfigMap. Above it, servers read the common copy.
 const COPY_BYTES_MAX: usize = 120_000;
 
-/// The file names of one copy: the hash of the live settings, then the configuration. See [`names::LIVE_SETTINGS_FILE`] for the
-/// order.
+/// The two file names of one copy of the configuration: the file with the hash of the live settings, and the configuration
+/// itself. [`names::LIVE_SETTINGS_FILE`] explains why the hash file must sort first.
 fn file_names(copy: impl std::fmt::Display) -> [String; 2] {
     [format!("{copy}-live.json"), format!("{copy}.json")]
 }
@@ -42,8 +43,8 @@ fn has_copies(cluster: &ConsulCluster, role: PodRole) -> bool {
     role.is_server() && support::role_text(cluster, role).len() <= COPY_BYTES_MAX
 }
 
-/// The revision of the servers. Servers that read the common copy have different arguments, so they get a different label and
-/// ConfigMap. A template from before release 0.5.0 keeps its label.
+/// The revision of the servers. If the servers read the common copy of the configuration instead of their own copies, their
+/// arguments differ, so they get a different label and ConfigMap. A template from before release 0.5.0 keeps its label.
 pub(super) fn server_revision(
     cluster: &ConsulCluster,
     revision: Revision,
@@ -147,7 +148,7 @@ pub(crate) fn config_files(cluster: &ConsulCluster, role: PodRole, name: &str) -
     map
 }
 
-/// Resets every copy to the live common copy, except those of the servers in `first`.
+/// Limits a configuration change to the servers in `first`. All other copies in `map` are reset to the common copy in `live`.
 pub(crate) fn limit_to_servers(map: &mut ConfigMap, live: &Data, first: &BTreeSet<usize>) {
     if !file_names(0).iter().all(|file| live.contains_key(file)) {
         return;
@@ -162,7 +163,7 @@ pub(crate) fn limit_to_servers(map: &mut ConfigMap, live: &Data, first: &BTreeSe
     }
 }
 
-/// Whether the server's copy differs from the common one.
+/// Whether the server's own copy of the configuration differs from the common copy.
 pub(crate) fn is_ahead(live: &Data, ordinal: usize) -> bool {
     let [_, own] = file_names(ordinal);
     let [_, common] = file_names(COMMON);

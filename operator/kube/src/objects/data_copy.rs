@@ -94,7 +94,7 @@ fn add_target(cluster: &ConsulCluster, args: &mut Vec<String>) -> Option<Volume>
     let mut files = Vec::new();
     if security::has_https(cluster) {
         files.push(agent_files::AUTHORITIES);
-        // A user-provided certificate has this name, but may lack the name of the Service.
+        // Verify the server by this name, because a user-provided certificate always has it but may lack the Service's name.
         let name = security::certificate_name(cluster, true);
         args.extend([
             format!("-to=https://{host}:{HTTPS_PORT}"),

@@ -17,12 +17,12 @@ use operator_plan::plan::rollout::check::CheckSize;
 use operator_plan::pods::{Manifest, Template};
 use operator_plan::security::{self, agent_files::HTTPS_PORT};
 
-/// Time limit of a Job, and so of the kubelet's attempts to pull the image. A new Job continues after that.
+/// Time limit of a check Job, which also limits how long the kubelet tries to pull the image. After that, a new Job takes over.
 const TIME_LIMIT_SECONDS: i64 = 3600;
 /// Time until Kubernetes deletes a finished Job. A rejected image is then checked again.
 const KEPT_SECONDS: i32 = 3600;
 
-/// The command of a sidecar in a Job. The container is created, but cannot run.
+/// A nonexistent command for the sidecars of a check Job, so that their containers are created but never run.
 const MISSING_COMMAND: &str = "/consulcluster-check";
 
 /// Hash of the inputs of a check. It excludes `podMetadata`, sidecars and resources, which only the trial tests.
@@ -55,7 +55,8 @@ pub(crate) fn check_job(
     job(cluster, template, &hash)
 }
 
-/// The control Job, which shows whether Kubernetes would run a check with a template other than the one being checked.
+/// Builds the control Job, which runs the template `other`. It shows whether a blocked check is caused by the checked template,
+/// or would be blocked with any template.
 pub(crate) fn control_job(
     cluster: &ConsulCluster,
     other: &PodTemplateSpec,
@@ -152,7 +153,8 @@ pub(crate) fn retry_job(cluster: &ConsulCluster, image: &str, role: PodRole) -> 
 
 /// A Job that uses a workload's template but only runs `version`.
 fn idle_job(cluster: &ConsulCluster, mut template: Template) -> Manifest<Job> {
-    // Use the template's own common metadata, because the spec's may be the reason why pods are rejected.
+    // Use the common metadata that is recorded in the template, because the spec's metadata may be the reason why pods are
+    // rejected.
     let mut cluster = cluster.clone();
     cluster.spec.common_metadata = common_metadata::recorded(template.metadata());
     command_job(&cluster, template, vec!["version".to_owned()])

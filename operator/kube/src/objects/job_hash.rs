@@ -1,7 +1,7 @@
 //! The hashes by which the operator recognises its Jobs.
 //!
-//! They cover JSON text with the fields in the order of release 0.5.0. With another order, an upgrade
-//! of the operator would repeat checks and interrupt a running copy. New fields need no entry here.
+//! The hashes are computed over JSON text whose fields are in the order that release 0.5.0 used. With another order, an operator
+//! upgrade would repeat checks and interrupt a running data copy. New fields need no entry here.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,8 @@ use operator_api::crd::ConsulClusterSpec;
 use operator_plan::plan::rollout::check::CheckSize;
 use operator_plan::pods::Template;
 
-/// A path in a pod's spec, and the fields that come first there. The others stay sorted.
+/// A field order: a path in a pod's spec, and the fields that come first in the object at that path. The other fields stay
+/// sorted.
 type Order = (&'static str, &'static str);
 
 const COMMON: [Order; 7] = [
@@ -53,12 +54,12 @@ const CHECK: [Order; 2] = [
     ("volumes", "name"),
 ];
 
-/// Hash of the template of a copy.
+/// Hash of the pod template of a data copy Job.
 pub(super) fn of_copy(copy: &Template) -> String {
     hash(copy, json!(copy.typed), &COPY)
 }
 
-/// Hash of the template of a check, which was derived from the template `agent`.
+/// Hash of the pod template of a check Job, which was derived from the template `agent`.
 pub(super) fn of_check(
     check: &Template,
     mut agent: Template,

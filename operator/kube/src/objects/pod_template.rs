@@ -191,7 +191,7 @@ fn container(cluster: &ConsulCluster, image: &str, what: PodRole) -> Container {
     }
 
     if what == PodRole::Servers {
-        // The key only exists when a second bootstrap server has to move its data aside.
+        // The key is optional. It exists only while a server that bootstrapped a second cluster has to move its data aside.
         let name = names::config(own_name(cluster));
         let key = typed! { ConfigMapKeySelector { name, key: names::SET_ASIDE, optional: true } };
         let value_from = typed! { EnvVarSource { config_map_key_ref: key } };
@@ -275,7 +275,7 @@ fn probes(container: &mut Container, cluster: &ConsulCluster, what: PodRole) {
 /// Passes the bootstrap permit as an environment variable. Unlike the arguments, it is read again at every container start.
 fn permit(cluster: &ConsulCluster, what: PodRole) -> Vec<EnvFromSource> {
     if what != PodRole::FirstServer {
-        // An explicit empty list: an apply only removes what an earlier one set.
+        // Set an explicit empty list, because a server-side apply only removes fields that an earlier apply has set.
         return Vec::new();
     }
     let name = names::permit(own_name(cluster));
@@ -331,7 +331,7 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
         if spec.expand_extra_args {
             arg.clone()
         } else {
-            // Kubernetes would expand `$(`.
+            // Escape `$(`, which Kubernetes would expand as a variable reference.
             arg.replace("$(", "$$(")
         }
     }));

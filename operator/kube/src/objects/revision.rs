@@ -10,7 +10,7 @@ use operator_api::k8s::annotate;
 /// Metadata and pod template of a workload that exists.
 pub(super) type Live<'a> = (&'a ObjectMeta, &'a PodTemplateSpec);
 
-/// Hashes of what the pods of a template are started with.
+/// Hashes of the pod template and the configuration that pods are started with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Revision {
     /// Covers the template and the part of the configuration that needs a restart.
@@ -52,8 +52,9 @@ impl Revision {
         format!("{label}={}", self.current)
     }
 
-    /// Records in an annotation which labels differ from `label` only in the agent's resources. Comparing hashes cannot show
-    /// this: they cover the resources as written in the spec, and the API server stores them in normalized form.
+    /// Records in an annotation which revision labels differ from `label` only in the agent's resources. This cannot be
+    /// recomputed from a pod, because the hashes cover the resources as written in the spec, and the API server stores them in
+    /// normalized form.
     pub(super) fn note_resizable(
         &self,
         workload: &mut ObjectMeta,

@@ -79,7 +79,7 @@ pub(crate) fn set_file(map: &mut ConfigMap, name: &str, text: &str) {
     files.insert(name.to_owned(), text.to_owned());
 }
 
-/// The file that puts the hash of the live settings into a node's metadata. None if there are none.
+/// The configuration file that puts the hash of the live settings into the node's metadata. `None` if there are no live settings.
 pub(super) fn live_settings_text(cluster: &ConsulCluster) -> Option<String> {
     let live = Settings::of(cluster).live_hash();
     (!live.is_empty()).then(|| json!({"node_meta": {names::LIVE_SETTINGS: live}}).to_string())
@@ -147,7 +147,8 @@ fn budget(cluster: &ConsulCluster, evictable: i32) -> PodDisruptionBudget {
         metadata: cluster.child_metadata(&names::server(own_name(cluster))),
         spec: PodDisruptionBudgetSpec {
             max_unavailable: IntOrString::Int(evictable),
-            // During the loss of a quorum, a drain must not evict the last copies.
+            // While the quorum is lost, no pod is ready. A drain must not evict such pods, because they may hold the last copies
+            // of the data.
             unhealthy_pod_eviction_policy: "IfHealthyBudget",
             selector: selector(cluster, PodRole::Servers),
         },

@@ -136,7 +136,7 @@ pub(crate) fn client_daemon(
     })
 }
 
-/// Labels of pods that have the configuration of this workload, apart from the agent's resources.
+/// The revision labels of pods that match this workload in everything except the agent's resources.
 pub(crate) fn resizable(workload: &dyn Workload) -> Vec<String> {
     let annotations = workload.metadata().annotations.as_ref();
     let note = annotations.and_then(|all| all.get(names::RESIZABLE));

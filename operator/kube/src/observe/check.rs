@@ -65,8 +65,9 @@ impl Jobs {
         job_result::of(snapshot, job.name(), read)
     }
 
-    /// The result of the small Job or, if that cannot run, of a Job with the agents' resources. If the pod is blocked, a control
-    /// Job with the template `other` shows whether the checked revision is the cause.
+    /// Returns the result of a check. The check uses a Job with small resource requests, or one with the agents' resources if the
+    /// small Job cannot run. If the pod is blocked, a control Job with the template `other` shows whether the checked revision is
+    /// the cause.
     fn run(
         &mut self,
         snapshot: &Snapshot,
@@ -198,8 +199,8 @@ impl Checks {
             return CheckResult::Refused(why);
         }
 
-        // On a retry, also run a pod with the agents' resources and sidecars. It may reveal what blocked the last attempt, which
-        // the small pod did not.
+        // On a retry, also run a pod with the agents' resources and sidecars. The small check pod did not reveal what blocked the
+        // last attempt, but this pod may.
         if wanted.is_retry {
             let job = objects::retry_job(cluster, image, role);
             let read = |pod: &Pod| job_result::of_start(pod, &init_containers, snapshot.now);
@@ -236,7 +237,8 @@ impl Checks {
             .flat_map(|pod| pod.init_containers.iter().flatten());
         let init_containers: Vec<_> = containers.map(|init| init.name.clone()).collect();
         let read = |pod: &Pod| match job_result::of_start(pod, &init_containers, snapshot.now) {
-            // The user may have turned the check of changes off because these containers cannot run in a Job.
+            // With checks disabled, a failure must not block the rollback: the user may have disabled them because these
+            // containers cannot run in a Job.
             CheckResult::Refused(why) if !are_checks_on(snapshot) => CheckResult::Impossible(why),
             result => result,
         };

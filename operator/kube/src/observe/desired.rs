@@ -13,8 +13,8 @@ use operator_plan::live_settings::Settings;
 use operator_plan::plan::{Desired, Mode};
 use operator_plan::security::{self, AgentAcl};
 
-/// The agent image. This is `spec.image`, unless the change is held for its check. Otherwise it is the last image that was ready,
-/// so that an operator upgrade restarts nothing, or else the operator's default.
+/// The agent image. This is `spec.image`, if it is set and the change is not waiting for its check. The first fallback is the
+/// last image that was ready, so that an operator upgrade restarts nothing. The second is the operator's default image.
 pub(crate) fn image(
     cluster: &ConsulCluster,
     objects: &KubeObjects,
@@ -48,7 +48,8 @@ pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error
     } = snapshot;
     let image = snapshot.image(false)?;
 
-    // An operator before release 0.5.0 removes the ConfigMap from the template, but the pods keep it.
+    // Look for the revision's ConfigMap in the pods. An operator older than release 0.5.0 removes it from the template, but
+    // running pods still mount it.
     let mounted = |revision: &str| {
         live.pods
             .iter()
@@ -81,7 +82,7 @@ pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error
     Ok(all)
 }
 
-/// Distinguishes the check of each automatic retry from the earlier ones, so that it runs again.
+/// A suffix for the check's hash that differs for each automatic retry, so that the check runs again.
 fn retry_suffix(live: &KubeObjects) -> String {
     let sets = live.servers.iter().chain(&live.clients);
     let records = sets.filter_map(stored_record);
@@ -100,7 +101,8 @@ pub(super) fn resizable(wanted: &[Wanted], is_held: bool) -> Vec<String> {
     }
 }
 
-/// The desired state. While the change is held, each StatefulSet should keep the revision of its template.
+/// The desired state. While a change waits for its check (`is_held`), each StatefulSet keeps the revision of its current
+/// template.
 pub(super) fn desired_state(snapshot: &Snapshot, wanted: &[Wanted], is_held: bool) -> Desired {
     let Snapshot {
         cluster, objects, ..

@@ -1,4 +1,5 @@
-//! Recognises volumes with the data of another ConsulCluster, by their claims or by the agents that refuse them.
+//! Detects volumes that hold the data of another ConsulCluster, from their claims' annotations or from the errors of agents that
+//! refuse them.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;

@@ -38,7 +38,8 @@ struct Report {
     formats: Formats,
 }
 
-/// The result of the Job with this name. `read` gives the result of a pod that has its volumes.
+/// The result of the check Job with this name. `read` derives the result from the Job's pod, unless the pod failed to mount its
+/// volumes.
 pub(super) fn of(
     snapshot: &Snapshot,
     job: &str,
@@ -50,7 +51,7 @@ pub(super) fn of(
             // A node drain can end the pod with any exit code, so ignore the result. The Job is created again.
             _ if pod.metadata.deletion_timestamp.is_some() => CheckResult::Open,
             _ if was_ended_by_reboot(pod) => CheckResult::Absent,
-            // An agent may be using that volume.
+            // The check cannot run, because an agent may be using the claim that failed to mount.
             Some(why) if may_concern_claim(pod, why) => CheckResult::Impossible(why.clone()),
             Some(why) => CheckResult::Lacks(why.clone()),
             None => read(pod),
@@ -74,7 +75,8 @@ pub(super) fn of(
     }
 }
 
-/// The result of a pod that runs `agent validate`. `own` are the names of the init containers that admission has not added.
+/// The result of a pod that runs `agent validate`. `own` names the init containers of the template, as opposed to those that
+/// admission has injected.
 pub(super) fn of_validation(pod: &Pod, own: &[String], now: Timestamp) -> CheckResult {
     result_of_init_containers(pod, own).unwrap_or_else(|| result_of_pod(pod, now))
 }
@@ -190,7 +192,8 @@ fn result_of_pod(pod: &Pod, now: Timestamp) -> CheckResult {
 
 /// A refusal, if one of the init containers in `own` has failed. A Job does not restart them.
 fn result_of_init_containers(pod: &Pod, own: &[String]) -> Option<CheckResult> {
-    // Only while the agent is waiting: after an eviction or the agent's exit, the kubelet itself has stopped the init containers.
+    // Look at init containers only while the agent container is waiting. After an eviction or the agent's exit, the kubelet has
+    // stopped them, which is not a failure.
     pod_status::waiting(pod_status::agent_container(pod)?)?;
     let status = pod
         .status

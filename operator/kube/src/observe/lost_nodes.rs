@@ -21,9 +21,9 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The observed state of Kubernetes nodes. Empty unless a server may have lost its node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeReport {
-    /// By the ordinal of the server.
+    /// The node of each affected server, by the server's ordinal.
     pub placements: BTreeMap<usize, Placement>,
-    /// Only read if a replacement is due.
+    /// Whether most Kubernetes nodes are lost. Only determined if a replacement is due.
     pub are_most_nodes_lost: bool,
     /// Why the operator may not read nodes or PersistentVolumes.
     pub refusal: Option<String>,
@@ -33,7 +33,7 @@ pub(crate) struct NodeReport {
 #[derive(Debug, Clone)]
 pub(crate) struct Placement {
     pub node_name: String,
-    /// Empty if the node was deleted. Several nodes may have the label that a volume selects.
+    /// The matching Node objects. Empty if the node was deleted. There may be several, because a volume selects nodes by label.
     pub nodes: Vec<Node>,
     /// Name of the PersistentVolume, if it cannot move.
     pub local_volume: Option<String>,
@@ -73,7 +73,7 @@ pub(super) fn is_replaced(snapshot: &Snapshot, pod: &Pod) -> bool {
     records.any(|record| pod.metadata.uid.as_ref() == Some(&record.pod_uid))
 }
 
-/// The lost nodes, by the node name of their server in Consul.
+/// The lost Kubernetes nodes, keyed by the Consul node name of the server that ran there.
 pub(super) fn observe(snapshot: &Snapshot, desired: &Desired) -> BTreeMap<String, LostNode> {
     lost_by_ordinal(snapshot, &snapshot.nodes)
         .filter_map(|(ordinal, lost)| Some((desired.server_slots.get(ordinal)?.name.clone(), lost)))
@@ -114,7 +114,8 @@ fn lost_by_ordinal(
         let placement = report.placements.get(&ordinal)?;
 
         let mut since = node_lost_since(snapshot, placement)?;
-        // A pod that tolerates the taints of a lost node can be scheduled there again.
+        // Count from the pod's creation at the earliest, because a pod that tolerates the taints of a lost node can be scheduled
+        // there again.
         if has_node(pod) {
             since = since.max(pod.metadata.creation_timestamp.as_ref()?.0);
         }
@@ -140,7 +141,7 @@ fn node_lost_since(snapshot: &Snapshot, placement: &Placement) -> Option<Timesta
     let mut records = statuses.flat_map(|status| &status.lost_servers);
     match records.find(|record| record.node == placement.node_name) {
         Some(record) => Some(record.since.0),
-        // The status has whole seconds.
+        // Round down, because the status stores whole seconds.
         None => Timestamp::from_second(snapshot.now.as_second()).ok(),
     }
 }

@@ -100,7 +100,7 @@ fn rollback_check(
         return None;
     }
 
-    // The check only starts once the state that needs it is stored.
+    // Start the check only after the rollout state that requires it has been stored on the workload.
     if !stored_record(set).is_some_and(|record| record.rollout.state.needs_rollback_check()) {
         return Some(ImageCheckState::Running);
     }

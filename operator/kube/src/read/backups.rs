@@ -64,7 +64,8 @@ impl Reader<'_> {
 
     /// Looks for the `ConsulSnapshot` that comes before a change. Reads nothing while there is no change.
     pub(super) async fn safety_snapshot(&self, snapshot: &Snapshot) -> SafetySnapshotLookup {
-        // Whether a check holds the change is only known after the observe stage, so consider both images.
+        // Consider both the spec's image and the current one. Whether the change has to wait for a check is only known after the
+        // observe stage.
         let images = [false, true].map(|is_held| snapshot.image(is_held));
         let changes = images
             .iter()
@@ -94,8 +95,8 @@ impl Reader<'_> {
         })
     }
 
-    /// This cluster's first schedule by name that is not suspended. Schedules are listed as dynamic objects, so that one that
-    /// this version cannot parse does not affect the cluster.
+    /// The schedule of this cluster that is not suspended. If there are several, the first by name. Schedules are listed as
+    /// dynamic objects, so that a schedule that this version cannot parse does not affect the cluster.
     pub(crate) async fn schedule(&self) -> Result<Option<ConsulSnapshotSchedule>, Error> {
         let resource = ApiResource::erase::<ConsulSnapshotSchedule>(&());
         let client = self.client.clone();

@@ -89,7 +89,7 @@ impl Reader<'_> {
     }
 }
 
-/// Pod and container of each crash in a trial that is not excused, and has no termination message.
+/// The pod and container names of the crashes that count against the current trial and have no termination message.
 fn unexplained_crashes(objects: &KubeObjects, set: &StatefulSet) -> Vec<(String, String)> {
     let Some(State::Updating(progress)) = stored_record(set).map(|record| record.rollout.state)
     else {

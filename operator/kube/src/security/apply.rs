@@ -143,7 +143,7 @@ impl Kube {
             && let Some(known) = self.management_tokens(observed).await
         {
             for op in state.repairs(&known) {
-                // Continue after an error, so that a failed creation does not leave an old token valid.
+                // Continue after an error, so that old tokens are revoked even if creating a token fails.
                 result = result.and(self.change_token(observed, &op).await);
             }
         }
