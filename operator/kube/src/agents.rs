@@ -186,7 +186,9 @@ enum RequestError {
 /// Why an agent does not respond.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Silence {
-    #[error("its certificate has expired, and it is restarted as soon as there is a valid one")]
+    #[error(
+        "its certificate has expired, and the agent will be restarted as soon as a valid certificate is available"
+    )]
     Expired,
     /// A query failed. The message is ready for the status.
     #[error("{0}")]

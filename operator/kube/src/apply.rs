@@ -350,7 +350,7 @@ impl Kube {
         let Some(set) = &self.objects.servers else {
             if self.objects.orphans(&self.name).next().is_some() {
                 return Err(Error::Incomplete(format!(
-                    "the StatefulSet was deleted, and a new one would give the changed spec to all pods: revert the change until it is back, or annotate the cluster with {}=true",
+                    "the StatefulSet was deleted, and recreating it would apply the changed spec to all pods: revert the change until the StatefulSet exists again, or annotate the cluster with {}=true",
                     names::SKIP_TRIAL
                 )));
             }
@@ -466,7 +466,7 @@ impl Kube {
         let replicas = self.objects.replicas(Mode::Server);
         if replicas != number + 1 {
             return changed(format!(
-                "{server} does not have the highest ordinal of {replicas} servers"
+                "{server} cannot be removed: it does not have the highest ordinal among the {replicas} servers"
             ));
         }
 

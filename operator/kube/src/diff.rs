@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn applied_fields_are_required_and_defaults_allowed() {
+    fn live_object_matches_if_it_has_all_desired_fields_even_with_extra_defaults() {
         let wanted = json!({"spec": {"replicas": 3, "args": ["a", "b"], "size": "1024Mi", "none": [], "labels": {"x": "1"}}});
         let live = json!({"status": 1, "spec": {"replicas": 3, "args": ["a", "b"], "size": "1Gi", "labels": {"x": "1", "y": "2"}, "default": true}});
         assert!(holds(&live, &wanted));
@@ -116,7 +116,7 @@ mod tests {
 
     /// Otherwise the operator would endlessly update an object whose spec uses these forms.
     #[test]
-    fn values_that_the_api_server_rewrites_are_equal() {
+    fn values_normalized_by_the_api_server_equal_the_desired_values() {
         let wanted = json!({"name": "x", "readOnly": false, "value": "", "cpu": 1, "memory": 0.5, "initialDelaySeconds": 0});
         let live = json!({"name": "x", "cpu": "1", "memory": "500m"});
         assert!(holds(&live, &wanted));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_operators_own_removed_fields_are_leftovers() {
+    fn leftovers_are_only_fields_that_the_operator_set_and_no_longer_wants() {
         let fields = json!({
             "f:metadata": {"f:annotations": {"f:example.com/a": {}}, "f:labels": {"f:team": {}}},
             "f:spec": {"f:ports": {"k:{\"port\":53}": {".": {}, "f:port": {}}}, "f:selector": {}, "f:type": {}},

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_api_server_can_ask_for_a_delay() {
+    fn retry_delay_follows_the_api_servers_request_up_to_a_limit() {
         let budget = json!([{"reason": "DisruptionBudget", "message": "still being processed"}]);
         for (code, details, seconds) in [
             (429, json!(null), 1),

@@ -73,7 +73,7 @@ fn need(pod: &Pod, wanted: &str, resizable: &[String], now: Timestamp) -> Need {
             Need::Resize(Resize::Pending(text))
         }
         None => {
-            let text = "the kubelet has not reported them";
+            let text = "the kubelet has not reported the new resources";
             Need::Resize(Resize::Pending(text.to_owned()))
         }
     }

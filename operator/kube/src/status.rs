@@ -59,7 +59,7 @@ impl Kube {
             )
         {
             let text = format!(
-                "if the change of the spec is the remedy, annotate the cluster with {}=true and delete the pods one at a time",
+                "if the spec change is meant to fix this, annotate the cluster with {}=true and delete the pods one at a time",
                 names::SKIP_TRIAL
             );
             add_note(&mut status, &text);

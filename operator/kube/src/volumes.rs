@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_expansions_are_one_problem_that_names_the_previous_size() {
+    fn refused_volume_expansions_are_reported_together_with_the_size_to_revert_to() {
         let volumes = sizes(&["10Gi", "10240Mi", "10Gi"]);
         let all = found(&volumes, "20Gi");
         let [(ProblemKind::VolumeCannotGrow, text)] = all.as_slice() else {
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_volumes_of_servers_that_exist_are_compared() {
+    fn only_bound_server_claims_that_are_not_being_deleted_have_their_size_compared() {
         let claim = |name: &str, phase: &str, more: Value| -> PersistentVolumeClaim {
             let mut claim = json!({
                 "metadata": more,

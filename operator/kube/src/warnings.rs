@@ -57,7 +57,7 @@ impl Kube {
         let release = defaults::RELEASE;
         (!defaults::are_noted(&self.cluster.metadata)).then(|| {
             format!(
-                "the servers lack the defaults of release {release}: resource requests, spreading over zones and a shutdown delay; to restart them with these, run: kubectl annotate consulcluster {name} --namespace {namespace} {key}={release}"
+                "the servers lack the defaults of release {release}: resource requests, spreading over zones and a shutdown delay; to restart the servers with these defaults, run: kubectl annotate consulcluster {name} --namespace {namespace} {key}={release}"
             )
         })
     }

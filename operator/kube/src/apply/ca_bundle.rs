@@ -94,7 +94,9 @@ impl Kube {
                     "{} more copies are not up to date",
                     writes.len() - WRITES_MAX
                 ),
-                &format!("wait, because the operator writes {WRITES_MAX} at a time"),
+                &format!(
+                    "wait, because the operator updates only {WRITES_MAX} copies per reconcile"
+                ),
             ));
             // Shuffle on every reconcile, so that namespaces that reject their copies cannot starve the others.
             let now = self.now();
@@ -111,8 +113,7 @@ impl Kube {
                 break;
             }
             if let Err(error) = self.write_bundle(&namespace, write).await {
-                let remedy =
-                    "allow it in that namespace, or delete the ConfigMap that has its name";
+                let remedy = "allow the operator to write this ConfigMap in that namespace, or delete the existing ConfigMap with the same name";
                 problems.push(to_problem(&format!("{namespace}/{name}"), error, remedy)?);
             }
         }

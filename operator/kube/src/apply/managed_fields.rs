@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_from_the_creation_count_as_applied() {
+    fn update_entry_from_object_creation_is_converted_to_an_apply_entry() {
         let ports = json!({"f:spec": {"f:ports": {"k:{\"port\":8500}": {".": {}}}}});
         let other = entry("kubectl-edit", "Update", json!({"f:metadata": {}}));
         let created = entry(names::MANAGER, "Update", ports.clone());
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_from_the_creation_are_merged_into_the_apply_entry() {
+    fn update_entry_from_object_creation_is_merged_into_an_existing_apply_entry() {
         let created = entry(names::MANAGER, "Update", json!({"f:spec": {"f:a": {}}}));
         let applied = entry(names::MANAGER, "Apply", json!({"f:spec": {"f:b": {}}}));
         let both = json!({"f:spec": {"f:a": {}, "f:b": {}}});

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_catalog_is_asked_for_nodes_with_other_settings() {
+    fn catalog_query_filters_for_nodes_whose_settings_hash_differs() {
         assert_eq!(
             nodes_with_other_settings("0a1b").path,
             "/v1/catalog/nodes?stale&filter=Meta%5B%22operator-live-settings%22%5D%20%21%3D%20%220a1b%22"
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_without_settings_are_outdated_unless_none_are_wanted() {
+    fn node_without_a_settings_hash_is_outdated_only_if_the_spec_has_live_settings() {
         let nodes = json!([
             {"Node": "a", "Meta": {"operator-live-settings": "new"}},
             {"Node": "b", "Meta": {"operator-live-settings": "old"}},

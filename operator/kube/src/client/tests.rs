@@ -49,7 +49,7 @@ async fn api_server(answer: String) -> (Client, mpsc::UnboundedReceiver<()>) {
 }
 
 #[tokio::test]
-async fn the_client_does_not_repeat_refused_calls() {
+async fn client_does_not_retry_after_status_429_503_or_504() {
     for (code, headers, reason) in [
         (503, "", "restart"),
         (503, "Retry-After: 1\r\n", "busy"),
@@ -70,7 +70,7 @@ async fn the_client_does_not_repeat_refused_calls() {
 }
 
 #[tokio::test]
-async fn a_call_without_a_whole_response_ends_at_its_limit() {
+async fn call_with_an_incomplete_response_times_out() {
     let half = "HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{\"major\":";
     for answer in ["", "HTTP/1.1 200", half] {
         let (client, mut requests) = api_server(answer.to_owned()).await;
@@ -120,7 +120,7 @@ fn endless(text: String) -> TestBody {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_has_no_limit_and_a_dead_one_is_opened_again() {
+async fn watch_outlives_the_call_timeout_and_is_reopened_when_its_connection_dies() {
     let watches = Arc::new(AtomicUsize::new(0));
     let service = tower::service_fn(move |request: Request<Body>| {
         let body = if is_stream(request.uri()) {
@@ -202,7 +202,7 @@ async fn a_watch_without_response_headers_times_out() {
 }
 
 #[test]
-fn watches_and_logs_are_streams() {
+fn only_watch_and_log_requests_count_as_streams() {
     for (path, expected) in [
         (
             "/api/v1/pods?&watch=true&timeoutSeconds=120&resourceVersion=0",

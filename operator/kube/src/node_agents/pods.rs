@@ -257,7 +257,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_that_the_kubelet_has_no_room_for_is_unschedulable() {
+    fn pod_rejected_by_the_kubelet_for_lack_of_resources_is_unschedulable() {
         let unknown = json!({"exitCode": 137, "reason": "ContainerStatusUnknown"});
         let killed = json!({"exitCode": 137, "startedAt": Timestamp::UNIX_EPOCH});
         for (reason, exit, expected) in [

@@ -138,7 +138,7 @@ fn the_job_that_checks_an_image_matches_the_golden_file() {
 }
 
 #[test]
-fn an_image_is_checked_where_servers_may_run() {
+fn image_check_job_uses_the_servers_node_selection_without_their_anti_affinity() {
     let spec = "{ephemeral: true, servers: 1, nodeSelector: {disk: ssd}, imagePullSecrets: [{name: pull}], \
         extraArgs: ['-log-level=debug'], podMetadata: {labels: {team: a}}, affinity: {\
         nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [\
@@ -228,7 +228,7 @@ fn copy_job_needs_no_credentials_without_acls_and_tls() {
 }
 
 #[test]
-fn every_image_and_configuration_has_a_check_of_its_own() {
+fn check_job_name_changes_with_the_image_and_the_configuration() {
     let name = |spec: &str, image: &str| image_check(&cluster(spec), image).name().to_owned();
     let first = name("{}", "a:1");
     assert_eq!(first, name("{}", "a:1"));
@@ -238,7 +238,7 @@ fn every_image_and_configuration_has_a_check_of_its_own() {
 }
 
 #[test]
-fn every_stage_changes_the_revision_and_the_last_one_disables_http() {
+fn each_tls_stage_has_its_own_revision_and_only_the_last_disables_http() {
     let with_tls = |spec, tls| at(cluster(spec), Stage::Disabled, tls, Stage::Disabled);
     let mut seen = std::collections::BTreeSet::new();
     for (spec, stage, has_http) in [
@@ -285,7 +285,7 @@ fn the_secret_outlives_the_resource_if_the_volumes_do() {
 
 /// The hashes are those of release 0.5.0.
 #[test]
-fn additions_of_the_spec_reach_pods_and_hashes_unchanged() {
+fn raw_env_volumes_and_sidecars_are_passed_to_pods_and_hashes_unchanged() {
     let unknown = json!({"name": "a", "mountPath": "/a", "image": "b", "resources": {"cpu": 1}});
     let rules = json!({"nodeAffinity": {"future": null}});
     let spec = json!({
@@ -391,7 +391,7 @@ fn the_revision_changes_only_with_settings_that_need_a_restart() {
 
 /// The API server would refuse a second volume or variable of the same name, or use the last one.
 #[test]
-fn names_that_the_operator_uses_are_refused_in_the_spec() {
+fn variables_volumes_and_mounts_that_the_operator_sets_are_on_the_reserved_lists() {
     use operator_api::crd::{OPERATOR_FOLDER, OPERATOR_VARIABLES, OPERATOR_VOLUMES};
     let texts = |list: &Value, key: &str| -> Vec<String> {
         let items = list.as_array().unwrap().iter();
@@ -421,7 +421,7 @@ fn names_that_the_operator_uses_are_refused_in_the_spec() {
 }
 
 #[test]
-fn dns_that_is_turned_off_leaves_no_service_and_no_rule() {
+fn disabled_dns_creates_no_service_and_no_network_policy_rule() {
     let off = cluster("{networkPolicy: true, dns: {enabled: false}}");
     assert_eq!(all(&off), all(&cluster("{networkPolicy: true}")));
     let name = (Kind::Service, "demo-dns".to_owned());
@@ -444,7 +444,7 @@ fn next(live: Option<&StatefulSet>, spec: &str) -> (StatefulSet, String) {
 }
 
 #[test]
-fn a_new_operator_keeps_the_label_of_release_0_1_0_until_a_restart_is_needed() {
+fn operator_upgrade_keeps_a_0_1_0_revision_label_until_a_restart_is_needed() {
     let (mut former, current) = next(None, "{servers: 3, config: {log_level: debug}}");
     assert_ne!(current, FORMER);
     let template = &mut former.spec.as_mut().unwrap().template;
@@ -476,7 +476,7 @@ fn a_new_operator_keeps_the_label_of_release_0_1_0_until_a_restart_is_needed() {
 }
 
 #[test]
-fn labels_that_differ_only_in_resources_are_recorded() {
+fn revisions_that_differ_only_in_resources_are_recorded_as_resizable() {
     let with_cpu = |cpu: &str| format!("{{resources: {{requests: {{cpu: {cpu}}}}}}}");
     let (first, old) = next(None, &with_cpu("0.5"));
     assert_eq!(resizable(&first), [old.as_str()]);

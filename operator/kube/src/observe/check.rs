@@ -280,7 +280,9 @@ pub(crate) fn skip_note(checked: Checked, role: PodRole, why: &str) -> String {
     };
     let role = role.role();
     let why = operator_plan::problem::one_line(why);
-    format!("the {subject} of the {role} pods was not checked, and one pod tries it first: {why}")
+    format!(
+        "the {subject} of the {role} pods was not checked in advance, so it is tested on one pod first: {why}"
+    )
 }
 
 fn are_checks_on(snapshot: &Snapshot) -> bool {

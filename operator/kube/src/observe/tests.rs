@@ -88,7 +88,7 @@ fn the_bootstrap_state_is_read_from_the_status() {
 }
 
 #[test]
-fn a_running_pod_is_a_running_agent() {
+fn running_pod_is_observed_as_a_running_agent() {
     let running = json!({"running": {"startedAt": "2026-11-23T11:59:30Z"}});
     let snapshot = with_pods(vec![pod(0, running)]);
     let expected = Running {
@@ -142,7 +142,7 @@ fn pods_of_a_hibernated_set_are_stopping() {
 }
 
 #[test]
-fn only_lasting_failure_events_count() {
+fn only_recent_events_of_a_persistent_failure_are_reported() {
     let event = |first: &str, last: &str, message: &str| -> Event {
         parse(json!({
             "metadata": {}, "involvedObject": {}, "message": message,
@@ -172,7 +172,7 @@ fn only_lasting_failure_events_count() {
 }
 
 #[test]
-fn the_claim_explains_a_missing_volume() {
+fn pending_pod_is_explained_by_the_latest_event_of_its_unbound_claim() {
     let waiting = json!({
         "metadata": {"name": "demo-server-0"}, "spec": {"containers": []},
         "status": {"conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable",
@@ -255,7 +255,7 @@ fn other_containers_do_not_affect_the_agent_state() {
 }
 
 #[test]
-fn a_container_is_failing_only_if_waiting_cannot_help() {
+fn container_counts_as_failing_only_for_a_crash_loop_or_an_invalid_image_name() {
     for (reason, expected) in [
         ("ContainerCreating", Start::Waiting),
         ("ImagePullBackOff", Start::Waiting),
@@ -322,7 +322,7 @@ fn a_server_that_exited_before_a_configuration_change_is_stale() {
 }
 
 #[test]
-fn agents_that_do_not_start_name_their_pod_and_get_a_changed_configuration() {
+fn failed_agent_reports_its_pod_name_and_is_stale_after_a_configuration_change() {
     let state = json!({"waiting": {"reason": "ErrImagePull", "message": "because"}});
     let mut server = serde_json::to_value(pod(0, state)).unwrap();
     let last = &mut server["status"]["containerStatuses"][0]["lastState"]["terminated"];
@@ -386,7 +386,7 @@ fn an_unscheduled_pod_is_a_problem_after_a_while() {
 }
 
 #[test]
-fn the_data_on_a_claim_follows_from_the_bootstrap_state() {
+fn whether_a_claim_has_raft_data_is_inferred_from_the_bootstrap_state() {
     let made_for_us = json!({names::RESERVED_BY: UID});
     let made_for_another = json!({names::RESERVED_BY: "another"});
     let noted = json!({names::CLUSTER_ID: ID});

@@ -20,7 +20,7 @@ use operator_plan::security::{self, ClusterSecrets, Data, Stages, UserSecrets, a
 
 /// The status and the servers' StatefulSet disagree about the security stages, because one of them was edited manually.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the status has the stages {noted}, but StatefulSet {set} has {started}")]
+#[error("the status has the security stages {noted}, but StatefulSet {set} has {started}")]
 struct StageMismatch {
     noted: Stages,
     set: String,

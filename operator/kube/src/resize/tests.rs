@@ -47,7 +47,7 @@ fn resize_progress_follows_the_kubelets_conditions() {
         let condition = json!({"type": kind, "status": "True", "reason": reason, "message": "no room", "observedGeneration": generation});
         json!({"observedGeneration": 2, "conditions": [{"type": "Ready", "status": "True"}, condition]})
     };
-    let unseen = "the kubelet has not reported them";
+    let unseen = "the kubelet has not reported the new resources";
     let postponed = |reason, generation| condition("PodResizePending", reason, generation);
     for (status, soon) in [
         (json!({"observedGeneration": 2}), Need::Label),
@@ -74,10 +74,13 @@ fn resize_progress_follows_the_kubelets_conditions() {
 }
 
 #[test]
-fn a_kubelet_without_generations_reports_the_resources() {
+fn without_observed_generation_a_resize_is_complete_when_reported_resources_match() {
     for (cpu, expected) in [
         ("0.5", Need::Label),
-        ("250m", pending("the kubelet has not reported them")),
+        (
+            "250m",
+            pending("the kubelet has not reported the new resources"),
+        ),
     ] {
         let agent = json!({"name": "agent", "image": "", "imageID": "", "ready": true, "restartCount": 0, "resources": {"requests": {"cpu": cpu}}});
         let status = json!({"containerStatuses": [agent]});
@@ -87,7 +90,7 @@ fn a_kubelet_without_generations_reports_the_resources() {
 }
 
 #[test]
-fn a_pod_is_outdated_until_it_has_the_resources_of_its_label() {
+fn resizing_pod_is_outdated_until_the_kubelet_has_applied_the_desired_resources() {
     let resizable = ["old", "new"].map(str::to_owned);
     let observed = |label: &str, note: &str, generation: u64| {
         let pod = pod(label, Some(note), json!({"observedGeneration": generation}));

@@ -46,7 +46,7 @@ fn unrecorded(spec: &str, objects: &KubeObjects, services: &[Service]) -> Balanc
 }
 
 #[test]
-fn servers_wait_for_an_ip_address() {
+fn servers_are_blocked_until_their_load_balancers_have_an_ip_address() {
     let found = services(&[
         json!({"ip": "192.0.2.1"}),
         json!({"hostname": "lb.example"}),
@@ -80,7 +80,7 @@ fn per_client_connection_limit_is_off_unless_the_spec_sets_it() {
 }
 
 #[test]
-fn a_service_stays_while_its_address_is_advertised() {
+fn load_balancer_service_is_kept_while_a_pod_advertises_its_address() {
     let needed = |spec: &str, objects: &KubeObjects| {
         let balancers = unrecorded(spec, objects, &[]);
         (balancers.needed, balancers.has_lan)
@@ -101,7 +101,7 @@ fn a_service_stays_while_its_address_is_advertised() {
 }
 
 #[test]
-fn only_the_pod_with_a_former_address_is_outdated() {
+fn address_change_marks_only_the_affected_pod_as_outdated() {
     let cluster = cluster(BALANCED);
     let mut objects = running(BALANCED, &[BALANCED; 3]);
     let former = |balancers: &Balancers| {

@@ -60,7 +60,7 @@ fn a_missing_config_map_is_not_mistaken_for_a_claim_in_use() {
 }
 
 #[test]
-fn release_0_1_0_is_recognised_by_its_answer() {
+fn agent_0_1_0_is_recognised_by_its_unknown_flag_error() {
     let said =
         "flag provided but not defined: -report\nRun 'agent validate -help' for its flags.\n";
     assert_eq!(
@@ -73,7 +73,7 @@ fn release_0_1_0_is_recognised_by_its_answer() {
 }
 
 #[test]
-fn a_refusal_quotes_the_agent_or_kubernetes() {
+fn failed_check_quotes_the_error_of_the_agent_or_of_kubernetes() {
     let config = "Config validation failed: a.json:2:1: invalid config key servr";
     let flag = "flag provided but not defined: -x";
     let missing = "exec: \"validate\": executable file not found in $PATH";
@@ -101,14 +101,14 @@ fn a_refusal_quotes_the_agent_or_kubernetes() {
 }
 
 #[test]
-fn a_failed_image_pull_does_not_refuse_the_image() {
+fn failed_image_pull_does_not_fail_the_check() {
     let waiting = json!({"state": {"waiting": {"reason": "ErrImagePull", "message": "503"}}});
     let lacks = CheckResult::Lacks("ErrImagePull: 503".to_owned());
     assert_eq!(result(waiting), lacks);
 }
 
 #[test]
-fn a_sidecar_can_start_if_only_its_command_is_missing() {
+fn sidecar_passes_the_check_if_only_its_placeholder_command_fails() {
     let with_sidecar = |state: Value| {
         let container = |name: &str, state: Value| json!({"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
         let agent = container("agent", json!({"terminated": {"exitCode": 0}}));
@@ -127,7 +127,7 @@ fn a_sidecar_can_start_if_only_its_command_is_missing() {
 }
 
 #[test]
-fn evictions_and_scheduling_failures_do_not_refuse_the_image() {
+fn evictions_and_scheduling_failures_do_not_fail_the_check() {
     let evicted = json!({"phase": "Failed", "reason": "Evicted", "message": "low on memory"});
     assert_eq!(result(evicted), impossible("Evicted: low on memory"));
     let unscheduled = json!({"conditions": [{"type": "PodScheduled", "status": "False",
