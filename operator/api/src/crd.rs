@@ -80,8 +80,8 @@ pub use status::{
 };
 pub use validate::{Invalid, Warning, validate, warnings, warnings_local};
 
-/// Allowed numbers of servers. An even number tolerates no more failures than one fewer, and every
-/// write waits for a majority, so 7 is the maximum.
+/// Allowed numbers of servers. They are odd, because an even number of servers tolerates no more failures than the odd number
+/// below it. The maximum is 7, because every write waits for a majority.
 pub const SERVER_COUNTS: [i32; 4] = [1, 3, 5, 7];
 
 /// Default of `spec.domain`, as in Consul.
@@ -133,7 +133,8 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     "dev_mode",
 ];
 
-/// Configuration keys that a field of the spec may set, with that field. Only the shared `config` can have them.
+/// Configuration keys that a field of the spec may set, each paired with that field. These keys are allowed in `spec.config`, but
+/// not in the `config` of a role.
 const SHARED_KEYS: [(&str, &str); 2] = [
     ("advertise_addr_wan", "externalAccess"),
     ("primary_datacenter", "federation"),
@@ -169,7 +170,7 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     printcolumn(name = "Cluster-ID", type_ = "string", json_path = ".status.clusterID", priority = 1),
     printcolumn(name = "Flagged", type_ = "string", json_path = ".status.flagged", priority = 1, description = "Server that runs with -bootstrap"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
-    // New columns come last, also after those of `-o wide`, because scripts count columns.
+    // Add new columns at the end, even after the `-o wide` columns, because scripts select columns by position.
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason", description = "Why the cluster is not ready"),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must have at most 40 characters, because pod and Service names contain it"),
     // Only checked for new resources, so that the status of an existing one can still be written.
@@ -180,9 +181,9 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     validation = Rule::new("!has(self.ephemeral) || !self.ephemeral || self.servers == 1").message("ephemeral storage is only allowed with servers: 1"),
     validation = Rule::new("(has(self.ephemeral) && self.ephemeral) == (has(oldSelf.ephemeral) && oldSelf.ephemeral)").message("ephemeral cannot change"),
     validation = Rule::new("!(has(self.hibernate) && self.hibernate && has(self.ephemeral) && self.ephemeral)").message("hibernate needs persistent storage: ephemeral data would be lost"),
-    // These rules are on the spec instead of the fields, because the API server skips a field's transition rule if the field is
-    // removed and set again. storage.size has no such rule: it must be able to return to the volumes' size if they cannot grow,
-    // and only the operator knows that size.
+    // These immutability rules are on the spec instead of the fields, because the API server skips a field's transition rule if
+    // the field is removed and set again. storage.size has no rule against shrinking: if the volumes cannot grow, the user must
+    // be able to revert to their actual size, and only the operator knows that size.
     validation = Rule::new("(has(self.storage) && has(self.storage.storageClassName) ? self.storage.storageClassName : '') == (has(oldSelf.storage) && has(oldSelf.storage.storageClassName) ? oldSelf.storage.storageClassName : '')").message("storage.storageClassName cannot change"),
     validation = Rule::new("has(self.nodePrefix) == has(oldSelf.nodePrefix) && (!has(self.nodePrefix) || self.nodePrefix == oldSelf.nodePrefix)").message("nodePrefix cannot change"),
     validation = Rule::new("!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)").message("restoreFrom is only used when the cluster is created: it can be removed, but not set or changed"),
@@ -605,8 +606,8 @@ fn extra_args_message() -> String {
     )
 }
 
-/// Schema of `config`: any object without the keys in [`OPERATOR_KEYS`]. CEL only sees fields that
-/// the schema names, so these keys are declared in order to be rejected.
+/// Schema of `config`: any object without the keys in [`OPERATOR_KEYS`]. The schema declares these forbidden keys, because a CEL
+/// rule can only test fields that the schema names.
 fn config_schema(_: &mut SchemaGenerator) -> Schema {
     let list =
         serde_json::json!({ "type": "array", "items": { "type": "string" }, "maxItems": 64 });

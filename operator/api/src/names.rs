@@ -20,10 +20,11 @@ pub const DATA_COPY: &str = "data-copy";
 pub const SERVES: &str = "consulcluster.dev/serves";
 /// Label: hash of the configuration that a pod was started with.
 pub const REVISION: &str = "consulcluster.dev/revision";
-/// Annotation of a workload whose pods have a revision label from release 0.1.0: that label and the equivalent current hash.
+/// Annotation of a workload whose pods have a revision label from release 0.1.0. It holds that label and the equivalent current
+/// hash.
 pub const FORMER_REVISION: &str = "consulcluster.dev/former-revision";
-/// Annotation of the servers' StatefulSet: hash of their configuration without the agent's resources,
-/// and the labels that pods with that configuration can have.
+/// Annotation of the servers' StatefulSet. It holds the hash of their configuration without the agent's resources, followed by
+/// the revision labels that differ only in those resources.
 pub const RESIZABLE: &str = "consulcluster.dev/resizable-revisions";
 /// Annotation of a server pod during an in-place resize: the revision label that it gets afterwards, and the time when Kubernetes
 /// accepted the resize.
@@ -33,7 +34,8 @@ pub const CLUSTER_ID: &str = "consulcluster.dev/cluster-id";
 /// Annotation of volume claims: `NAMESPACE/NAME` of the ConsulCluster that the data belongs to. The UID is not used, so that the
 /// same cluster can be restored into another Kubernetes cluster.
 pub const OWNER: &str = "consulcluster.dev/owner";
-/// Annotation of a claim without data: UID of the resource that created it for the bootstrap, or found it empty then.
+/// Annotation that marks a claim as empty. It holds the UID of the ConsulCluster that created the claim for its bootstrap, or
+/// found it empty during the bootstrap.
 pub const RESERVED_BY: &str = "consulcluster.dev/reserved-by";
 /// Annotation of the servers' StatefulSet: number of servers that were stopped by `spec.hibernate`.
 /// While it exists, the operator leaves the pod template as it is.
@@ -49,7 +51,8 @@ pub const CHECKED: &str = "consulcluster.dev/checked";
 /// Annotation of a StatefulSet whose template has not yet been ready in all pods: the last revision that was ready.
 pub const TRIAL: &str = "consulcluster.dev/trial";
 
-/// Annotation of a StatefulSet whose pods are refused. Each new value makes its controller try again.
+/// Annotation of a StatefulSet whose pods the API server refuses to create. Each new value makes the StatefulSet controller
+/// retry.
 pub const CREATE_ATTEMPT: &str = "consulcluster.dev/create-attempt";
 
 /// Annotation of a workload with the state of its rollout.
@@ -107,10 +110,11 @@ pub const UNCHECKED: &str = "unchecked-";
 /// Key in the agents' ConfigMap with a recovery order. The key is also the name of a configuration
 /// file that the agents read.
 pub const RECOVERY: &str = "recovery.json";
-/// Key in the agents' ConfigMap with the order to clone. Agents of 0.2.0 refuse this configuration
-/// file, so they do not start as copies.
+/// Key in the agents' ConfigMap with the order to clone the cluster. Agents of release 0.2.0 reject this configuration file,
+/// which keeps them from starting as duplicates of the original servers.
 pub const CLONE: &str = "clone.json";
-/// Key in the agents' ConfigMap that confirms a move. It is not a configuration file, so agents of 0.2.0 ignore it.
+/// Key in the agents' ConfigMap that confirms that the volumes were moved from another ConsulCluster. It is not a configuration
+/// file, so agents of release 0.2.0 ignore it.
 pub const MOVED: &str = "moved";
 /// Key in the agents' node metadata: hash of the settings that they loaded at their last reload.
 pub const LIVE_SETTINGS: &str = "operator-live-settings";
@@ -215,7 +219,7 @@ pub fn data_copy(cluster: &str, uid: &str) -> String {
 /// Ordinal of a pod or claim of that StatefulSet: the number after the last dash.
 pub fn number(set: &str, name: &str) -> Option<usize> {
     let rest = name.strip_prefix(set)?.strip_prefix('-')?;
-    // A StatefulSet never uses "01".
+    // Reject leading zeros, as in "01", because a StatefulSet never writes them.
     let number: usize = rest.parse().ok()?;
     (number.to_string() == rest).then_some(number)
 }

@@ -26,7 +26,7 @@ pub enum Readiness {
 impl Readiness {
     /// The conditions `Ready`, `Reconciling` and `Stalled`, in this order.
     ///
-    /// Each reason and each generation gets the whole [`DEADLINE`]. Its start is stored as the transition time of
+    /// The [`DEADLINE`] restarts whenever the reason or the generation changes. Its start is stored as the transition time of
     /// `Reconciling`, so it survives a restart of the operator.
     pub fn conditions(
         self,

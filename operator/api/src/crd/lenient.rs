@@ -20,7 +20,7 @@ where
     K: CustomResourceExt + DeserializeOwned,
 {
     let mut object = serde_json::to_value(object)?;
-    // Generating the schema is slow, and usually nothing is unknown.
+    // Try a plain parse first. Generating the schema is slow, and usually the resource has no unknown fields.
     if let Ok(resource) = K::deserialize(&object) {
         return Ok(resource);
     }

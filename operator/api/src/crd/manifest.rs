@@ -55,8 +55,8 @@ pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml::Error> {
     all.into_iter().map(text).collect()
 }
 
-/// Sets the default of `status`. It repeats the defaults of the fields, because the API server validates it without applying
-/// those.
+/// Sets the default value of `status`. That value must include the defaults of the status fields, because the API server
+/// validates it without filling them in.
 fn set_default_status(status: &mut JSONSchemaProps) {
     let fields = status.properties.iter().flatten();
     let defaults =

@@ -41,11 +41,13 @@ pub(super) const DNS_RULE: &str = "has(self.dnsConfig) && has(self.dnsConfig.nam
 pub(super) const DNS_MESSAGE: &str =
     "dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None";
 
-/// Requires search domains, because Jobs connect to `NAME.NAMESPACE.svc`. The servers' trial would pass without DNS.
+/// CEL rule that `dnsPolicy: None` has search domains, which Jobs need to resolve `NAME.NAMESPACE.svc`. A rollout would not catch
+/// their absence, because restarted servers work without DNS.
 pub(super) const SEARCH_RULE: &str = "!has(self.dnsPolicy) || self.dnsPolicy != 'None' || (has(self.dnsConfig) && has(self.dnsConfig.searches) && size(self.dnsConfig.searches) > 0)";
 pub(super) const SEARCH_MESSAGE: &str = "dnsPolicy: None must resolve Services: add the cluster domain, such as cluster.local, to dnsConfig.searches, and set the option ndots to 5";
 
-/// The container's settings take precedence over the pod's.
+/// CEL rule that `runAsUser: 0` comes with `runAsNonRoot: false`. For both fields, the container's security context takes
+/// precedence over the pod's.
 pub(super) const ROOT_RULE: &str = "(has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsUser) ? self.containerSecurityContext.runAsUser != 0 : !has(self.podSecurityContext) || !has(self.podSecurityContext.runAsUser) || self.podSecurityContext.runAsUser != 0) || (has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsNonRoot) ? !self.containerSecurityContext.runAsNonRoot : has(self.podSecurityContext) && has(self.podSecurityContext.runAsNonRoot) && !self.podSecurityContext.runAsNonRoot)";
 pub(super) const ROOT_MESSAGE: &str =
     "runAsUser: 0 needs runAsNonRoot: false in the same security context";
@@ -183,7 +185,7 @@ fn affinity(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// The range only applies to a number, and the pattern only to a string.
+/// Schema of `maxUnavailable`: a number or a percentage. The range only applies to a number, and the pattern only to a string.
 fn max_unavailable(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "x-kubernetes-int-or-string": true,

@@ -1,4 +1,4 @@
-//! The CRD's validation rules for files that no API server checks, and warnings.
+//! Validation and warnings for a `ConsulCluster`. It repeats the CRD's rules for files, which no API server checks.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Formatter};
