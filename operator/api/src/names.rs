@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_stateful_set_names_have_an_ordinal() {
+    fn ordinal_is_parsed_only_from_names_that_the_stateful_set_would_generate() {
         assert_eq!(number("demo-server", "demo-server-12"), Some(12));
         for name in [
             "demo-server",

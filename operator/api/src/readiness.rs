@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cause_or_spec_gets_the_whole_deadline() {
+    fn stall_deadline_restarts_when_the_reason_or_the_generation_changes() {
         let waiting = Readiness::Waiting.conditions("NotFormed", "", &[], Some(1), minute(0));
         let first = blocked("Refused", &waiting, 1, 30);
         assert!(!is_stalled(&blocked("Refused", &first, 1, 39)));

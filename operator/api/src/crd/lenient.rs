@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn known_values_are_kept() {
+    fn lenient_read_keeps_known_fields_and_enum_values() {
         let cluster: ConsulCluster =
             read(json!({"metadata": {"name": "demo"}, "spec": {}, "status": {"phase": "Running"}}));
         assert_eq!(cluster.status.unwrap().phase, Some(Phase::Running));

@@ -260,7 +260,7 @@ fn kubectl_can_apply_every_manifest() {
 /// The API server adds these defaults to every resource. An operator of an earlier release may still run after the CRDs were
 /// updated, and it rejects resources with unknown fields.
 #[test]
-fn defaults_have_only_fields_that_release_0_1_0_knows() {
+fn schema_defaults_add_no_field_that_release_0_1_0_would_reject() {
     fn add_defaults(schema: &Value, object: &mut Value) {
         for (name, field) in schema["properties"].as_object().into_iter().flatten() {
             if object[name].is_null() && !field["default"].is_null() {
@@ -291,7 +291,7 @@ fn defaults_have_only_fields_that_release_0_1_0_knows() {
 }
 
 #[test]
-fn names_in_added_lists_are_checked_by_rules() {
+fn env_volumes_mounts_and_sidecars_have_cel_rules_against_reserved_names() {
     let crd = serde_json::to_value(ConsulCluster::crd()).unwrap();
     let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     for (field, part) in [
@@ -315,7 +315,7 @@ fn names_in_added_lists_are_checked_by_rules() {
 }
 
 #[test]
-fn errors_point_out_misleading_characters() {
+fn parse_errors_point_out_misleading_characters() {
     let good = format!("{HEAD}spec:\n  servers: 3\n");
     for (text, expected) in [
         (
@@ -337,7 +337,7 @@ fn errors_point_out_misleading_characters() {
 }
 
 #[test]
-fn a_value_of_the_wrong_type_is_not_printed() {
+fn type_errors_do_not_print_the_offending_value() {
     for (spec, place) in [
         (
             "gossip: s3cret",
@@ -357,7 +357,7 @@ fn a_value_of_the_wrong_type_is_not_printed() {
 }
 
 #[test]
-fn the_manifest_carries_names_subresources_columns_and_rules() {
+fn crd_manifest_has_the_expected_names_subresources_columns_and_rules() {
     let crd = serde_json::to_value(ConsulCluster::crd()).unwrap();
     assert_eq!(crd["metadata"]["name"], "consulclusters.consulcluster.dev");
     assert_eq!(crd["spec"]["names"]["shortNames"][0], "cc");
