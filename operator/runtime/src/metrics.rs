@@ -270,7 +270,7 @@ fn holds(status: &ConsulClusterStatus, name: &str) -> f64 {
 }
 
 fn seconds(time: &Option<k8s_openapi::apimachinery::pkg::apis::meta::v1::Time>) -> f64 {
-    // Whole seconds, far below 2^53.
+    // The conversion to `f64` is exact, because a Unix time in seconds is far below 2^53.
     time.as_ref().map_or(0.0, |time| time.0.as_second() as f64)
 }
 

@@ -1,7 +1,8 @@
 //! Distinguishes the deletion of a single resource from the removal of the operator's CRDs, which must not delete data in Consul.
 //!
-//! Kubernetes deletes the resources of a CRD before the CRD, and they look like any deleted resource. The operator may
-//! not read CRDs. But API discovery, which every client may read, drops the verb `create` of a CRD that is terminating.
+//! When a CRD is deleted, Kubernetes first deletes its resources, and these deletions look like any other. The operator has no
+//! permission to read CRDs. Instead it uses API discovery, which every client may read: a terminating CRD no longer lists the
+//! verb `create`.
 
 use std::time::Duration;
 

@@ -24,8 +24,8 @@ const IDLE: Duration = Duration::from_secs(20);
 const FAILED: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
 /// First and maximum delay after a transient error.
 const PASSING: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-/// First and maximum delay after an error of a watch. Two attempts fit into 5 s, because an API server
-/// that has just started refuses the first one while it fills its cache.
+/// First and maximum delay after a watch error. The values allow two attempts within 5 s. Two are needed because an API server
+/// that has just started refuses the first attempt while it fills its cache.
 const WATCH: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(1500));
 
 /// Changes the delay by up to a quarter, so that clusters that failed together are not retried
@@ -61,7 +61,8 @@ pub fn after(step: &Step, same: u32) -> Duration {
         | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_) | Waiting::Retry(_)) => {
             jitter(IDLE)
         }
-        // A long delay is enough, because watches report most of Kubernetes' progress on the cause.
+        // The cluster is blocked on Kubernetes. A long delay is enough, because watches report most of the changes that unblock
+        // it.
         Step::Wait(Waiting::Blocked(_)) => jitter(WAIT_MAX),
         Step::Wait(Waiting::Trial { .. }) if same < 200 => TRIAL,
         // Short delays for half a minute, then longer ones.
@@ -69,7 +70,7 @@ pub fn after(step: &Step, same: u32) -> Duration {
             None => WAIT_MIN,
             Some(more) => jitter((WAIT_MIN + WAIT_MIN.saturating_mul(more)).min(WAIT_MAX)),
         },
-        // A step that is planned again had no effect, so the delay grows.
+        // If the same step is planned again, the last attempt had no effect, so back off.
         _ => (AFTER_STEP * 2_u32.saturating_pow(same.min(7))).min(WAIT_MAX),
     }
 }

@@ -88,7 +88,7 @@ impl<'a> Runner<'a> {
         self
     }
 
-    /// Calls `prune` with the remaining resources, after the last reconcile of a deleted one.
+    /// Sets a callback that runs after the last reconcile of a deleted resource. It receives the keys of the remaining resources.
     pub fn prune(mut self, prune: impl Fn(&BTreeSet<Key>) + Send + 'static) -> Self {
         self.prune = Some(Box::new(prune));
         self
@@ -142,8 +142,8 @@ impl<'a> Runner<'a> {
             () = shutdown => {}
         }
 
-        // Nothing is reconciled before the first list is complete, so only wait for the work in that case. At shutdown,
-        // kube-runtime stops reading that list but would keep waiting for it.
+        // Wait for running reconciles only if the initial list is complete; before that, there are none. At shutdown,
+        // kube-runtime stops reading an incomplete list but still waits for it, so this would hang.
         if store.wait_until_ready().now_or_never().is_some() {
             work.await;
         }

@@ -20,8 +20,8 @@ use operator_kube::client::watch_settings;
 const PAGE_SIZE: u32 = 200;
 /// Time without an error after which the error count is reset. It exceeds the time limit of a request.
 const HEALTHY_TIME: Duration = Duration::from_secs(30);
-/// Number of consecutive errors that are not reported. Switching to another API server causes a connection reset and an expired
-/// resource version.
+/// Number of consecutive errors that are tolerated without a report. Switching to another API server causes two: a connection
+/// reset and an expired resource version.
 const ERRORS_TOLERATED: u32 = 2;
 /// Interval between two warnings about one watch.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
