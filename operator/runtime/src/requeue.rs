@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn early_waits_are_short() {
+    fn requeue_delay_of_a_wait_starts_short_and_stays_bounded() {
         let wait = Step::Wait(Waiting::Leader);
         assert!(
             after(&wait, 0) < Duration::from_secs(1) && after(&wait, 199) < Duration::from_secs(1)
