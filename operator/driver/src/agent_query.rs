@@ -38,7 +38,8 @@ pub enum Error<E> {
     Unreadable(Unreadable),
 }
 
-/// Time limit for the autopilot state. The query is optional, and a local agent has one second for all answers.
+/// Time limit for querying the autopilot state. It is short because the query is optional, and all queries of a local agent must
+/// finish within one second.
 const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// How long a server must be unhealthy before it is reported. Autopilot marks it unhealthy after 200 ms without contact, which
@@ -149,7 +150,7 @@ pub fn leader(all: &BTreeMap<String, Answers>) -> Option<String> {
     found.map(|(name, _)| name.clone())
 }
 
-/// The agent's answers about itself and the members, and the result for the Raft configuration if it is a server.
+/// An agent's responses: its own state, the member list and, for a server, the result of the Raft configuration query.
 type Fetched<E> = (Value, Value, Option<Result<Value, E>>);
 
 async fn fetch_state<F: Fetch>(agent: &F) -> Result<Fetched<F::Error>, F::Error> {
