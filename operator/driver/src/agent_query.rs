@@ -31,10 +31,10 @@ pub enum Error<E> {
     #[error("{0}")]
     Request(E),
     /// An agent with another node name responded. The name is quoted as JSON.
-    #[error("the agent {0} responds at its address")]
+    #[error("a different agent, {0}, responded at this agent's address")]
     OtherAgent(String),
     /// A response cannot be parsed.
-    #[error("its answer cannot be read: {0}")]
+    #[error("the agent's response cannot be parsed: {0}")]
     Unreadable(Unreadable),
 }
 
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_counts_as_unhealthy_after_some_seconds() {
+    fn server_is_reported_only_after_it_has_been_unhealthy_for_several_seconds() {
         let server = |name: &str, healthy: bool, second: u8| json!({"Name": name, "Healthy": healthy, "StableSince": format!("2026-01-01T00:00:{second}Z")});
         let state = json!({"Servers": {"1": server("a", true, 10), "2": server("b", false, 10), "3": server("c", false, 19)}});
         let now = "2026-01-01T00:00:20Z".parse().unwrap();
