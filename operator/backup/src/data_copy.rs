@@ -1,4 +1,4 @@
-//! Reads the progress of the Job for `spec.bootstrap.from`, and builds its record in the cluster's status. Pure.
+//! Reads the progress of the Job for `spec.bootstrap.from`, and builds the cluster's `status.copied`. Pure.
 
 use std::collections::BTreeMap;
 
@@ -50,8 +50,9 @@ pub fn is_open(cluster: &ConsulCluster) -> bool {
     cluster.spec.copies_from().is_some() && completed_copy(cluster.status.as_ref()).is_none()
 }
 
-/// The record of a skipped copy, for servers that have data from an earlier resource. That data must not be mixed with another
-/// cluster's. `None` if this resource has formed the cluster or has yet to do so.
+/// The value of `status.copied` for a skipped copy. The copy is skipped if the servers have data from an earlier resource,
+/// because that data must not be mixed with another cluster's. `None` if this resource has bootstrapped the cluster or has yet to
+/// do so.
 pub fn skipped(status: Option<&ConsulClusterStatus>) -> Option<Copied> {
     let status = status?;
     let is_adopted = status.cluster_id.is_some() && status.bootstrap_server.is_none();
@@ -116,7 +117,7 @@ pub fn state(
     }
 }
 
-/// The record of a copy, for the status. `job` is the Job that works on it, with its pods.
+/// The value of `status.copied` for a copy in this state. `job` is the copy Job with its pods.
 pub fn record(from: &str, state: &CopyState, job: Option<(&Job, &[Pod])>) -> Copied {
     let report = job.and_then(|(job, pods)| job_status::newest_report(job, pods));
     let report = report.and_then(|text| serde_json::from_str::<Report>(text).ok());

@@ -120,7 +120,7 @@ pub fn job(request: &JobRequest<'_>) -> Box<Manifest<Job>> {
         name: job_owner.name,
         uid: job_owner.uid,
         controller: true,
-        // Not for schedules: on OpenShift, this field needs a permission for the owner's finalizers.
+        // Do not block a schedule's deletion: on OpenShift, this field would need a permission for the schedule's finalizers.
         block_owner_deletion: job_owner.kind != SCHEDULE_KIND,
     }};
     let common = &request.cluster.spec.common_metadata;
@@ -148,7 +148,7 @@ pub fn job(request: &JobRequest<'_>) -> Box<Manifest<Job>> {
     Box::new(job)
 }
 
-/// Makes a Job of this cluster use the operator's own token, which is not subject to limits on the shared token.
+/// Makes a Job of this cluster use the operator's own token, so that limits on the shared token do not affect the Job.
 pub fn use_operator_token(job: &mut Job, cluster: &str) {
     let shared = token_variable(cluster, agent_files::TOKEN);
     let pod = job.spec.as_mut().and_then(|job| job.template.spec.as_mut());
@@ -180,7 +180,7 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Templ
         mounts.push(read_only_mount("authorities", agent_files::MOUNT));
         let file = format!("{}/{}", agent_files::MOUNT, agent_files::AUTHORITIES);
         env.push(variable("CONSUL_CACERT", file));
-        // A user-provided certificate has this name, but may lack the name of the Service.
+        // Verify the server by this name, because a user-provided certificate always has it but may lack the Service's name.
         let name = security::certificate_name(request.cluster, true);
         env.push(variable("CONSUL_TLS_SERVER_NAME", name));
     }
@@ -274,7 +274,7 @@ pub fn container(
     env: Vec<EnvVar>,
     volume_mounts: Vec<VolumeMount>,
 ) -> Container {
-    // Kubernetes would expand `$(`.
+    // Escape `$(`, which Kubernetes would expand as a variable reference.
     let args: Vec<_> = args.iter().map(|arg| arg.replace("$(", "$$(")).collect();
     typed! { Container {
         name: names::CONTAINER,
@@ -283,7 +283,7 @@ pub fn container(
         env,
         volume_mounts,
         termination_message_path: REPORT,
-        // The agent prints its error to stderr.
+        // If the agent writes no report, use the end of its log, because it prints its error to stderr.
         termination_message_policy: "FallbackToLogsOnError",
         security_context: pods::container_security_context(),
     }}

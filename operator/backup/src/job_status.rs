@@ -109,7 +109,8 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
 
     let uid = job.metadata.uid.clone().unwrap_or_default();
     let pods = pods_of(job, pods);
-    // An injected sidecar may keep the pod running or fail, so the agent's own success is enough.
+    // An injected sidecar may fail, or keep the pod running. So the Job counts as successful once the agent container has
+    // succeeded.
     let beside_sidecar = |pod: &&Pod| sidecars(pod).next().is_some() && has_succeeded(pod);
     if condition(job, "Complete").is_some() || pods.iter().any(beside_sidecar) {
         let report = pods
@@ -134,8 +135,8 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
         return JobStatus::Failed { uid, why };
     }
 
-    // While a sidecar runs, the Job would not notice the agent's failure until its time limit. A Job with retries is left alone,
-    // because it retries if the sidecar exits.
+    // While a sidecar runs, Kubernetes would not notice the agent's failure until the Job's time limit, so report the failure
+    // here. This does not apply to a Job with retries, which still retries if the sidecar exits.
     let spec = job.spec.as_ref();
     let runs_once = spec.is_some_and(|spec| spec.backoff_limit == Some(0));
     if runs_once
@@ -243,8 +244,8 @@ fn condition<'a>(job: &'a Job, name: &str) -> Option<&'a JobCondition> {
     conditions.find(|found| found.type_ == name && found.status == "True")
 }
 
-/// The condition of a Job that cannot succeed any more. Since Kubernetes 1.31, `Failed` waits until all pods have
-/// terminated, which a pod on a lost node never does.
+/// The condition that shows that a Job can no longer succeed: `Failed` or `FailureTarget`. Since Kubernetes 1.31, `Failed` is
+/// only set when all pods have terminated, and a pod on a lost node never terminates.
 fn failed_condition(job: &Job) -> Option<&JobCondition> {
     condition(job, "Failed").or_else(|| condition(job, "FailureTarget"))
 }
@@ -340,7 +341,7 @@ pub fn last_line(text: &str) -> String {
 /// Why a pod does not start.
 fn problem(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
-    // The other containers wait for the init containers without a reason of their own.
+    // Look at init containers first. While they block the pod, the other containers wait without a reason of their own.
     let waiting = (status.init_container_statuses.iter())
         .chain(&status.container_statuses)
         .flatten()

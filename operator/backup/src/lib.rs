@@ -90,7 +90,7 @@ fn ready_for_jobs<'a>(
     })
 }
 
-/// The summary for a Job that has the name of this owner's Job but another owner.
+/// The summary to report if a Job with the needed name exists but has another owner.
 fn foreign_job(owner: &job::JobOwner<'_>) -> Summary {
     let name = job::name(owner);
     let text =
@@ -127,7 +127,7 @@ fn summary(phase: JobPhase, reason: &'static str, message: impl Into<String>) ->
     let readiness = match phase {
         JobPhase::Completed => Readiness::Ready,
         JobPhase::Failed => Readiness::Stalled,
-        // A Job has its own time limit.
+        // No stall deadline is needed, because the Job has its own time limit.
         JobPhase::Pending | JobPhase::Running => Readiness::Waiting,
     };
     Summary {

@@ -12,8 +12,8 @@ use operator_api::crd::{ConsulRestore, ConsulSnapshot, ConsulSnapshotStatus};
 /// Annotation of a finished `ConsulSnapshot`: its status.
 pub const RESULT: &str = "consulcluster.dev/result";
 
-/// Annotation of the servers' volume claims and StatefulSet: the restores that were started on their data, oldest
-/// first, as `HASH=UID` with the hash of name and source.
+/// Annotation of the servers' volume claims and StatefulSet. It lists the restores that were started on their data, oldest first.
+/// Each entry is `HASH=UID`, where the hash covers the restore's name and source.
 pub const RESTORES: &str = "consulcluster.dev/restores";
 
 /// Annotation that confirms that a `ConsulRestore` may run again. Its value is the start of the resource's UID, so a copy in git
@@ -76,7 +76,7 @@ pub fn entries<'a>(objects: impl IntoIterator<Item = &'a ObjectMeta>) -> Vec<Str
         .collect()
 }
 
-/// The value of [`RESTORES`] with these entries, if an object lacks one of them.
+/// The new value of [`RESTORES`] for an object that lacks one of these entries. `None` if the object has them all.
 pub fn missing_entries(object: &ObjectMeta, all: &[String]) -> Option<String> {
     let newest = &all[all.len().saturating_sub(RESTORES_MAX)..];
     let own = entries([object]);
@@ -84,8 +84,8 @@ pub fn missing_entries(object: &ObjectMeta, all: &[String]) -> Option<String> {
     (!is_whole).then(|| newest.join(" "))
 }
 
-/// Why a restore needs a confirmation: it may have run before under another UID, or the restore `later` has overtaken it. `None`
-/// if it may run.
+/// Why a restore needs the user's confirmation: it may have run before under another UID, or a newer restore, named by `later`,
+/// has already started. `None` if it may run.
 pub(crate) fn unconfirmed(
     restore: &ConsulRestore,
     started: &[String],

@@ -1,9 +1,9 @@
 //! Decides on the next action for a `ConsulRestore`. Pure.
 //!
-//! A restore runs at most once. Its Job is created suspended, its UID is written to the status,
-//! where the API server does not allow changes, and only then may this Job start. Whatever fails in
-//! between, no other Job is ever started: if the recorded Job is gone, the restore has failed.
-//! A resource that is created again has no status; `once` recognises it.
+//! A restore runs at most once. Its Job is created suspended. The Job's UID is then written to a status field that the API server
+//! keeps immutable, and only after that is the Job started. No other Job is ever started, whatever fails in between: if the
+//! recorded Job is gone, the restore has failed. A recreated resource has no status, so the module `once` detects that case from
+//! annotations.
 //!
 //! A Job can be delayed for a long time, for example by a quota. It must not run after its cluster was deleted or another restore
 //! has started, because it would then overwrite data that it was not meant for.
@@ -183,7 +183,7 @@ fn before_recorded(
             Err(summary) => (summary, JobAction::Nothing, AGAIN),
         };
     };
-    // Record this Job as the restore, even if it was already started manually.
+    // Record this Job as the only one that may run the restore, even if a user has already started it manually.
     status.job_uid = Some(uid);
     status.start_time = Some(Time(input.now));
     let summary = summary(JobPhase::Running, "Reserved", "starting the Job");
@@ -224,7 +224,7 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> Result<JobActi
         flags: Vec::from_iter(sha256.map(|sha256| format!("-sha256={sha256}"))),
         time_limit_seconds: spec.time_limit_seconds,
         resources: spec.resources.as_ref(),
-        // A second pod would be a second restore.
+        // No retries, because a second pod would restore the snapshot a second time.
         retries: 0,
         suspended: true,
     };
@@ -257,7 +257,8 @@ fn lacks_memory(
     (has_waited && is_changing).then(|| pending(NOT_ENOUGH_MEMORY, text))
 }
 
-/// The name of another restore into the same cluster that started after this one started (or was created, if it has not started).
+/// The name of another restore into the same cluster that started later than this one. If this restore has not started, its
+/// creation time is compared instead.
 fn later_restore<'a>(input: &Input<'a>) -> Option<&'a str> {
     let started = |restore: &ConsulRestore| restore.status.as_ref()?.start_time.clone();
     let own = input.restore;

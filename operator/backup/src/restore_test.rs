@@ -3,7 +3,7 @@
 //! A schedule has at most one test Job, which names its snapshot in an annotation. The Job is deleted only after its result is in
 //! the status. A failed Job is kept for its logs until the next test.
 //!
-//! The Job is an ordinary restore with a server as its sidecar, so it needs no command that older agents lack.
+//! The Job is an ordinary restore with a temporary server as its sidecar, so it also works with older agents.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub const SNAPSHOT: &str = "consulcluster.dev/snapshot";
 /// Number of retries. A retry is safe because each pod has a new server, and useful because an eviction does not mean that the
 /// snapshot is bad.
 const RETRIES: i32 = 1;
-/// Delay while a test is in progress. No watch reports its Job.
+/// Requeue delay while a test is in progress. Polling is needed because test Jobs are not watched.
 const AGAIN: Duration = Duration::from_secs(5);
 
 /// Input of the decision.
@@ -128,7 +128,8 @@ fn advance(input: &Input<'_>, settings: &RestoreTest, status: &mut RestoreTestSt
         }
         JobStatus::Failed { .. } if is_recorded && is_outdated => return delete(&input.job),
         JobStatus::Failed { .. } if is_recorded => return JobAction::Nothing,
-        // Do not count the failure if retention has deleted the file, or if the running snapshot's Job may have.
+        // Do not count the failure if retention has deleted the tested file. While another snapshot is running, wait, because its
+        // Job may have deleted the file.
         JobStatus::Failed { .. } if input.made.iter().all(|s| name(s) != tested) => {
             return delete(&input.job);
         }

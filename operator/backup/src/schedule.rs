@@ -26,15 +26,16 @@ use operator_api::readiness::Readiness;
 
 /// Number of failed snapshots that are kept for their logs.
 const FAILED_KEPT: usize = 3;
-/// Maximum number of failed snapshots while none succeeds. Up to this number, they are left for the next successful Job, which
-/// also deletes their files.
+/// Maximum number of failed snapshots that are kept while no snapshot succeeds. Below this limit, their deletion is left to the
+/// next successful Job, which can also delete their files.
 const FAILED_MAX: usize = 10;
 /// Maximum number of snapshots that one Job deletes, because its report has a limited size. The
 /// next Job continues.
 const RETIRED_AT_ONCE: usize = 10;
-/// Maximum delay, because the clock may be changed.
+/// Maximum requeue delay, so that a change of the system clock is noticed.
 const SLEEP_MAX: Duration = Duration::from_secs(600);
-/// Delay while the schedule is blocked. No watch reports the end of a refusal, or the deadline.
+/// Requeue delay while the schedule is blocked. No watch event fires when the API server stops refusing the snapshot, or when the
+/// deadline passes.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of missed scheduled times to iterate over. Beyond that, the current time is used.
 const MISSED_MAX: usize = 1000;
@@ -68,8 +69,8 @@ pub struct Decision {
 
 /// A cron expression and its time zone.
 struct Cron {
-    /// Always evaluated in UTC. In other zones, `cronexpr` skips times that fall into a DST gap, and loops forever at a half-hour
-    /// DST change.
+    /// The parsed expression, which is always evaluated in UTC. In other zones, `cronexpr` skips times that fall into a DST gap,
+    /// and loops forever at a half-hour DST change.
     times: Crontab,
     zone: TimeZone,
 }
@@ -313,8 +314,8 @@ fn sentence(
     match latest {
         Some(failed) if phase(failed) == JobPhase::Failed => {
             let text = format!("{} failed: {}; {then}", name(failed), message(failed));
-            // A single failure may be a brief outage. Repeated failures stall immediately, because each new snapshot would
-            // restart the deadline.
+            // A single failure may be a brief outage, so it only starts the stall deadline. A second failure stalls the schedule
+            // immediately. The deadline would not work for that, because each new snapshot restarts it.
             if failures == 1 {
                 blocked("LastFailed", text)
             } else {

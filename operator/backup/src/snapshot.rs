@@ -173,7 +173,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
     status.message = Some(summary.message.clone());
     status.conditions = conditions(&summary, &status.conditions, generation, input.now);
 
-    // One more reconciliation to delete the Job; a watch reports everything else.
+    // After a final phase, requeue soon to delete the Job. A watch reports everything else.
     let again = Some(match action {
         JobAction::Create(_) => Duration::from_secs(1),
         _ if summary.phase.is_final() => Duration::from_millis(100),
