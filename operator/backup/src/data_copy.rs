@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_just_completed_copy_waits_for_its_report() {
+    fn just_completed_copy_job_counts_as_running_until_its_successful_pod_is_seen() {
         let failed = [exited(1, json!({"phase": "failed"}))];
         let done = [exited(0, json!({"phase": "done"}))];
         let at = |time: &str, pods: &[Pod]| {
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_has_the_numbers_of_the_report() {
+    fn copy_status_shows_the_object_counts_from_the_jobs_report() {
         let report = json!({
             "phase": "done", "message": "everything was copied",
             "kinds": {"keys": {"total": 5, "written": 4, "left_out": 1}, "nodes": {"total": 2, "written": 2}},

@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_is_verified_by_a_name_that_every_certificate_has() {
+    fn job_verifies_the_server_by_its_consul_name_instead_of_the_service_name() {
         let mut cluster = cluster("{datacenter: east}");
         cluster.status.get_or_insert_default().security = Some(Security {
             tls: Stage::Full,
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn openshift_chooses_the_user_of_the_pod() {
+    fn job_pod_sets_no_user_or_group_on_openshift() {
         let context = |spec: &str| {
             let job = save(&cluster(spec));
             job["spec"]["template"]["spec"]["securityContext"].clone()

@@ -472,7 +472,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_error_in_a_report_is_the_reason_of_a_failure() {
+    fn failed_job_shows_the_error_from_the_agents_report() {
         let failed = json!({"type": "Failed", "status": "True", "message": "BackoffLimitExceeded"});
         let job = job(json!({"conditions": [failed]}));
         let why = |code: i32, report: Value| {

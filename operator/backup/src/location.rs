@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_is_the_same_place_with_other_credentials() {
+    fn destinations_that_differ_only_in_credentials_are_the_same_place() {
         let bucket = |bucket: &str, secret: Option<&str>| {
             file_in(json!({"s3": {"bucket": bucket, "credentialsSecret": secret}})).destination
         };
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn locations_for_users_and_for_the_agent() {
+    fn location_is_formatted_as_a_url_for_users_and_as_an_argument_for_the_agent() {
         let claim = |path: &str| file_in(json!({"pvc": {"claimName": "keep", "path": path}}));
         assert_eq!(claim("").location(), "pvc://keep/a.snap");
         assert_eq!(claim("x/y").location(), "pvc://keep/x/y/a.snap");

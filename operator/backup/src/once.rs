@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_restore_under_another_uid_needs_a_confirmation() {
+    fn restore_needs_confirmation_only_if_it_ran_before_under_another_uid() {
         let first = restore(json!({"name": "back", "uid": "11111111-a"}), "monday");
         let started = [entry(&first)];
         let waits = |metadata, snapshot| unconfirmed(&restore(metadata, snapshot), &started, None);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_belongs_to_a_snapshot_of_the_same_name() {
+    fn recorded_result_is_ignored_in_a_copy_of_the_snapshot_with_another_name() {
         let snapshot = |name: &str, result: Option<&str>, status: Value| -> ConsulSnapshot {
             let metadata =
                 json!({"name": name, "annotations": result.map(|text| json!({RESULT: text}))});

@@ -13,7 +13,7 @@ fn assert_next(cron: &Cron, after: &str, wanted: &str) {
 }
 
 #[test]
-fn times_use_the_time_zone() {
+fn next_scheduled_time_is_computed_in_the_schedules_time_zone() {
     let daily = parse("0 3 * * *", None).unwrap();
     assert_next(&daily, "2026-11-23T02:59:59Z", "2026-11-23T03:00:00Z");
     // The next time after an exact match.
@@ -114,7 +114,7 @@ fn snapshots_expire_by_count_and_age() {
 }
 
 #[test]
-fn the_latest_failed_snapshots_are_kept_and_not_counted() {
+fn latest_failed_snapshots_are_kept_without_counting_towards_retention() {
     let mut all: Vec<_> = (1..=5).map(|hours| made(hours, "Failed")).collect();
     all.push(made(6, "Completed"));
     assert_eq!(gone(2, None, &all), ["s-0005", "s-0004"]);
