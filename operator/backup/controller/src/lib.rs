@@ -298,7 +298,8 @@ impl Worker {
         let found: ConsulRestore = self.get(namespace, name).await?.ok_or(Error::Gone)?;
         let records = self.restore_records(namespace, &found.spec.cluster).await?;
         let status = found.status.clone().unwrap_or_default();
-        // Record the restore before its Job may start. This also records restores that an earlier release has finished.
+        // Record the restore in the annotations before its Job may start. This also adds restores that were completed under an
+        // earlier operator release.
         if status.job_uid.is_some() {
             self.record_restore(&found, &records).await?;
         }
@@ -472,8 +473,9 @@ impl Worker {
         Ok(all.items.into_iter().filter_map(read).collect())
     }
 
-    /// Before the Job is created, returns the expired snapshots that it has to delete. After it has succeeded, returns all other
-    /// snapshots of the schedule, because the report says which were deleted.
+    /// Returns the candidates for deletion by retention. Before the Job is created, these are the expired snapshots that the Job
+    /// must delete. After the Job has succeeded, they are all other snapshots of the schedule, because the Job's report says
+    /// which were deleted.
     async fn expired(
         &self,
         namespace: &str,
@@ -497,7 +499,7 @@ impl Worker {
         }
 
         let schedule: Option<ConsulSnapshotSchedule> = self.get(namespace, schedule).await?;
-        // Without its schedule, a snapshot has no retention.
+        // If the schedule no longer exists, no retention applies and nothing expires.
         let schedule = schedule.filter(|schedule| schedule.metadata.uid.as_ref() == Some(uid));
         let Some(schedule) = schedule else {
             return Ok(Vec::new());

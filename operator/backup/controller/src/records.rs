@@ -23,7 +23,8 @@ const MANAGER: &str = "consul-operator-records";
 /// Annotation of the servers' StatefulSet: UID of the `ConsulRestore` that ended last.
 const RESTORE_ENDED: &str = "consulcluster.dev/restore-ended";
 
-/// The objects that live as long as a cluster's data: its volume claims, or the StatefulSet if it has none.
+/// The objects on which a cluster's restores are recorded: its volume claims, or the StatefulSet if there are no claims. They
+/// exist for as long as the cluster's data does.
 pub(super) struct RestoreRecords {
     claims: Vec<ObjectMeta>,
     set: Option<ObjectMeta>,
@@ -97,8 +98,8 @@ impl Worker {
         }
     }
 
-    /// Records the status of a finished snapshot in an annotation. A refusal is only logged: a recreated resource then takes a
-    /// new snapshot under a new file name, so no data is lost.
+    /// Records the status of a finished snapshot in an annotation. If the API server refuses the write, that is only logged. No
+    /// data is lost: a recreated resource without the annotation takes a new snapshot under a new file name.
     pub(super) async fn record_result(&self, snapshot: &ConsulSnapshot) -> Result<(), Error> {
         let Some(result) = once::missing_result(snapshot) else {
             return Ok(());
