@@ -148,7 +148,7 @@ pub fn acl_rules(spec: &ConsulCatalogSyncSpec) -> String {
             if export.fail_after_seconds.is_some() {
                 rules.push(format!("session {node:?} {{ policy = \"write\" }}"));
             }
-            // An annotation can give a Service any name.
+            // The sync needs write access to all service names, because an annotation can give a Service any name.
             "write"
         }
         None => "read",

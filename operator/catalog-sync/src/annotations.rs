@@ -20,7 +20,8 @@ const SOURCE_META: &str = "external-source";
 const NAME_BYTES_MAX: usize = 255;
 /// Limit for tags and meta together, so that several instances always fit into one transaction.
 const TAGS_AND_META_BYTES_MAX: usize = 16 << 10;
-/// Consul accepts 64 meta keys, of which the sync needs up to 6 for the origin of an instance.
+/// Maximum number of meta keys from a Service. Consul accepts 64, and the sync needs up to 6 of them to record an instance's
+/// origin.
 const STRICT_META_KEYS_MAX: usize = 58;
 
 /// The fields that all instances of a Service share.
@@ -42,7 +43,8 @@ pub(super) enum DefaultPort {
 }
 
 impl Template {
-    /// Removes the meta that Consul rejects, although our agents accept it. Returns a failure message if any was removed.
+    /// Removes the meta entries that HashiCorp Consul rejects, although our agents accept them. Returns a failure message if any
+    /// were removed.
     pub(super) fn drop_forbidden_meta(&mut self) -> Option<String> {
         let mut kept = 0;
         let mut dropped = Vec::new();

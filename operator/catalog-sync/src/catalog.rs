@@ -20,8 +20,8 @@ const READINESS_CHECK: &str = "Kubernetes Readiness Check";
 pub(super) const OPERATIONS_MAX: usize = 63;
 /// Transaction size after which no further instance is added. Consul accepts 512 KiB by default.
 const FULL_BYTES: usize = 256 << 10;
-/// Prefix of the response to a write that the state quota refuses. The status, 500, is not enough, because it also means an
-/// unknown outcome.
+/// Prefix of the response to a write that exceeds the state quota. The text is needed to recognize this case, because its status,
+/// 500, can also mean that the outcome is unknown.
 const QUOTA_EXCEEDED: &str = "state quota exceeded: ";
 
 /// A sync's catalog node with its instances and checks.
@@ -29,7 +29,7 @@ const QUOTA_EXCEEDED: &str = "state quota exceeded: ";
 pub struct Registered {
     pub(super) node: Option<Node>,
     pub(super) instances: BTreeMap<Arc<str>, Entry>,
-    /// The session that the heartbeat check names, and whether it passes.
+    /// The name of the heartbeat check's session, and whether the check is passing.
     pub(super) heartbeat: Option<(String, bool)>,
     /// Whether ACLs are known to hide further instances.
     pub is_filtered: bool,
@@ -56,10 +56,10 @@ pub(super) struct Entry {
     pub(super) service: Box<str>,
     /// Whether a sync registered this instance. Other tools may use the node too.
     pub(super) is_synced: bool,
-    /// Namespace and first tag. Only kept while the node has no owner.
+    /// The instance's Kubernetes namespace and first tag. Only kept while the node has no owner.
     pub(super) origin: Option<Box<(String, String)>>,
     content: u64,
-    /// None if there are no named ports, which Consul only has since 1.22.
+    /// Hash of the named ports, which Consul supports since 1.22. `None` if there are none.
     ports: Option<u64>,
     /// Readiness checks: ID, and whether it passes.
     pub(super) checks: Vec<(String, bool)>,
@@ -70,7 +70,7 @@ pub(super) struct Entry {
 struct ServiceRow {
     service: String,
     address: String,
-    /// The catalog accepts any number, here and as a weight.
+    /// A signed 64-bit number, because the catalog accepts any number as a port or a weight.
     port: i64,
     ports: Option<Vec<Port>>,
     tags: Option<Vec<String>>,
@@ -347,8 +347,8 @@ impl Transaction {
     }
 }
 
-/// A change of one instance's health, as a request for `/v1/catalog/`. In this form, rate limits let failed checks and
-/// deregistrations through.
+/// A change of one instance's health, as a request to `/v1/catalog/`. Unlike transactions, such requests are not refused by rate
+/// limits if they fail a check or deregister an instance.
 #[derive(Debug)]
 pub struct HealthUpdate {
     pub(super) operation: Operation,
@@ -357,7 +357,7 @@ pub struct HealthUpdate {
 }
 
 impl HealthUpdate {
-    /// None for an operation that needs a transaction.
+    /// Converts an operation into a health update. `None` if the operation needs a transaction.
     pub(super) fn of(operation: Operation, node: &str) -> Option<Self> {
         let request = match &operation {
             Operation::SetCheck(_) => {

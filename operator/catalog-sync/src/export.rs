@@ -55,7 +55,7 @@ pub enum Step {
     Done,
 }
 
-/// A change of one instance that Consul refused.
+/// Records that Consul refused a change of one instance.
 #[derive(Debug)]
 struct Refusal {
     reason: String,
@@ -73,9 +73,9 @@ pub struct Planner {
     adopts: bool,
     /// Optional fields that the server rejected.
     unknown: Vec<OptionalField>,
-    /// The instances of each Service, and their size.
+    /// The instance IDs of each Service, and the total size of those instances in bytes.
     ids_of: BTreeMap<Key, (Vec<Id>, usize)>,
-    /// The sum of these sizes.
+    /// The total size of the instances of all Services, in bytes.
     bytes: usize,
     /// The desired instances by ID. Services with the same catalog name can claim the same ID; the first by key wins.
     wanted: BTreeMap<Id, Vec<(Key, Arc<Instance>)>>,
@@ -86,7 +86,7 @@ pub struct Planner {
     invalid: BTreeMap<Key, Vec<String>>,
     /// IDs that several Services ask for with different ports.
     contested: BTreeSet<Id>,
-    /// Refused changes are left out until their Service changes or they are retried.
+    /// The changes that Consul refused. They are skipped until their Service changes or a retry is due.
     refused: BTreeMap<Id, Refusal>,
     /// Services with a refused registration. They are tried again without the meta that Consul forbids.
     strict_meta: BTreeSet<Key>,
@@ -132,7 +132,7 @@ impl Planner {
 
     /// Makes the next transactions retry the changes that Consul refused.
     pub fn retry_refused(&mut self) {
-        // Recompute Services with failures, because others may have freed space under the size limit.
+        // Recompute the Services that have failures, because other Services may have freed space under the size limit.
         self.objects.changed.extend(self.invalid.keys().cloned());
         self.strict_meta.clear();
         let refused = std::mem::take(&mut self.refused);
@@ -178,7 +178,8 @@ impl Planner {
         }
     }
 
-    /// The transaction that ties the health of the node to a live session, unless that is done.
+    /// The transaction that binds the node's heartbeat check to `session`. `None` if the check is already bound to it and
+    /// passing, or cannot be set.
     pub fn heartbeat(&self, session: &str) -> Option<Transaction> {
         let registered = self.registered.as_ref()?;
         let found = registered.heartbeat.as_ref();
@@ -267,7 +268,8 @@ impl Planner {
         Ok(())
     }
 
-    /// Records a refusal. The first reason is kept, because later ones follow from it.
+    /// Records that Consul refused a change of this instance. Only the first reason is kept, because later errors are its
+    /// consequences.
     fn refuse(&mut self, id: &Id, reason: &str, allows_status: bool) {
         self.refused
             .entry(Arc::clone(id))

@@ -75,7 +75,7 @@ pub enum Visibility {
 pub struct Backend {
     address: String,
     port: u16,
-    /// As in Consul's DNS: no check is critical.
+    /// Whether none of the instance's checks is critical, which is the rule that Consul's DNS uses.
     is_healthy: bool,
 }
 
@@ -91,7 +91,7 @@ struct HealthRow {
 #[serde(rename_all = "PascalCase", default)]
 struct Place {
     address: String,
-    /// The catalog accepts any number.
+    /// A signed 64-bit number, because the catalog accepts any number as a port.
     port: i64,
 }
 
@@ -177,7 +177,8 @@ pub struct Planner {
 }
 
 impl Plan {
-    /// Turns the writes that the API server has refused into failures, and forgets refusals of outdated writes.
+    /// Moves writes that the API server has already refused from the plan's writes to its failures. Drops entries of `refused`
+    /// that are no longer planned.
     pub fn skip_refused(&mut self, refused: &mut Vec<(Write, String)>) {
         refused.retain(|(write, _)| self.writes.contains(write));
         self.writes
@@ -191,7 +192,7 @@ impl Plan {
 }
 
 impl Planner {
-    /// None if this direction is off. `domain` is that of Consul's DNS.
+    /// Creates the planner, or returns `None` if `toKubernetes` is not set. `domain` is Consul's DNS domain.
     pub fn new(sync: &Key, spec: &ConsulCatalogSyncSpec, domain: &str) -> Option<Self> {
         let settings = spec.to_kubernetes.clone()?;
         let is_own = target_namespace(&settings, &sync.namespace) == sync.namespace;
@@ -231,7 +232,7 @@ impl Planner {
                 .any(|selected| selected.eq_ignore_ascii_case(name))
     }
 
-    /// The selected names, in lower case, for which this sync has a Service.
+    /// The lower-case names of the selected catalog services for which this sync has a Kubernetes Service.
     pub fn sources(&self, services: &BTreeMap<Key, LiveService>) -> BTreeSet<String> {
         let prefix = self.settings.prefix.as_deref().unwrap_or_default();
         services
@@ -436,7 +437,7 @@ impl Planner {
         let Some(lowest) = ports.first() else {
             return Err(ServiceError::NoPort);
         };
-        // Clients know the port, so it stays for as long as any instance has it.
+        // Keep the Service's current port as long as any instance has it, because clients depend on it.
         let current = live
             .and_then(LiveService::port)
             .filter(|port| ports.contains(port));

@@ -18,9 +18,9 @@ pub struct Instance {
     pub(super) address: String,
     /// The default port comes first.
     pub(super) ports: Arc<[Port]>,
-    /// The endpoint whose pod, node and zone are in the meta.
+    /// The endpoint whose pod, node and zone are recorded in the instance's meta.
     endpoint: Option<Arc<Endpoint>>,
-    /// None for an instance without a check.
+    /// Whether the endpoint is ready. `None` for an instance without a check.
     pub(super) is_ready: Option<bool>,
 }
 
@@ -133,7 +133,8 @@ pub(super) fn instances(
 
     let mut all = match &service.kind {
         _ if !service.external_ips.is_empty() => at(&service.external_ips),
-        // Skip an alias of a catalog service, which would otherwise become an instance of that same service.
+        // Skip an ExternalName Service that points to a Consul service. Otherwise it would be registered as an instance of the
+        // service that it points to.
         Kind::ExternalName(host)
             if host.ends_with(".consul")
                 || host.starts_with(&format!("{}.service.", template.name)) =>

@@ -16,7 +16,7 @@ use operator_api::crd::ToConsul;
 /// Label of an EndpointSlice: name of its Service.
 pub const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 
-/// A Service that the settings select. Its annotation may still opt out.
+/// A Service that matches the sync's settings. It may still opt out with an annotation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
     pub(super) uid: String,
@@ -72,7 +72,7 @@ pub struct Routes {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Route {
     pub(super) service: String,
-    /// None for a rule that matches many hosts.
+    /// The rule's host. `None` if the rule matches more than one host.
     pub(super) host: Option<String>,
     pub(super) port: u16,
 }

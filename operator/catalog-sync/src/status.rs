@@ -10,7 +10,8 @@ use super::{Blocker, Failure};
 use operator_api::crd::{CatalogSyncSummary, ConsulCatalogSyncStatus, condition};
 use operator_api::readiness::Readiness;
 
-/// Maximum lag that does not change any condition. It covers a restart of the operator or of a Consul server.
+/// How long the sync may lag before its conditions change. This is long enough for a restart of the operator or of a Consul
+/// server.
 const LAG_SECONDS_TOLERATED: f64 = 10.0;
 /// Maximum number of failures that the status lists.
 const FAILURES_LISTED: usize = 10;

@@ -36,7 +36,8 @@ impl<T> Default for Table<T> {
 }
 
 impl<T: PartialEq> Table<T> {
-    /// Calls `differs` with the old and the new row of each key whose row changes.
+    /// Applies a change to the stored objects, and calls `differs` with the old and the new value of each object that has
+    /// changed.
     fn apply(&mut self, change: Change<T>, mut differs: impl FnMut(&Key, Option<&T>, Option<&T>)) {
         match change {
             Change::Lost => self.is_complete = false,
