@@ -49,7 +49,7 @@ impl Policy {
         };
         if let (Some(what), Some(watched)) = (first(&elsewhere), &self.watched_namespace) {
             let message = format!(
-                "{what}, but the operator only watches {watched}: remove the field, or watchNamespace from the operator's Helm chart"
+                "{what}, but the operator only watches {watched}: remove the field, or remove watchNamespace from the operator's Helm chart"
             );
             return Err(Blocker::stalled("NamespaceNotWatched", message));
         }

@@ -106,7 +106,8 @@ pub(super) fn template(
     let name = match get("service-name").map(str::trim) {
         Some(name) if is_usable_name(name) => name.to_owned(),
         Some(_) => {
-            let remedy = "the Service is not registered until it is 1 to 255 printable bytes";
+            let remedy =
+                "the Service is not registered until this name has 1 to 255 printable bytes";
             report("service-name", remedy);
             return None;
         }

@@ -305,7 +305,7 @@ impl Planner {
 
         for claims in self.contested.iter().filter_map(|id| self.wanted.get(id)) {
             let message = format!(
-                "Service {} has the same name in the catalog and the same addresses, so only its ports are registered: give this Service another name with the annotation consul.hashicorp.com/service-name",
+                "Service {} has the same name in the catalog and the same addresses, so only that Service's ports are registered: give this Service another name with the annotation consul.hashicorp.com/service-name",
                 claims[0].0
             );
             for (key, _) in &claims[1..] {
@@ -329,7 +329,7 @@ impl Planner {
         if self.lacks_session_checks() {
             all.insert(Failure {
                 subject: Subject::Catalog(format!("node {:?}", self.settings.node_name)),
-                message: "this Consul has no checks of type session, so instances stay passing without the sync: remove toConsul.failAfterSeconds".to_owned(),
+                message: "this Consul has no checks of type session, so instances stay passing while the sync is down: remove toConsul.failAfterSeconds".to_owned(),
             });
         }
         all
@@ -390,7 +390,7 @@ impl Planner {
                 return Err(Blocker::blocked("NodeConflict", message));
             }
             None if node.is_of_a_sync() => format!(
-                "belongs to consul-k8s: if that synced this Kubernetes cluster, stop it and set adoptExisting to true; otherwise {other}"
+                "belongs to consul-k8s: if consul-k8s synced it from this Kubernetes cluster, stop it and set adoptExisting to true; otherwise {other}"
             ),
             None => format!("was not registered by a catalog sync: {other}"),
         };
@@ -419,7 +419,7 @@ impl Planner {
         let fitting = all.iter().take_while(fits).count();
         if fitting < all.len() {
             all.truncate(fitting);
-            failures.push("some instances are left out, because those of one Service may take 4 MiB in the catalog, and those of one sync 32 MiB: use fewer tags and less meta, or several syncs".to_owned());
+            failures.push("some instances are left out, because their size in the catalog is limited to 4 MiB per Service and 32 MiB per sync: use fewer tags and less meta, or several syncs".to_owned());
         }
         self.bytes += bytes;
 

@@ -29,7 +29,7 @@ enum ServiceError {
     )]
     InvalidName(String),
     #[error(
-        "Service {namespace}/{name} belongs to consul-k8s: stop that, and set adoptExisting to true"
+        "Service {namespace}/{name} belongs to consul-k8s: stop its catalog sync, and set adoptExisting to true"
     )]
     OwnedByConsulK8s { namespace: String, name: String },
     #[error(
@@ -287,7 +287,7 @@ impl Planner {
             let live = services.get(&Key::new(&self.namespace, &name));
             let hidden = if entry.visibility == Visibility::Hidden {
                 Some(
-                    "the token may not read it, so its Service stays as it is: give the token service_prefix \"\" { policy = \"read\" }, or delete the Service",
+                    "the token may not read this service, so its Service stays as it is: give the token service_prefix \"\" { policy = \"read\" }, or delete the Service",
                 )
             } else if self.needs_backends()
                 && entry.backends.is_empty()
