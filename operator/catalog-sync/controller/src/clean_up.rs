@@ -87,8 +87,9 @@ impl Task {
         let Some(recorded) = recorded else {
             return Ok(());
         };
-        // Recompute the owner, because a backup may have brought the status from another Kubernetes cluster. Use the recorded one
-        // only if the operator lacks the permission, because sync was turned off.
+        // Recompute the owner, because the status may have been restored from a backup of another Kubernetes cluster. Fall back
+        // to the recorded owner only if the operator lacks the permission to compute it, as happens after catalog sync was turned
+        // off.
         let owner = match self.owner().await {
             Err(blocker) if blocker.reason == MISSING_PERMISSIONS => recorded,
             other => other?,
@@ -111,8 +112,8 @@ impl Task {
         owner: &str,
     ) -> Result<(), Blocker> {
         let mut registered = consul.read_node(node).await?;
-        // Only an external cluster's token can have instances hidden from it. For a ConsulCluster, cleanup uses a management
-        // token.
+        // Check for instances that ACLs hide. That can only happen with an external cluster, because the cleanup of a
+        // ConsulCluster uses a management token.
         if self.spec.external.is_some() {
             let request = catalog::node(node, Slashes::Escaped);
             registered.is_filtered = consul.execute(request).await?.is_filtered;

@@ -1,7 +1,8 @@
 //! Handles `spec.catalogSync` of a `ConsulCluster`: keeps a `ConsulCatalogSync` of the same name in line with it, and shows the
 //! sync's state in the cluster's status.
 //!
-//! With a separate resource, the cluster needs no finalizer, and a sync that was turned off still exists until it has cleaned up.
+//! The sync is a separate resource so that the cluster needs no finalizer, and so that a disabled sync can exist until it has
+//! finished its cleanup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

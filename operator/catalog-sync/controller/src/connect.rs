@@ -21,7 +21,7 @@ use operator_catalog_sync::access::{AclNames, acl_rules};
 use operator_kube::agents::{AgentCredentials, Reach, Target};
 use operator_kube::find_server;
 
-/// Reason while a Secret of `spec.external` cannot be used.
+/// The condition reason while a Secret of `spec.external` cannot be used.
 pub(super) const SECRET_MISSING: &str = "SecretMissing";
 
 /// The credentials that were read from the Secrets of an external cluster.
@@ -66,7 +66,8 @@ impl Task {
             let has_acls = server.credentials.management.is_some();
             return Ok((retrying(self.client_of(server)?), has_acls));
         };
-        // Check the policy again, because the address may have changed after the namespace lost its trust.
+        // Check the policy again, because the address may have been changed after the namespace was removed from the trusted
+        // namespaces.
         self.worker.policy.permit(&self.key.namespace, &self.spec)?;
         let credentials = match self.read_credentials(external).await {
             Err(blocker) if blocker.reason == SECRET_MISSING => {

@@ -17,7 +17,8 @@ use operator_kube::agents::{ProxyError, Target, send_through_proxy};
 const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Time limit for a read, which may be large, or block for [`WAIT`].
 const READ_TIME_MAX: Duration = Duration::from_secs(30);
-/// Size limit of a response. It is above what a sync may register, and below the chart's memory limit.
+/// Size limit of a response. It is larger than the data that one sync may register, and smaller than the operator's memory limit
+/// in the chart.
 const BODY_BYTES_MAX: usize = 48 << 20;
 /// Longest wait of a blocking query.
 pub(super) const WAIT: &str = "20s";
@@ -139,8 +140,8 @@ impl Consul {
         }
     }
 
-    /// A copy of the client that retries rate-limited requests. If a sequence of requests started over after each refusal, it
-    /// would never get beyond the limit's burst.
+    /// A copy of the client that retries each rate-limited request individually. Restarting a whole sequence of requests after
+    /// each refusal would not work, because a sequence longer than the limit's burst would never finish.
     pub(super) fn retrying(
         &self,
         on_rate_limit: impl Fn(&Blocker) -> bool + Send + Sync + 'static,
@@ -255,7 +256,7 @@ impl Consul {
 
     /// The indexes of the services and of the checks of a node, without the content.
     pub(super) async fn node_indexes(&self, node: &str) -> Result<[u64; 2], Blocker> {
-        // The filters match nothing.
+        // Use filters that match nothing, because only the index of each response is needed.
         let services = catalog::node(node, Slashes::Escaped).filter(r#"ID == """#);
         let checks = health::node(node).filter(r#"CheckID == """#);
         Ok([

@@ -54,7 +54,8 @@ impl Heartbeat {
         Ok(self.id.is_some())
     }
 
-    /// Takes over the session of a former operator, or creates one, which makes the instances pass again.
+    /// Takes over the session of a previous operator process, or creates a new session. With a live session, the instances pass
+    /// their checks again.
     pub(super) async fn begin(&mut self, consul: &Consul) -> Result<(), Blocker> {
         let sessions = consul
             .execute(session::on_node(&self.node, Slashes::Escaped))

@@ -33,7 +33,7 @@ use operator_runtime::runner::{ObjectMetadata, Scope};
 use operator_runtime::watch::changes;
 use operator_runtime::{Context, Metrics};
 
-/// Reason while the API server forbids a request of the operator.
+/// The condition reason while the API server forbids one of the operator's requests.
 const MISSING_PERMISSIONS: &str = "MissingPermissions";
 
 /// Clients and settings that all syncs share.

@@ -20,11 +20,13 @@ use operator_catalog_sync::import::{Backend, CatalogService, Planner, Visibility
 const CRITICAL: &str = "critical";
 /// Maximum number of services whose instances are read concurrently.
 const CONCURRENCY: usize = 8;
-/// Interval for reading all instances again. A check that flaps during a read does not show in the list of critical checks.
+/// Interval for reading all instances again. This is needed because a check that flaps during a read does not appear in the list
+/// of critical checks.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Shortest pause between two reads of the catalog.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// Maximum pause between two reads, so that a read that a rate limit has slowed down does not delay the next one too.
+/// Maximum pause between two reads. The pause grows with the duration of a read, so without this cap a rate-limited read would
+/// delay the next one too.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The selected services, and the state of the queries that they were read from.
@@ -112,7 +114,7 @@ impl Catalog {
         for name in sources.difference(&self.names) {
             let request = catalog::service(name, Slashes::Escaped);
             let reply = consul.execute(request).await?;
-            // The token may have got its permission back since the list was read.
+            // The token may have regained its read permission since the list was read.
             let instances: Option<Vec<IgnoredAny>> = reply.json()?;
             if reply.is_filtered || instances.is_some_and(|all| !all.is_empty()) {
                 let service = CatalogService {
@@ -181,9 +183,9 @@ impl Catalog {
     }
 }
 
-/// Waits for a change of the services, or of their instances if the planner needs those. Our agents end a blocking query early
-/// only if names or tags change. A changed instance only shows in the index when the wait ends, so the wait is short in that
-/// case.
+/// Waits for a change of the services, or of their instances if the planner needs instances. Our agents end this blocking query
+/// early only if service names or tags change. A changed instance is only visible in the index when the query times out, so a
+/// short wait time is used if instances are needed.
 async fn next_names(consul: &Consul, planner: &Planner, index: u64) -> Result<Reply, Blocker> {
     if !planner.needs_backends() {
         return consul
