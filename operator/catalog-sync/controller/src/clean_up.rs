@@ -55,7 +55,7 @@ impl Task {
             }
             Err(blocker) => {
                 let message = format!(
-                    "cannot remove what was synced: {}. To delete the ConsulCatalogSync without that, set its spec.deletionPolicy to Retain",
+                    "cannot remove what was synced: {}. To delete the ConsulCatalogSync without this cleanup, set its spec.deletionPolicy to Retain",
                     blocker.message
                 );
                 return Err(Blocker { message, ..blocker });

@@ -107,7 +107,7 @@ pub(super) async fn reconcile(worker: &Worker, key: &Key) -> Result<bool, Error>
             Err(Error::Api(error)) if matches!(&*error, kube::Error::Api(it) if matches!(it.code, 403 | 404 | 422)) =>
             {
                 let message = format!(
-                    "cannot keep the ConsulCatalogSync {}: {}. Install the CRDs and the roles of this version of the operator",
+                    "cannot reconcile the ConsulCatalogSync {}: {}. Install the CRDs and the roles of this version of the operator",
                     key.name,
                     excerpt(&error.to_string())
                 );
@@ -182,7 +182,12 @@ async fn converge(
         &PodMetadata::default(),
     );
 
-    let removing = || state("Removing", "the sync removes what it has created");
+    let removing = || {
+        state(
+            "Removing",
+            "the sync is removing the objects that it created",
+        )
+    };
     match wanted {
         _ if sync.metadata.deletion_timestamp.is_some() => Ok(current.or_else(|| Some(removing()))),
         None => {

@@ -127,13 +127,13 @@ impl Task {
             });
         };
         let (reason, what) = if cluster.spec.paused {
-            ("ClusterPaused", "is paused: spec.paused is true there")
+            ("ClusterPaused", "is paused: its spec.paused is true")
         } else if initial_restore::is_open(&cluster) {
             ("ClusterRestoring", "is being restored from a snapshot")
         } else if data_copy::is_open(&cluster) {
             (
                 "ClusterCopying",
-                "does not have all data of another cluster yet",
+                "has not finished copying data from another cluster",
             )
         } else {
             return Ok(cluster);

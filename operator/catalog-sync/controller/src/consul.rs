@@ -73,7 +73,7 @@ pub(super) fn refusal(text: &str) -> Blocker {
     // Match on the text: a leader refuses with 503, but a 503 from a proxy means an unknown outcome.
     if text.contains("rate limit exceeded") {
         let message = format!(
-            "Consul refused a request: {text}. Raise the limit, or limit the client that uses it up"
+            "Consul refused a request: {text}. Raise the limit, or throttle the client that exhausts it"
         );
         return Blocker {
             is_rate_limited: true,
@@ -84,7 +84,7 @@ pub(super) fn refusal(text: &str) -> Blocker {
         Blocker::blocked(
             "TokenRefused",
             format!(
-                "Consul refused the token: {text}. With external, put a token with the rules of docs/kubernetes/catalog-sync.md into tokenSecret"
+                "Consul refused the token: {text}. With spec.external, put a token with the rules of docs/kubernetes/catalog-sync.md into tokenSecret"
             ),
         )
     } else {
@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_rate_limit_repeats_only_the_refused_request() {
+    async fn only_the_rate_limited_request_of_a_sequence_is_retried() {
         const LIMITED: ScriptedAnswer = (429, "rate limit exceeded");
         const EMPTY: ScriptedAnswer = (200, "null");
         let answers = [
