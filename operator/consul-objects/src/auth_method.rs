@@ -1,7 +1,7 @@
 //! The auth method of a `ConsulAuthMethod`, and its binding rules.
 //!
-//! The method has the type `jwt`, with the public keys of Kubernetes. The type `kubernetes` would store a credential
-//! for the API server in Consul, where the author of the resource could read it.
+//! The method has the type `jwt`, and verifies tokens with Kubernetes' public keys. The type `kubernetes` is not used, because it
+//! stores an API server credential in Consul, where the author of the resource could read it.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,8 @@ pub(super) fn content(
             "MaxTokenTTL": duration::parse(&spec.max_token_ttl).ok().map_or(spec.max_token_ttl, duration::print),
             "TokenLocality": "local",
             "Config": {
-                // Neither Kubernetes nor another cluster accepts a token for this audience.
+                // The audience is specific to this cluster, so neither Kubernetes nor another Consul cluster accepts these
+                // tokens.
                 "BoundAudiences": [format!("{}.{namespace}.svc", spec.cluster)],
                 "ClaimMappings": {
                     "/kubernetes.io/namespace": "namespace",
@@ -124,7 +125,8 @@ impl Declared {
         Some(acl::list(acl::Kind::BindingRule).param("authmethod", &self.content.name))
     }
 
-    /// The policies and roles that the binding rules name: the request that reads each, and the verdict if it is missing.
+    /// For each policy and role that the binding rules refer to, returns the request that reads it and the verdict to report if
+    /// it is missing.
     pub fn rule_targets(&self) -> Vec<(Request<Value>, Verdict)> {
         let target = |rule: &Value| {
             let bind_type = rule["BindType"].as_str()?;

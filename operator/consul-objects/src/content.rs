@@ -132,7 +132,8 @@ fn config_entry_body(
     name: &str,
     owner: &str,
 ) -> Result<Value, EntryError> {
-    // Agents ignore any other name of a mesh entry, so the operator would never find the entry.
+    // Reject any other name for a singleton kind. Agents ignore the name of a `mesh` entry, for example, so the operator would
+    // never find the entry under that name.
     if let Some(only) = only_name(&spec.kind).filter(|only| *only != name) {
         return Err(EntryError::SingletonName {
             name: name.to_owned(),

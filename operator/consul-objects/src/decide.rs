@@ -42,7 +42,7 @@ pub struct Claim {
     created: Option<Timestamp>,
     /// Whether this resource has written the object in Consul.
     has_object: bool,
-    /// Whether the resource is being deleted. It then only hands its object over.
+    /// Whether the resource is being deleted. Such a resource only waits for another one to take over its object.
     is_deleted: bool,
 }
 
@@ -109,7 +109,7 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
     let is_current = declared.is_applied();
     let only_reports = content.manual_changes == ManualChanges::Report;
     let Some(found) = found else {
-        // Tokens are exempt, because they also disappear when they expire.
+        // A missing token is not reported as a manual deletion, because tokens also disappear when they expire.
         let was_seen = status.modify_index.is_some();
         if is_current && only_reports && was_seen && kind != ObjectKind::Token {
             return Decision::Report(Verdict::stalled(
@@ -134,7 +134,8 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
     if !is_current {
         return write(Vec::new());
     }
-    // This shortcut does not apply to ACL objects: a role keeps its index when one of its policies is deleted.
+    // A config entry with an unchanged index needs no comparison. ACL objects always do, because a role keeps its index when one
+    // of its policies is deleted.
     if kind == ObjectKind::ConfigEntry && status.modify_index == Some(modify_index(found)) {
         return Decision::Keep;
     }
@@ -167,8 +168,8 @@ fn is_own(declared: &Declared, found: &Value, claims: &[Claim]) -> bool {
                 || differences(declared.kind, &declared.content.body, found).is_empty()
         }
         Some(_) => true,
-        // The owner mark outlives the status, for example when a backup tool restores the resource. An object that a younger
-        // resource has written is taken over too.
+        // The status has no record of the object, for example after a backup tool restored the resource. The object is still ours
+        // if it has this resource's owner mark. It is also taken over if a newer resource has written it.
         None => {
             let mut others = claims.iter().filter(|claim| claim.is_for(declared));
             has_mark(declared, found) || others.any(|claim| claim.has_object)
@@ -195,7 +196,8 @@ pub(super) fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool
         return false;
     }
     if let Some(owner) = marked_owner(found) {
-        // Trust the mark: it also reflects a write that the status missed, and a takeover by another resource.
+        // Prefer the object's owner mark to the status. The mark also reflects a write that the status missed, and a takeover by
+        // another resource.
         return owner == declared.owner();
     }
     let mut others = claims.iter().filter(|claim| claim.is_for(declared));
@@ -204,8 +206,8 @@ pub(super) fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool
         && is_own(declared, found, claims)
 }
 
-/// Why a deleted resource must not delete its object: another resource is about to take it over. A policy that is
-/// deleted and created again has a new ID, so its tokens would lose it.
+/// Returns a verdict if a deleted resource must keep its object because another resource is about to take it over. Deleting and
+/// recreating the object is not equivalent: a recreated policy has a new ID, so tokens would lose their link to it.
 pub(super) fn handover(declared: &Declared, claims: &[Claim]) -> Option<Verdict> {
     let successor = &oldest_claim(declared, claims)?.resource;
     let kind = declared.kind.resource().kind;
@@ -272,7 +274,8 @@ pub(super) fn ready_cluster<'a>(
     }
 }
 
-/// Whether the cluster exists and is not being deleted. Otherwise its data is kept or deleted as a whole.
+/// Whether the cluster exists and is not being deleted. If it is gone or being deleted, single objects need no cleanup, because
+/// its data is kept or deleted as a whole.
 pub fn remains(cluster: Option<&ConsulCluster>) -> bool {
     cluster.is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_none())
 }
@@ -291,14 +294,15 @@ pub(super) fn is_to_delete(declared: &Declared, cluster: Option<&ConsulCluster>)
     may_exist && declared.content.deletion_policy == DeletionPolicy::Delete
 }
 
-/// Why a deleted resource must wait for a confirmation. A GitOps prune cannot delete a cluster with deletion protection, and
-/// would otherwise delete all its objects instead.
+/// Returns a verdict if a deleted resource must wait for the user's confirmation before its object is deleted. Without this, a
+/// GitOps prune that fails to delete a cluster with deletion protection would still delete all objects in that cluster.
 pub(super) fn unconfirmed_deletion(
     declared: &Declared,
     cluster: Option<&ConsulCluster>,
 ) -> Option<Verdict> {
     let is_protected = cluster.is_some_and(|cluster| cluster.spec.deletion_protection);
-    // Turning the protection off is not a confirmation: the cluster may be deleted next, with its volumes retained.
+    // Keep waiting even if deletion protection is turned off. That is not a confirmation, because the user may be about to delete
+    // the cluster and retain its volumes.
     let is_waiting = declared
         .status
         .conditions

@@ -1,7 +1,7 @@
 //! Plans one reconcile of a resource.
 //!
 //! [`check`] says whether Consul has to be read at all, and [`plan`] chooses the step from what was read. After a
-//! [`Step::Write`], [`confirm`] plans the rest from the object that Consul then has.
+//! [`Step::Write`], the object is read again, and [`confirm`] plans the rest of the reconcile.
 
 use std::sync::Arc;
 
@@ -162,7 +162,7 @@ pub fn plan(
 
     let mut requests = vec![declared.write_request(found, status.consul_id.as_deref())];
     requests.extend(declared.rule_requests(found));
-    // Pods may use the previous token until it expires, so it follows the spec too.
+    // Update the previous token to the new spec too, because pods may use it until it expires.
     if previous_token.is_some() && !declared.is_applied() {
         requests.push(declared.write_request(previous_token, status.previous_id.as_deref()));
     }

@@ -64,8 +64,8 @@ pub(super) fn renewal_time(token: &Value) -> Option<Timestamp> {
     Timestamp::from_second(ends.as_second() - valid_seconds / 3).ok()
 }
 
-/// The verdict if a Secret with the desired name exists but has another owner. It is not stalled at once, because the same
-/// deployment may still delete that Secret.
+/// The verdict if a Secret with the desired name exists but has another owner. The resource does not stall immediately, because
+/// the deployment that created it may still delete that Secret.
 pub(super) fn foreign_secret(declared: &Declared, stored: Option<&Secret>) -> Option<Verdict> {
     let secret = stored?;
     if is_owned(secret, declared) || is_restored(secret, declared) {
@@ -172,8 +172,8 @@ fn is_restored(secret: &Secret, declared: &Declared) -> bool {
         && record(declared, &text("accessor"), &text("token")) == declared.token_record
 }
 
-/// Builds the value of [`TOKEN_RECORD`]. Computing the hash needs the secret ID, and a copy of the resource with another name or
-/// TTL gets a different hash.
+/// Builds the value of [`TOKEN_RECORD`]. The hash covers the resource's name, the TTL and the secret ID. So it cannot be computed
+/// without the secret ID, and it does not match in a copy of the resource with another name or TTL.
 fn record(declared: &Declared, accessor_id: &str, secret_id: &str) -> String {
     let ttl = declared
         .content
