@@ -86,7 +86,7 @@ fn defaults_and_key_spelling_are_not_differences() {
 }
 
 #[test]
-fn acl_objects_are_compared_by_names_in_any_order() {
+fn acl_policy_links_are_compared_by_name_regardless_of_order() {
     let spec = json!({
         "policies": ["a", "b"],
         "serviceIdentities": [{"serviceName": "web"}],
@@ -107,7 +107,7 @@ fn acl_objects_are_compared_by_names_in_any_order() {
 }
 
 #[test]
-fn a_missing_object_is_not_a_refusal() {
+fn reading_a_missing_object_returns_none_instead_of_an_error() {
     use http::StatusCode;
     let missing = "token does not exist: ACL not found";
     assert_eq!(answer_to_read(StatusCode::FORBIDDEN, missing), Ok(None));
@@ -129,7 +129,7 @@ fn tokens_are_renewed_when_a_third_of_their_time_is_left() {
 }
 
 #[test]
-fn retries_are_frequent_until_the_deadline() {
+fn unsynced_resource_is_requeued_often_until_the_stall_deadline() {
     let start = time("2026-11-23T12:00:00Z");
     let all = conditions(&Verdict::waiting("ClusterPaused", ""), &[], 1, start);
     let after = |text: &str| requeue_delay(&all, time(text)).as_secs();
@@ -140,7 +140,7 @@ fn retries_are_frequent_until_the_deadline() {
 }
 
 #[test]
-fn a_refusal_stalls_immediately_only_if_the_object_is_invalid() {
+fn refused_write_stalls_the_resource_immediately_only_if_the_object_is_invalid() {
     let policy = |rules: &str| declared(ObjectKind::Policy, "kv", json!({"rules": rules}));
     let routes = json!({"Routes": [{"Match": {"HTTP": {"PathPrefix": "/x"}}}]});
     let role = declared(ObjectKind::Role, "team", json!({"policies": ["kv"]}));
