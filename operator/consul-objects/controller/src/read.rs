@@ -29,10 +29,10 @@ impl Worker {
         let namespace = &declared.namespace;
         let name = &declared.content.cluster;
         if declared.is_deleted {
-            // The cluster may have been deleted together with this resource.
+            // Bypass the cache, because the cluster may have been deleted together with this resource.
             self.clusters.forget(namespace, name);
         } else if condition::is_true(&declared.status.conditions, condition::RECONCILING) {
-            // The resource may be waiting for the cluster.
+            // Refresh the cached cluster, because the resource may be waiting for it to become ready.
             self.clusters.expire(namespace, name, now);
         }
         self.cluster(namespace, name).await
@@ -55,7 +55,7 @@ impl Worker {
     ) -> Result<Observed, Interruption> {
         let namespace = &declared.namespace;
         if declared.is_deleted {
-            // A successor may have been created together with the deletion.
+            // Refresh the cached claims, because a resource that replaces this one may have been created at the same time.
             let plural = declared.kind.resource().plural;
             self.claims.expire(namespace, &plural, now);
         }

@@ -101,7 +101,7 @@ async fn converge(
     Ok(plan.step)
 }
 
-/// What to report after an interruption. None keeps the status.
+/// The verdict to report after an interrupted reconcile. `None` leaves the status unchanged.
 ///
 /// # Errors
 /// The reconcile has to be retried soon.
@@ -114,7 +114,7 @@ fn verdict_after(
         Interruption::Consul(failure) => failure,
         Interruption::Request(Error::Incomplete(message)) => Failure::Misconfigured(message),
         Interruption::Request(error @ Error::Agent(_)) => {
-            // Drop the connection: another server may respond, or the same server with other credentials.
+            // Drop the cached connection. The next attempt may succeed with another server, or with fresh credentials.
             let cluster = &declared.content.cluster;
             worker.connections.forget(&declared.namespace, cluster);
             return match react_to_outage(declared, &error.to_string()) {
