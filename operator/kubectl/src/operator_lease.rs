@@ -19,8 +19,9 @@ pub(super) async fn list(context: &KubeContext) -> Vec<Lease> {
     found.map(|list| list.items).unwrap_or_default()
 }
 
-/// The latest Lease of the operators that watch this namespace, with its last renewal, if it has expired. `None` if it is still
-/// valid or there is no Lease, as for an operator without leader election.
+/// Finds the most recently renewed Lease among the operators that watch this namespace. Returns it with its renewal time if it
+/// has expired. Returns `None` if it is still valid, or if there is no Lease, as with an operator that runs without leader
+/// election.
 pub(super) fn expired<'a>(
     leases: &'a [Lease],
     namespace: &str,

@@ -182,7 +182,8 @@ async fn findings(agents: &Agents, server: Option<&Target>) -> Option<Findings> 
     request.parse(text.as_bytes()).ok()
 }
 
-/// The commands with which printed remedies reach the cluster, and its API through this server.
+/// The command prefixes and flags for printed remedies: how to address the cluster with kubectl, and how to reach its HTTP API
+/// through this server.
 fn access(context: &KubeContext, cluster: &ConsulCluster, server: Option<&Target>) -> Access {
     let mut scope = format!("--namespace {}", quote(&context.namespace));
     if let Some(name) = &context.name {

@@ -114,7 +114,7 @@ fn is_of(token: &Value, datacenter: &str) -> bool {
         || legacy_owner(text(token, "Description")) == Some(datacenter)
 }
 
-/// The datacenter of a token from before 0.5.0, which only its description records.
+/// The datacenter of a token that was created before release 0.5.0. Such tokens record it only in their description.
 fn legacy_owner(description: &str) -> Option<&str> {
     let (purpose, datacenter) = description.rsplit_once(" in datacenter ")?;
     let is_management = purpose

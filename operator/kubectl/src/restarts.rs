@@ -36,8 +36,8 @@ pub(super) fn restarting(
         .collect()
 }
 
-/// Whether a pod that worked until recently is within its grace period. The pod of a dead node is evicted too, but minutes
-/// after it was last ready.
+/// Whether the pod is being deleted, is within its grace period, and was ready until recently. The last condition excludes the
+/// pod of a dead node, which is evicted too, but only minutes after it was last ready.
 fn is_stopping(pod: &Pod, now: Timestamp) -> bool {
     // `deletionTimestamp` is the end of the grace period.
     let Some(Time(deadline)) = &pod.metadata.deletion_timestamp else {

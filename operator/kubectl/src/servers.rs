@@ -158,7 +158,8 @@ async fn delete(
         .with_context(|| format!("cannot delete pod {name}"))
 }
 
-/// Checks the operator's own rule for stopping a server, and that other servers have the data if this one loses it.
+/// Checks that the server may be stopped, by the same rule that the operator uses. If its volume is to be deleted, also checks
+/// that other servers have the data.
 fn check_replaceable(
     state: &ClusterState<'_>,
     slot: &Slot,

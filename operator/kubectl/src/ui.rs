@@ -17,10 +17,10 @@ use operator_api::names;
 use operator_plan::agent_config::web_interface;
 use operator_plan::security::{self, AgentAcl};
 
-/// Where agents serve the page by default.
+/// The default path of the web interface.
 const PATH: &str = "/ui/";
 
-/// Patch that turns the page on.
+/// Merge patch that enables the web interface.
 const TURN_ON: &str = r#"{"spec":{"config":{"ui_config":{"enabled":true}}}}"#;
 
 /// Arguments of `ui`.
@@ -57,7 +57,7 @@ pub(super) async fn run(context: &KubeContext, args: &UiArgs) -> anyhow::Result<
     Ok(())
 }
 
-/// Why the servers have no page, and what to do.
+/// Explains why the servers do not serve the web interface, and what to do.
 fn why_missing(cluster: &ConsulCluster, namespace: &str) -> String {
     let name = cluster.name_any();
     match web_interface(&cluster.spec) {

@@ -112,7 +112,8 @@ fn logs_of(pod: &Pod) -> Vec<(&str, bool)> {
             state.is_some_and(|state| state.running.is_some() || state.terminated.is_some());
         let before = container.last_state.as_ref();
         let has_restarted = before.is_some_and(|state| state.terminated.is_some());
-        // While a container waits to restart, its current log is that of the terminated run.
+        // While a container waits to restart, its current log is already that of the terminated run, so the previous log is not
+        // needed.
         if has_started || has_restarted {
             logs.push((container.name.as_str(), false));
         }

@@ -248,7 +248,7 @@ fn is_about(event: &Value, names: &BTreeSet<String>, cluster: &str) -> bool {
     names.contains(&format!("{kind}/{name}")) || agents.iter().any(is_agent)
 }
 
-/// Removes the list of images from a node, which is longer than the rest.
+/// Removes the image list from a Node, because that list is longer than the rest of the object.
 fn trim_node(node: &mut Value) {
     if let Some(status) = node["status"].as_object_mut() {
         status.remove("images");

@@ -23,7 +23,7 @@ pub(super) const REDACTED: &str = "<redacted>";
 /// Minimum length of a Secret's value for it to be removed everywhere. Shorter values also occur in ordinary words.
 const VALUE_LENGTH_MIN: usize = 8;
 
-/// Last words of the keys in a Secret whose values are not secret.
+/// A key in a Secret that ends in one of these words has a value that is not secret.
 const PUBLIC_KEYS: [&str; 11] = [
     "accessor",
     "bucket",
@@ -75,12 +75,12 @@ pub(super) struct Redactor {
 }
 
 impl Redactor {
-    /// `known` are values that are removed wherever they appear: see [`secret_values`] and
-    /// [`configured_secrets`].
+    /// Creates a redactor that removes the `known` values wherever they appear. See [`secret_values`] and [`configured_secrets`].
     pub(super) fn new(known: impl IntoIterator<Item = String>) -> Self {
         let mut all = BTreeSet::new();
         for value in known {
-            // Base64 in a URL. Only what all encoders escape: `percent::COMPONENT` would miss `a!b%2B`.
+            // Also redact the URL-encoded form of a base64 value. Escape only the characters that all encoders escape:
+            // `percent::COMPONENT` also escapes `!`, so it would miss `a!b%2B`.
             let escaped = value.replace('+', "%2B").replace('/', "%2F");
             all.insert(escaped.replace('=', "%3D"));
             all.insert(value);
@@ -194,7 +194,7 @@ impl Redactor {
 /// Removes the secrets of a log. A private key may have several lines.
 pub(super) struct LogRedactor<'a> {
     redactor: &'a Redactor,
-    /// Above 0 within a private key.
+    /// How many more lines the current private key may have. 0 outside of a key.
     key_lines: usize,
 }
 

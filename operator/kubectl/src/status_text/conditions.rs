@@ -46,7 +46,7 @@ pub(super) fn render(status: &ConsulClusterStatus, is_paused: bool, now: Timesta
             String::new()
         } else {
             printed.push(&found.message);
-            // One problem on each line, below each other.
+            // Print each problem on its own line, aligned with the first.
             format!(": {}", found.message.replace('\n', &format!("\n{:13}", "")))
         };
         text.push_str(&format!(

@@ -132,7 +132,7 @@ async fn forward(mut local: TcpStream, connect: &impl AsyncFn() -> anyhow::Resul
         }
         Err(error) => crate::message(&error),
     };
-    // The browser only reads an answer after its request was read.
+    // Read the request first, because a browser ignores a response that arrives before its request was read.
     let _ = local.read(&mut [0; HEAD_BYTES_MAX]).await;
     let head =
         "HTTP/1.1 502 Bad Gateway\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close";

@@ -25,7 +25,7 @@ const SECRET_WORDS: [&str; 9] = [
     "signature",
 ];
 
-/// Words that name a secret together with a following `key`.
+/// Words that name a secret if the next word is `key`.
 const SECRET_KEYS: [&str; 10] = [
     "access",
     "api",

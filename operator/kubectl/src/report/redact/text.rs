@@ -7,11 +7,11 @@ use uuid::Uuid;
 use super::names::names_secret;
 use super::{REDACTED, VALUE_LENGTH_MIN};
 
-/// Maximum number of lines of a private key in PEM format: RSA with 16384 bits has 200. After that,
-/// a log continues even if the key has no end.
+/// Maximum number of lines of a private key in PEM format; a 16384-bit RSA key has 200. If a key has no end marker, redaction
+/// stops after this many lines, so that the rest of the log is kept.
 pub(super) const KEY_LINES_MAX: usize = 200;
 
-/// Lower-case substrings of which every text with a named secret contains at least one.
+/// Lower-case substrings for a quick pre-check. Every text that has a named secret contains at least one of them.
 const HINTS: [&str; 14] = [
     "authorization",
     "basic",
@@ -57,7 +57,7 @@ pub(super) fn without_private_keys(text: &str, lines_left: &mut usize) -> String
             *lines_left = 0;
             rest = &rest[end..];
         }
-        // The last line of a key has the same words as the first one.
+        // Look for `BEGIN`, because the `END` line of a key ends with the same words.
         let begins = |at: usize| {
             let dashes = rest[..at].rfind("-----");
             dashes.is_some_and(|dashes| rest[dashes..].starts_with("-----BEGIN "))
@@ -220,7 +220,7 @@ fn block_length(text: &str) -> usize {
     text.len()
 }
 
-/// Removes UUIDs from the rest of each line with the word `token` or `secret`: ACL tokens are UUIDs.
+/// Removes the UUIDs that follow the word `token` or `secret` on the same line, because ACL tokens are UUIDs.
 fn without_token_ids(text: &str) -> String {
     let lines = text.split_inclusive('\n').map(|line| {
         let lower = line.to_ascii_lowercase();
