@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_block_has_the_domain_and_rejects_invalid_ones() {
+    fn corefile_block_is_built_only_for_a_valid_domain() {
         let expected = "corp.example:53 {\n    errors\n    forward . 10.96.0.53\n}\n";
         assert_eq!(block("corp.example.", "10.96.0.53").unwrap(), expected);
         assert!(block(".", "10.96.0.53").is_err());

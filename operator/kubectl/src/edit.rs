@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_can_have_a_directory() {
+    fn pvc_argument_accepts_an_optional_directory() {
         let parts = |text: &str| {
             let pvc = claim(text).pvc.unwrap();
             (pvc.claim_name, pvc.path)

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_latest_lease_for_the_namespace_counts() {
+    fn expiry_is_judged_by_the_newest_lease_that_covers_the_namespace() {
         let lease = |watched: &str, minute: u8| -> Lease {
             let metadata =
                 json!({"name": watched, "annotations": {names::WATCHED_NAMESPACE: watched}});

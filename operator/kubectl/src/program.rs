@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_names_of_the_plugin_select_it() {
+    fn binary_acts_as_the_plugin_only_under_the_plugin_names() {
         assert!(is_plugin(&words("/usr/bin/kubectl-consulcluster status")));
         assert!(is_plugin(&words("kubectl_complete-consulcluster re")));
         assert!(!is_plugin(&words("/bin/operator kubectl status")));
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn kubectl_gets_the_commands_and_flags_of_its_plugin() {
+    fn kubectl_completion_lists_the_plugins_commands_and_flags() {
         assert_eq!(
             completions(&words("re")),
             "remove-datacenter\nreport\nrestart\nretry\nreplace\nresume\n:4\n"

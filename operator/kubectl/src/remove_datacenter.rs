@@ -130,13 +130,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_removal_requests_a_new_rotation() {
+    fn each_removal_prints_a_rotation_command_with_a_new_annotation_value() {
         let at = |now| rotation_command("c", "prod", now);
         assert_ne!(at(Timestamp::UNIX_EPOCH), at(Timestamp::MAX));
     }
 
     #[test]
-    fn tokens_are_found_whatever_their_description() {
+    fn datacenter_tokens_are_recognised_by_accessor_or_policy_without_a_description() {
         for token in [
             json!({"AccessorID": accessor_in("west", "s"), "SecretID": "s"}),
             json!({"Policies": [{"Name": policy_name("west")}]}),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_of_users_and_of_other_datacenters_stay() {
+    fn tokens_of_users_and_of_other_datacenters_are_not_removed() {
         for (description, is_removed) in [
             ("Operator of ConsulCluster prod/c in datacenter west", true),
             ("Agents of this cluster answer DNS in datacenter west", true),

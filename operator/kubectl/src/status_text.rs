@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_steady_cluster() {
+    fn status_of_a_steady_cluster_matches_the_golden_file() {
         let status = json!({
             "observedGeneration": 2, "phase": "Running", "message": "steady: the cluster matches the spec", "clusterID": "6f2c1f7e-5f6b-4a0e-9d46-2f8f4d1b7a11",
             "servers": 3, "readyServers": 3, "voters": 3, "clients": 2, "leader": "demo-server-1", "version": "0.1.0",
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_during_its_bootstrap() {
+    fn status_during_the_bootstrap_matches_the_golden_file() {
         let mut first = member(0, "leader", 30);
         first["bootstrapFlag"] = json!(true);
         let status = json!({
@@ -432,13 +432,13 @@ mod tests {
     }
 
     #[test]
-    fn a_new_resource() {
+    fn status_of_a_new_resource_matches_the_golden_file() {
         let status = json!({"observedGeneration": UNOBSERVED});
         golden("new", &rendered(status, &[]));
     }
 
     #[test]
-    fn a_stalled_cluster() {
+    fn status_of_a_stalled_cluster_matches_the_golden_file() {
         let mut silent = member(2, "voter", 40);
         silent["role"] = json!(null);
         silent["pod"] = json!(null);
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_is_printed_whole_and_once() {
+    fn stall_message_is_printed_in_full_exactly_once() {
         let stall = format!("{}END", "cause ".repeat(30));
         let reference = "see the condition Stalled";
         let status = json!({
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_is_shown_also_without_the_list_of_alarms() {
+    fn alarm_is_shown_from_the_condition_if_status_alarms_is_missing() {
         let text = |reason: &str, message: &str| {
             let consistent = said("Consistent", "True", reason, message);
             rendered(json!({"conditions": [consistent]}), &[])
@@ -509,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hibernated_cluster() {
+    fn status_of_a_hibernated_cluster_matches_the_golden_file() {
         let stopped = |number: usize| json!({"name": format!("demo-server-{number}")});
         let message = "hibernated: set spec.hibernate to false";
         let status = json!({
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_with_objects_that_cannot_be_applied() {
+    fn status_with_objects_that_cannot_be_applied_matches_the_golden_file() {
         let problems = "Service demo: it belongs to Deployment shop; rename it\nPersistentVolumeClaim data-demo-server-0: cannot grow to 20Gi";
         let status = json!({
             "observedGeneration": 2, "phase": "Running", "message": "steady: the cluster matches the spec, except for what the condition ObjectsApplied says",

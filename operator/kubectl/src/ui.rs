@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_page_has_a_remedy() {
+    fn missing_web_interface_is_explained_with_a_remedy() {
         let off = why_missing(&cluster(&json!({})), "prod");
         let remedy = format!("consulcluster demo -n prod --type merge -p '{TURN_ON}'");
         assert!(
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_comes_first_and_has_no_token() {
+    fn greeting_starts_with_the_plain_address_and_explains_how_to_log_in() {
         let address = "http://127.0.0.1:40000/ui/";
         let open = cluster(&json!({}));
         let mut closed = open.clone();

@@ -109,7 +109,7 @@ fn the_script_installs_arbitrary_content_with_the_package_group() {
 }
 
 #[test]
-fn external_access_without_protection_has_a_warning() {
+fn external_access_without_tls_and_acls_causes_a_warning() {
     assert_eq!(security::exposure_warning(&cluster("").0), None);
     let (open, _) = cluster("acl: {enabled: false}, tls: {mode: Disabled}");
     let warning = security::exposure_warning(&open).unwrap();

@@ -250,7 +250,7 @@ async fn no_file_of_a_report_contains_a_secret() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_report_names_what_its_user_may_not_read() {
+async fn report_lists_what_the_user_has_no_permission_to_read() {
     let files = report(false).await;
     let readme = &files["README.txt"];
     for gap in [

@@ -51,7 +51,7 @@ fn named_secrets_are_removed_from_texts_of_every_kind() {
 }
 
 #[test]
-fn the_text_around_a_secret_stays() {
+fn text_around_a_secret_is_not_redacted() {
     let line = format!("10:40 [INFO] agent: registered: token={TOKEN} node=a");
     let wanted = "10:40 [INFO] agent: registered: token=<redacted> node=a";
     assert_eq!(redacted(&line), wanted);
@@ -69,7 +69,7 @@ fn the_text_around_a_secret_stays() {
 }
 
 #[test]
-fn keys_and_tokens_are_recognised_without_a_name() {
+fn keys_and_tokens_are_recognised_by_their_format_without_a_field_name() {
     let short_key = STANDARD.encode([
         7_u8, 200, 33, 4, 95, 166, 77, 8, 109, 10, 211, 12, 13, 144, 5, 16,
     ]);
@@ -105,7 +105,7 @@ fn private_keys_are_removed_from_texts_and_from_logs() {
 }
 
 #[test]
-fn only_the_secrets_of_objects_are_redacted() {
+fn redacting_an_object_changes_only_its_secret_values() {
     let config = json!({
         "encrypt": GOSSIP_KEY,
         "acl": {"enabled": true, "token_ttl": "30s", "tokens": {"agent": TOKEN, "dns": ""}},
@@ -245,7 +245,7 @@ fn values_of_secrets_are_removed_everywhere_and_certificates_are_not() {
 }
 
 #[test]
-fn a_token_that_was_saved_with_a_byte_order_mark_is_secret() {
+fn token_saved_with_a_byte_order_mark_is_redacted() {
     let saved = ByteString(format!("\u{feff}{TOKEN}\r\n").into());
     let data = [("token".to_owned(), saved)].into();
     assert_eq!(secret_values(&data), [TOKEN]);
