@@ -39,7 +39,8 @@ impl AlarmKind {
         }
     }
 
-    /// Whether the servers' data has already diverged. The other kinds only report a refused contact.
+    /// Whether this kind of alarm means that the servers' data has already diverged. The other kinds only mean that the agent
+    /// refused contact with another process.
     pub fn is_critical(self) -> bool {
         matches!(self, Self::DivergedHistory | Self::StateMismatch)
     }

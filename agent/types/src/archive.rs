@@ -17,7 +17,7 @@ const MAGIC: [u8; 8] = *b"CCSTATE\n";
 /// First bytes of Consul's archives, which are compressed with gzip.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// Maximum size in bytes of a snapshot that any machine can restore. Machines with more memory have a higher limit.
+/// Snapshot size, in bytes, that every machine accepts for a restore. Machines with more memory accept larger snapshots.
 pub const ARCHIVE_BYTES_MAX: usize = 1 << 30;
 
 /// Maximum header size in bytes.
@@ -30,7 +30,7 @@ const VERSION: u32 = 1;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct About {
-    /// `TERM-INDEX-MILLISECONDS`.
+    /// Snapshot ID, in the form `TERM-INDEX-MILLISECONDS`.
     #[serde(rename = "ID")]
     pub id: String,
     /// Size of the state in bytes.
@@ -85,7 +85,7 @@ pub fn header(about: &About) -> Vec<u8> {
     bytes
 }
 
-/// Builds the snapshot file in pieces, without copying the state.
+/// Builds the snapshot file as a list of chunks, so that the state need not be copied.
 pub fn write(about: &About, state: Vec<Bytes>) -> Vec<Bytes> {
     let mut pieces = vec![Bytes::from(header(about))];
     pieces.extend(state);
@@ -95,7 +95,7 @@ pub fn write(about: &About, state: Vec<Bytes>) -> Vec<Bytes> {
     pieces
 }
 
-/// Checks the first bytes of a file.
+/// Checks that a file starts like a snapshot, given its first bytes.
 ///
 /// # Errors
 /// When the bytes match neither this format nor Consul's.

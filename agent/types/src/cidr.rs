@@ -10,7 +10,7 @@ pub fn parse(text: &str) -> Option<IpNet> {
     IpNet::new(ip.parse().ok()?, prefix_len.parse().ok()?).ok()
 }
 
-/// Whether a network contains an address. Unlike in `IpNet::contains`, an IPv4-mapped IPv6 address counts as IPv4.
+/// Whether a network contains an address. Unlike `IpNet::contains`, this treats an IPv4-mapped IPv6 address as IPv4.
 pub fn contains(network: &IpNet, ip: IpAddr) -> bool {
     network.contains(&ip.to_canonical())
 }

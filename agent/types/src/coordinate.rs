@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 /// Number of dimensions of the coordinate space. More dimensions do not improve the estimates.
 pub const DIMENSIONS: usize = 8;
-/// Error estimate of a new coordinate, and its maximum.
+/// Maximum error estimate. A new coordinate starts with this value.
 const ERROR_MAX: f64 = 1.5;
 /// Weight of one sample in the error estimate (the paper's c_e).
 const ERROR_SHARE: f64 = 0.25;
@@ -24,9 +24,9 @@ const ADJUSTMENT_WINDOW: usize = 20;
 const HEIGHT_MIN: f64 = 10e-6;
 /// Maximum number of peers in the median filter. With more peers, the samples of each peer are too far apart to be useful.
 const FILTERED_PEERS_MAX: usize = 1024;
-/// Number of samples per peer in the median filter, which ignores single slow answers.
+/// Number of samples per peer in the median filter. The filter discards an occasional slow response.
 const LATENCY_WINDOW: usize = 3;
-/// Distance from the origin, in seconds, at which gravity is one second.
+/// Scale of the gravity that pulls coordinates towards the origin: at this distance, in seconds, the pull is one second.
 const GRAVITY_RHO: f64 = 150.0;
 /// Times below this threshold, in seconds, are treated as zero.
 const ZERO: f64 = 1e-6;
@@ -41,14 +41,14 @@ pub struct Coordinate {
     pub vec: [f64; DIMENSIONS],
     /// Error estimate, from 0 (certain) to 1.5 (unknown).
     pub error: f64,
-    /// Added to every distance.
+    /// Correction that is added to every distance, for errors that the model cannot express.
     pub adjustment: f64,
     /// Latency of the access link.
     pub height: f64,
 }
 
 impl Default for Coordinate {
-    /// The origin, with the largest error.
+    /// A coordinate at the origin, with the maximum error estimate.
     fn default() -> Self {
         Self {
             vec: [0.0; DIMENSIONS],
@@ -60,7 +60,7 @@ impl Default for Coordinate {
 }
 
 impl PartialEq for Coordinate {
-    /// Compares bit by bit, which replicated rows require.
+    /// Compares the floats by their bits, because coordinates are part of the replicated state, which needs exact equality.
     fn eq(&self, other: &Self) -> bool {
         let bits = |c: &Self| c.numbers().map(f64::to_bits);
         bits(self) == bits(other)
@@ -70,7 +70,7 @@ impl PartialEq for Coordinate {
 impl Eq for Coordinate {}
 
 impl Coordinate {
-    /// All values, the position first.
+    /// All values as one array: the position, then error, adjustment and height.
     pub fn numbers(&self) -> [f64; DIMENSIONS + 3] {
         let mut numbers = [0.0; DIMENSIONS + 3];
         numbers[..DIMENSIONS].copy_from_slice(&self.vec);
@@ -162,7 +162,7 @@ fn any_direction(random: &mut dyn FnMut() -> f64) -> [f64; DIMENSIONS] {
 #[derive(Debug, Clone, Default)]
 pub struct Vivaldi {
     coordinate: Coordinate,
-    /// Latest distance errors, oldest first.
+    /// Recent differences between the measured round-trip time and the estimated distance, oldest first.
     errors: VecDeque<f64>,
     /// Latest round-trip times of each peer.
     latencies: BTreeMap<Uuid, VecDeque<f64>>,
@@ -224,7 +224,8 @@ impl Vivaldi {
         sorted[sorted.len() / 2]
     }
 
-    /// One step of the paper's algorithm: a smaller error estimate means a smaller move.
+    /// Applies one sample with the paper's algorithm. The smaller this node's error estimate is compared with the peer's, the
+    /// less its coordinate moves.
     fn step(&mut self, other: &Coordinate, rtt: f64, random: &mut dyn FnMut() -> f64) {
         let own = &mut self.coordinate;
         let distance = own.distance(other);
@@ -235,7 +236,8 @@ impl Vivaldi {
         own.push(FORCE_SHARE * weight * (rtt - distance), other, random);
     }
 
-    /// Sets the adjustment to half of the mean error; the peer adds the other half.
+    /// Sets the adjustment to half of the mean distance error. It is only half, because a distance includes the adjustments of
+    /// both nodes.
     fn adjust(&mut self, other: &Coordinate, rtt: f64) {
         self.errors
             .push_back(rtt - self.coordinate.raw_distance(other));
@@ -277,7 +279,7 @@ impl RttOrder {
     pub fn sort<T>(&self, entries: &mut [T], node: impl Fn(&T) -> &str) {
         entries.sort_by_cached_key(|entry| {
             let place = self.places.get(&node(entry).to_lowercase());
-            // Distances are not negative, so their bits sort like the numbers.
+            // Non-negative floats have the same order as their bit patterns, so the bits can serve as the sort key.
             place.map_or(u64::MAX, |place| self.from.distance(place).to_bits())
         });
     }

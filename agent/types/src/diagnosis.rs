@@ -28,7 +28,7 @@ pub enum Severity {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// The agent reaches no server that belongs to a cluster.
+    /// The agent cannot reach any server that belongs to a cluster.
     NoServers,
     /// A quorum is alive, but this agent knows no leader.
     NoLeader,
@@ -46,7 +46,7 @@ pub enum Kind {
     DivergedHistory,
     /// The state of a server differs from that of the others.
     StateMismatch,
-    /// Two processes have one node ID.
+    /// Two processes use the same node ID.
     DuplicateIdentity,
     /// An agent of another cluster was refused.
     ForeignCluster,
@@ -68,9 +68,9 @@ pub enum Kind {
     MeshRootExpiry,
     /// No server of another datacenter is alive in the WAN pool.
     DatacenterUnreachable,
-    /// This secondary datacenter does not replicate all of the primary's data.
+    /// This secondary datacenter fails to replicate some of the primary datacenter's data.
     NotReplicated,
-    /// Members other than Raft peers have failed.
+    /// Gossip members that are not Raft peers have failed.
     FailedMembers,
     /// A takeover from Consul is not complete.
     Takeover,
@@ -92,11 +92,12 @@ pub enum Kind {
     NotSynced,
     /// Changes to this agent's services or checks are not persisted in the data directory.
     NotStored,
-    /// A live server is not a voter, and is not becoming one.
+    /// A live server is not a voter, and is not being promoted.
     ServerNotVoting,
     /// The ACL settings of clients differ from those of the servers.
     AclMismatch,
-    /// A server has stopped gracefully a short time ago. Nothing needs to be done, but no other server should stop.
+    /// A server stopped gracefully a short time ago and is expected back. No action is needed, but no other server should be
+    /// stopped meanwhile.
     ServerRestarting,
     /// An unknown kind, reported by an agent of another release.
     #[default]
@@ -105,8 +106,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whether the remedy starts, stops or reconfigures agents. Users should not do that by hand if an operator manages the
-    /// agents.
+    /// Whether the remedy starts, stops or reconfigures agents. If the Kubernetes operator manages the agents, users should not
+    /// carry out such a remedy by hand.
     pub fn changes_agents(self) -> bool {
         match self {
             Self::NoServers
@@ -159,7 +160,7 @@ pub struct Step {
     pub command: String,
     /// For an `agent` command, its subcommand. Connection flags are inserted after the subcommand.
     pub verb: String,
-    /// The node on whose machine the command must run; empty if the command only needs the API of the reporting agent.
+    /// The node on which the command must be run; empty if it can be run anywhere with access to the reporting agent's API.
     pub node: String,
 }
 
@@ -227,7 +228,7 @@ pub struct Problem {
     /// The steps of the remedy, in order.
     #[serde(default)]
     pub steps: Vec<Step>,
-    /// The kind of another problem that fully explains this one. Only that root cause is shown to users.
+    /// The kind of the root cause, if another problem fully explains this one. Users are then shown only the root cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caused_by: Option<Kind>,
 }
@@ -257,7 +258,7 @@ impl Problem {
         self.steps = steps;
     }
 
-    /// Applies [`Step::connect`] to the steps that `applies` selects.
+    /// Calls [`Step::connect`] on each step for which `applies` returns true.
     pub fn connect(&mut self, program: &str, flags: &[String], applies: impl Fn(&Step) -> bool) {
         let mut steps = self.steps.clone();
         for step in steps.iter_mut().filter(|step| applies(step)) {
@@ -300,7 +301,8 @@ impl std::fmt::Display for HealthCounts {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CatalogHealth {
-    /// Services, counted by the health of their worst instance, including its node checks and sidecar proxy checks.
+    /// Service counts. A service has the health of its worst instance, and an instance's health includes the checks of its node
+    /// and of its sidecar proxy.
     pub services: HealthCounts,
     /// Nodes, counted by the status of their node checks.
     pub nodes: HealthCounts,

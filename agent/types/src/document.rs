@@ -14,10 +14,10 @@ pub use json::parse as parse_json;
 pub use locate::normalize_key;
 pub use tree::{Entry, Node, Position, TreeError, Value};
 
-/// The fields of a JSON object that are set. As in Go, a field that is `null` counts as missing.
+/// Returns the fields of a JSON object that are not `null`. As in Go, a `null` field counts as missing.
 ///
-/// Newer clients send `null` for unset fields. A decoder that rejects unknown fields must therefore filter an object with this
-/// function, or a tree with [`Entry::is_set`].
+/// Newer clients send `null` for unset fields. A decoder that rejects unknown fields must therefore first drop the `null` fields:
+/// with this function for a JSON object, or with [`Entry::is_set`] for a tree.
 pub fn set_fields<K, V: Borrow<serde_json::Value>>(
     fields: impl IntoIterator<Item = (K, V)>,
 ) -> impl Iterator<Item = (K, V)> {
@@ -25,8 +25,8 @@ pub fn set_fields<K, V: Borrow<serde_json::Value>>(
     fields.filter(|(_, value)| !value.borrow().is_null())
 }
 
-/// Removes entries that repeat a key with the same value, as generated files do. Repeated blocks are kept, because they form a
-/// list.
+/// Removes each entry that has the same key and value as an earlier one. Generated files contain such duplicates. Repeated blocks
+/// are kept, because they form a list.
 pub fn remove_repetitions(node: &mut Node) {
     match &mut node.value {
         Value::List(nodes) => nodes.iter_mut().for_each(remove_repetitions),

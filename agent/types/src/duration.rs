@@ -69,8 +69,8 @@ pub fn parse(text: &str) -> Result<Duration, ParseError> {
     Ok(Duration::new(seconds, (total % 1_000_000_000) as u32))
 }
 
-/// Parses the first number and its unit. Returns the nanoseconds, which the caller checks against the maximum, and the remaining
-/// text.
+/// Parses the first number and unit of `part`. Returns their value in nanoseconds, and the remaining text. The caller checks the
+/// value against the maximum duration.
 fn parse_part<'a>(text: &str, part: &'a str) -> Result<(u128, &'a str), ParseError> {
     let invalid = || ParseError::Invalid(text.to_owned());
     let digits = |s: &str| s.bytes().take_while(u8::is_ascii_digit).count();

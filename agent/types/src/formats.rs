@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Version ranges by format name. A feature that servers announce in their gossip tags counts as a format.
+/// Version ranges by format name. Features that servers announce in their gossip tags are listed as formats too.
 pub type Formats = BTreeMap<String, VersionRange>;
 
 /// A range of versions, written as `2` or `1-2`.
@@ -106,7 +106,8 @@ pub fn first_unknown<'a>(
     Some((name.as_str(), *used))
 }
 
-/// The formats that agents of release 0.1.0 support and may use. Those agents do not report their formats.
+/// The formats that agents of release 0.1.0 support and may use. The list is hard-coded, because those agents do not report their
+/// formats.
 pub fn release_0_1_0() -> Formats {
     let formats = [
         ("command", 1),

@@ -1,6 +1,7 @@
 //! Hashes of Go values, as Consul computes them (`mitchellh/hashstructure`): 64-bit FNV-1 over types and fields.
 //!
-//! Consul exposes such hashes in its API, and the tests of Consul clients compare them with known values.
+//! Consul exposes these hashes in its API. They must match exactly, because the test suites of Consul's client libraries compare
+//! them with known values.
 
 /// The hash of a missing value, which equals the hash of the number 0.
 pub const ABSENT: u64 = fnv(&[0; 8]);

@@ -3,10 +3,10 @@
 //! `agent/config/src/reload.rs` applies these keys, and a test compares that code with this list. The operator does not restart
 //! agents when only reloadable keys change.
 
-/// The paths of the reloadable keys, sorted bytewise. A path includes everything below it.
+/// The paths of the reloadable keys, sorted bytewise. The path of a block covers all keys in that block.
 ///
-/// Clusters may run an older agent than their operator, so a key belongs here only if every agent that has the key
-/// applies it at a reload.
+/// Add a key only if every agent release that knows the key applies it on reload, because the agents of a cluster may be older
+/// than the operator.
 pub const LIVE_KEYS: &[&str] = &[
     "acl.tokens.agent",
     "acl.tokens.agent_recovery",

@@ -21,8 +21,8 @@ pub fn is_printable(text: &str) -> bool {
         if c.is_ascii() {
             return (' '..='~').contains(&c);
         }
-        // `escape_debug` leaves exactly the printable characters unescaped. It also escapes a combining mark at the start of a
-        // string, so prepend a letter.
+        // `escape_debug` changes only non-printable characters, with one exception: it also escapes a combining mark at the start
+        // of a string. Prepend a letter to avoid that.
         buffer.clear();
         buffer.push('a');
         buffer.push(c);

@@ -1,4 +1,4 @@
-//! Parses PEM text, tolerating the usual damage from copying and concatenating files.
+//! Parses PEM text, tolerating the formatting errors that copying and concatenating files often cause.
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::{Error as PemError, PemObject as _};
@@ -39,7 +39,7 @@ pub fn check_authorities(pem: &str) -> Result<(), AuthoritiesError> {
     Ok(())
 }
 
-/// Parses the certificates in a PEM text, at least one.
+/// Parses the certificates in a PEM text, which must contain at least one.
 ///
 /// # Errors
 /// If the text is damaged or has no certificate.
@@ -115,7 +115,8 @@ pub fn normalize(pem: &str) -> String {
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 
-/// The text before the first boundary, the boundary, and the text after it.
+/// Splits a text at its first `-----BEGIN ...-----` or `-----END ...-----` marker. Returns the text before, the marker, and the
+/// text after.
 fn split_at_boundary(pem: &str) -> Option<(&str, &str, &str)> {
     pem.match_indices('-').find_map(|(start, _)| {
         let found = &pem[start..];

@@ -1,4 +1,4 @@
-//! Percent-encoding of the parts of a URL, as strict as Go's.
+//! Percent-encodes and decodes the parts of a URL, as strictly as Go does.
 
 use std::borrow::Cow;
 

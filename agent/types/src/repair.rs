@@ -1,4 +1,4 @@
-//! Repairs of a server's damaged Raft data (safety rule 26), as servers report them to the leader and the operator.
+//! How a server reports to the leader and the operator that it has repaired its damaged Raft data (safety rule 26).
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ pub const DAMAGED_TAG: &str = "damaged";
 /// Gossip tag of a server that has recently been repaired. See [`Repair::tag`].
 pub const REPAIR_TAG: &str = "repair";
 
-/// Block of `info` with the last repair of a server. See [`Repair::info`].
+/// Name of the `info` block that describes a server's last repair. See [`Repair::info`].
 pub const INFO_BLOCK: &str = "last_repair";
 
 /// How damage was repaired.
@@ -62,7 +62,7 @@ impl RepairKind {
 }
 
 impl Repair {
-    /// The value of [`REPAIR_TAG`]. It omits the damage, because tags must be short.
+    /// The value of [`REPAIR_TAG`]. It omits the description of the damage, because gossip tags must be short.
     pub fn tag(&self) -> String {
         format!("{}:{}", self.kind.name(), self.unix_ms)
     }

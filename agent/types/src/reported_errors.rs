@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 /// Maximum number of remembered errors. Further errors are not logged, because so many distinct errors indicate abuse.
 const REPORTED_MAX: usize = 64;
 
-/// Errors that were already logged, by address, so that a remote host cannot fill the log by repeating one.
+/// The errors that were already logged for each remote address, so that a host cannot flood the log by repeating an error.
 #[derive(Debug, Default)]
 pub struct ReportedErrors(Mutex<BTreeSet<(IpAddr, String)>>);
 

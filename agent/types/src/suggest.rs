@@ -1,6 +1,7 @@
 //! Suggestions for mistyped names. Pure.
 
-/// Maximum length of a word to compare. No name is longer, and the cost of a comparison is the product of both lengths.
+/// Maximum length of a word to compare, in bytes. The time of a comparison grows with the product of both lengths, and no valid
+/// name is longer than this.
 const WORD_BYTES_MAX: usize = 128;
 
 /// Returns the name that `word` most likely means: a name that differs only in case, in `-` and `_`, or by about one typo per

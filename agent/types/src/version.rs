@@ -9,11 +9,11 @@ pub const RELEASE_TAG: &str = "release";
 /// The Consul version whose API, flags and output this binary matches, in the format that Consul clients parse.
 pub const VERSION: &str = "1.19.0";
 
-/// The `build` tag of members.
+/// The value of the gossip tag `build`.
 pub const BUILD: &str = "1.19.0:";
 
 /// Version of this binary.
 pub const AGENT_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The build date of a binary that was built without git.
+/// The build date that a binary reports if it was built without git.
 pub const UNKNOWN_BUILD_DATE: &str = "1970-01-01T00:00:00Z";

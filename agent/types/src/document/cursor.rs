@@ -104,13 +104,14 @@ impl<'a> Cursor<'a> {
         let start = self.at;
         let text =
             self.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '+' | '-' | '_'));
-        // Letters were consumed too, so that `1x` is reported as one invalid number and not as a number and another token.
+        // `text` includes any trailing letters, so that `1x` is reported as an invalid number instead of being split into two
+        // tokens.
         if serde_json::from_str::<serde_json::Number>(text).is_ok() {
             if let Ok(n) = text.parse() {
                 return Ok(Value::Integer(n));
             }
             if let Some(n) = text.parse().ok().filter(|n: &f64| n.is_finite()) {
-                // Templates print whole numbers as `8500.0` or `1e6`, too.
+                // Templating tools may print an integer as `8500.0` or `1e6`, so treat a float without a fraction as an integer.
                 return Ok(if n.fract() == 0.0 && n.abs() < 1e15 {
                     Value::Integer(n as i64)
                 } else {

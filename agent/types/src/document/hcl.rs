@@ -67,8 +67,9 @@ const REPEATED: [&str; 6] = [
     "watches",
 ];
 
-/// Appends an entry, or merges it into the list of an earlier block with the same key. `firsts` caches the position in `found` of
-/// each block of [`REPEATED`], because searching for it would take quadratic time.
+/// Appends `entry` to `found`. If it repeats a block of [`REPEATED`], it is added to the list in the first such block instead.
+///
+/// `firsts` caches the index in `found` of each first block, because searching `found` for every entry would take quadratic time.
 fn add(found: &mut Vec<Entry>, firsts: &mut [Option<usize>; REPEATED.len()], entry: Entry) {
     let repeated = REPEATED
         .iter()
@@ -100,7 +101,7 @@ fn starts_key(cursor: &Cursor<'_>) -> bool {
         .is_some_and(|c| c == '"' || c == '_' || c.is_alphabetic())
 }
 
-/// `key = value`, `key { ... }` or `key "label" { ... }`.
+/// Parses one entry: `key = value`, `key { ... }` or `key "label" { ... }`.
 fn entry(cursor: &mut Cursor<'_>, depth: usize) -> Result<Entry, TreeError> {
     if depth > MAX_DEPTH {
         return Err(cursor.error("nested too deeply"));
@@ -109,7 +110,7 @@ fn entry(cursor: &mut Cursor<'_>, depth: usize) -> Result<Entry, TreeError> {
     let key = key(cursor)?;
     skip_space(cursor)?;
     let node = match cursor.peek() {
-        // HCL accepts ':' in objects; JSON users type it elsewhere too.
+        // HCL allows ':' in place of '=' only inside objects. Accept it everywhere, because people who are used to JSON write it.
         Some('=' | ':') => {
             cursor.bump();
             skip_space(cursor)?;

@@ -3,12 +3,12 @@
 use super::tree::{Entry, Node, Position, Value};
 
 impl Node {
-    /// Position of the field with this path, such as `Sources[0].Name`. Names are compared ignoring case and underscores. If the
-    /// path has no index for a list, the first item that has the field is used.
+    /// Returns the position of the field at `path`, such as `Sources[0].Name`. Names are compared ignoring case and underscores.
+    /// If `path` names a list without an index, the first list item that contains the field is used.
     pub fn locate(&self, path: &str) -> Option<Position> {
         let entries = match &self.value {
             Value::Object(entries) => entries,
-            // HCL blocks are lists.
+            // In HCL, a block may be written as a list of one object, so look inside that object.
             Value::List(items) if items.len() == 1 => return items[0].locate(path),
             _ => return None,
         };

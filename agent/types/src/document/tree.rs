@@ -66,7 +66,7 @@ impl Entry {
     }
 }
 
-/// An error with its position, from the parsers and the deserializer.
+/// An error of a parser or of the deserializer, with its position in the text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TreeError {
     /// Position, if known.
@@ -318,11 +318,11 @@ impl<'de, I: Iterator<Item = &'de Node>> SeqAccess<'de> for Elements<I> {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Case {
-    /// The object is kept verbatim, including its `null` values.
+    /// Keys are case-sensitive, and the object is kept verbatim, including its `null` values.
     Verbatim,
-    /// Keys are user data, such as node metadata.
+    /// Keys are case-sensitive, because they are user data, such as node metadata.
     Exact,
-    /// Keys are names of settings.
+    /// Keys are case-insensitive, because they are names of settings.
     Folded,
 }
 
