@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_capable_terminal_without_no_color_gets_colour() {
+    fn colour_requires_a_capable_terminal_and_is_disabled_by_no_color() {
         for (is_terminal, term, no_color, expected) in [
             (true, Some("xterm"), None, Palette::Ansi),
             (true, Some("xterm"), Some(""), Palette::Ansi),

@@ -418,7 +418,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_quoted_as_one_shell_argument() {
+    fn quote_turns_any_name_into_one_shell_argument() {
         let mut step = Step::agent("Do:", "force-leave", &["a b; it's $(x)"]);
         step.connect("/bin/agent", &["-http-addr=[::1]:8500".to_owned()]);
         assert_eq!(
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn problems_of_other_releases_are_read_and_printed() {
+    fn problems_reported_by_other_releases_can_be_parsed_and_printed() {
         let older = r#"{"Severity": "warning", "What": "Old.", "Remedy": "Do \u001b[2J."}"#;
         let newer = r#"{"Kind": "new", "Severity": "critical", "What": "New.", "Remedy": "",
             "Steps": [{"Text": "First."}, {"Text": "Then:", "Command": "true", "More": 1}]}"#;

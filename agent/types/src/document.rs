@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_repeated_value_is_removed() {
+    fn duplicate_entries_are_removed_but_differing_values_and_blocks_are_kept() {
         let text = "a = 1\nb = [\"x\"]\na = 1\nb = [\"x\"]\nc = 1\nc = 2\nd { e = true e = true }\nd { e = true }";
         let mut root = parse(text).unwrap();
         remove_repetitions(&mut root);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn hcl_and_json_are_parsed_and_repeated_blocks_become_lists() {
+    fn repeated_hcl_blocks_parse_like_a_json_list() {
         let read = |text: &str| parse(text).map(to_json);
         let hcl = r#"
             Kind = "service-intentions" # a comment

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_a_number_or_a_range() {
+    fn version_range_round_trips_as_a_number_or_min_dash_max() {
         for (range, text) in [
             (VersionRange::only(2), "2"),
             (VersionRange::new(1, 3), "1-3"),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn both_sides_agree_on_the_highest_common_version() {
+    fn highest_common_version_is_the_same_for_both_sides() {
         let range = VersionRange::new;
         for (left, right, expected) in [
             (range(2, 2), range(2, 2), Some(2)),

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_aes_lengths_and_are_redacted_in_debug_output() {
+    fn keys_must_have_an_aes_key_length_and_are_redacted_in_debug_output() {
         for length in [16, 24, 32] {
             let text = STANDARD.encode(vec![7; length]);
             let key: GossipKey = text.parse().unwrap();

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_exact_paths_match() {
+    fn is_live_is_false_for_the_parent_or_child_of_a_listed_path() {
         assert!(LIVE_KEYS.is_sorted());
         assert!(LIVE_KEYS.iter().all(|key| is_live(key)));
         for other in ["limits", "limits.kv_max_value_size", "node_meta.rack", ""] {

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_round_trips_and_broken_escapes_are_refused() {
+    fn decode_reverses_encode_and_rejects_malformed_escapes() {
         let text = "a b/ü%+~";
         assert_eq!(encode(text, PATH), "a%20b/%C3%BC%25%2B~");
         assert_eq!(decode(&encode(text, COMPONENT)).as_deref(), Some(text));

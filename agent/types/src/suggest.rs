@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_likely_name_is_suggested() {
+    fn name_is_suggested_only_for_a_typo_or_a_unique_prefix() {
         let names = [
             "kv",
             "members",

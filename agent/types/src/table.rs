@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn colour_codes_do_not_affect_alignment_and_cells_are_still_escaped() {
+    fn coloured_table_is_aligned_and_escaped_like_a_plain_one() {
         let rows = [
             toned(Tone::Good, ["a", "\u{1b}"]),
             toned(Tone::Normal, ["abc", "d"]),

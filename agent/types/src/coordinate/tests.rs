@@ -59,7 +59,7 @@ fn distance_includes_height_and_adjustment() {
 }
 
 #[test]
-fn nodes_on_a_line_converge() {
+fn coordinates_converge_for_nodes_on_a_line() {
     let rtt = |a: usize, b: usize| 0.01 * a.abs_diff(b) as f64;
     let found = converge(10, 1000, 1, rtt);
     let wrong = wrongness(&found, rtt);
@@ -67,7 +67,7 @@ fn nodes_on_a_line_converge() {
 }
 
 #[test]
-fn two_datacenters_are_separated() {
+fn estimated_rtt_is_low_within_a_datacenter_and_high_between_datacenters() {
     let rtt = |a: usize, b: usize| if a / 8 == b / 8 { 0.001 } else { 0.100 };
     let found = converge(16, 1000, 2, rtt);
     let far = found[0].distance(&found[15]);
@@ -115,7 +115,7 @@ fn invalid_coordinates_are_ignored() {
 }
 
 #[test]
-fn nearest_come_first_and_unknown_nodes_last() {
+fn rtt_order_sorts_nearest_first_and_nodes_without_a_coordinate_last() {
     let places = [at(0.0, 0.0, 0.0), at(0.5, 0.0, 0.0), at(0.1, 0.0, 0.0)];
     let named = ["Own", "far", "near"].into_iter().zip(&places);
     let nearness = RttOrder::new("own", named.clone()).unwrap();

@@ -58,7 +58,7 @@ mod tests {
     use super::super::parse;
 
     #[test]
-    fn fields_are_found_in_lists_and_repeated_blocks() {
+    fn fields_inside_lists_and_repeated_blocks_are_located() {
         let text = "Kind = \"x\"\nsources {\n  name = \"a\"\n}\nsources {\n  the_name = \"b\"\n}\n\
                     Rules = [\n  {},\n  { Match { a = 1 } }\n]\nempty = []\n";
         let root = parse(text).expect("HCL");
