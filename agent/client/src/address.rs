@@ -40,7 +40,7 @@ pub(super) struct Endpoint {
     pub(super) address: Address,
     /// Escaped path prefix before `/v1`, without a trailing slash; usually empty.
     prefix: String,
-    /// Whether the address had no explicit port.
+    /// Whether the port is a default, because the address specified none.
     is_default_port: bool,
 }
 

@@ -35,12 +35,12 @@ pub mod snapshot;
 
 pub use request::{Param, Request, Unparsed};
 
-/// How the slashes of a name are written in a path. Agents accept both forms.
+/// How slashes in an object's name are encoded in a request path. Agents accept both forms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Slashes {
-    /// As `/`, as Consul's command line sends them.
+    /// Slashes stay `/`, which is what Consul's CLI sends.
     Kept,
-    /// As `%2F`, so that the name is one path segment.
+    /// Slashes become `%2F`, so that the name is one path segment.
     Escaped,
 }
 

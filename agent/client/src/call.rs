@@ -52,7 +52,8 @@ impl Call {
     }
 }
 
-/// Formats an error with its chain of causes. A cause is skipped if the message already contains its text, as many errors do.
+/// Formats an error with its chain of causes. Many errors already include their cause in their own message; such a cause is not
+/// repeated.
 pub fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -67,7 +68,7 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// The system error in Go's wording, because scripts look for `connection refused`.
+/// Formats a system error in Go's wording, because users' scripts match texts such as `connection refused`.
 pub(super) fn reason(error: &std::io::Error) -> String {
     use std::io::ErrorKind as Kind;
     match error.kind() {

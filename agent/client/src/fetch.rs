@@ -27,10 +27,11 @@ use agent_io::{BoxStream, Net};
 /// Maximum number of redirects to follow. Source: Go.
 const REDIRECTS_MAX: usize = 10;
 
-/// Maximum number of headers in a response. Go limits only their size.
+/// Maximum number of headers in a response. It is generous, because Go's client limits only the size of the headers, not their
+/// number.
 const HEADERS_MAX: usize = 1000;
 
-/// Characters that users write in paths and queries, but that must be escaped in a request line.
+/// Characters that must be escaped in a request line, although users write them unescaped in paths and queries.
 const ILLEGAL: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// [`ILLEGAL`], plus the characters that are escaped only in paths. Source: Go.
@@ -155,7 +156,8 @@ impl Fetch<'_> {
 
         let query = uri.query().map_or(String::new(), |text| format!("?{text}"));
         let mut target = format!("{}{query}", uri.path());
-        // With HTTPS the proxy only sees the tunnel.
+        // Only plain HTTP needs the absolute URL and the proxy's credentials. An HTTPS request goes through a tunnel, so the
+        // proxy does not see it.
         if let (Some(proxy), Some("http")) = (self.proxy(&uri)?, uri.scheme_str()) {
             target = format!("http://{host}{target}");
             headers.extend(
@@ -195,8 +197,10 @@ impl Fetch<'_> {
     }
 }
 
-/// Wraps a stream to tolerate two things that hyper treats as errors: a response that arrives before the request is written, as
-/// from scripts behind `nc` or xinetd, and several spaces before the status code.
+/// Wraps a stream to tolerate two things that hyper treats as errors:
+///
+/// - A response that arrives before the request is written. Scripts behind `nc` or xinetd respond that early.
+/// - Several spaces before the status code.
 fn lenient(stream: BoxStream) -> BoxStream {
     let (reader, writer) = tokio::io::split(stream);
     let written = CancellationToken::new();

@@ -15,7 +15,7 @@ const WAIT: &str = "300s";
 pub struct KvPage {
     /// Sorted by key.
     pub entries: Vec<KvPair>,
-    /// The key after which the next page begins; empty on the last page.
+    /// The key to pass as `after` to read the next page; empty on the last page.
     pub next: String,
 }
 
@@ -23,7 +23,8 @@ pub struct KvPage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct KvChanges<E = KvPair> {
-    /// Whether `entries` is a complete listing, so that every key missing from it has been deleted.
+    /// Whether `entries` is a complete listing instead of only the changes. If so, every key that is missing from it has been
+    /// deleted.
     pub whole: bool,
     /// The new and changed entries.
     pub entries: Vec<E>,
@@ -87,7 +88,8 @@ impl Client {
         let (mut first, index): (PageJson<E>, _) =
             self.get_page(&path(prefix, &own, params)).await?;
 
-        // Read the remaining pages without `stale`: a page from a state older than the cursor would permanently miss changes.
+        // Read the remaining pages without `stale`. A lagging server could return a page that is older than the cursor, and the
+        // changes in between would never be reported.
         let mut params = params.to_vec();
         params.retain(|(name, _)| *name != "stale");
         while !first.next.is_empty() {
@@ -112,7 +114,7 @@ impl Client {
     /// Fetches a page and returns it with its `X-Consul-Index`.
     async fn get_page<T: DeserializeOwned>(&self, path: &str) -> Result<(T, u64), Error> {
         let response = self.get(path).await?;
-        // Older agents ignore the parameters.
+        // Older agents ignore the paging parameters, and respond as to an ordinary KV read: with a 404 or a JSON array.
         if response.status == StatusCode::NOT_FOUND || response.body.starts_with(b"[") {
             return Err(Error::Decode {
                 url: self.inner.endpoint.url(path),

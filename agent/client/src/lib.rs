@@ -127,7 +127,7 @@ pub enum Error {
         /// The system error.
         reason: String,
     },
-    /// Timeout. Whether the request was carried out is unknown.
+    /// The request timed out. It is unknown whether the agent carried it out.
     #[error("{} {url:?}: no response within {}", verb(method), agent_types::duration::print(*waited))]
     Timeout {
         /// Method of the request.
@@ -222,7 +222,7 @@ impl Client {
         Self::with_net(address, Arc::new(OutgoingNet))
     }
 
-    /// As [`Client::new`], over another [`Net`]. Unix sockets always use the kernel.
+    /// Like [`Client::new`], but connects through the given [`Net`]. Unix sockets bypass it and always use the operating system.
     ///
     /// # Errors
     /// [`Error::Address`].
@@ -299,7 +299,7 @@ impl Client {
         self.with_header(AUTHORIZATION.as_str(), &format!("Basic {text}"))
     }
 
-    /// The same client with these TLS settings. With `always`, it uses HTTPS even if the address has no scheme. Unix
+    /// Returns a client with these TLS settings. If `always` is true, it uses HTTPS even if the address has no scheme. Unix
     /// sockets never use TLS.
     ///
     /// # Errors
@@ -375,7 +375,7 @@ impl Client {
         &self.inner.endpoint.address
     }
 
-    /// Connects to the agent, and returns whether that fails because its certificate has expired.
+    /// Tries to connect to the agent, and returns whether the attempt fails because the agent's certificate has expired.
     pub async fn has_expired_certificate(&self) -> bool {
         let connected = timeout(CONNECT_TIME_MAX, self.connect()).await;
         matches!(connected, Ok(Err(error)) if crate::tls::is_expiry(&error))
@@ -480,8 +480,8 @@ impl Client {
             if sender.ready().await.is_err() {
                 continue;
             }
-            // The server may close an idle connection at any time. hyper returns the request if no part of it was sent, and only
-            // then is a retry safe.
+            // The server may close an idle connection at any time. A retry is safe only if no part of the request was sent, and
+            // in that case hyper hands the request back.
             match sender.try_send_request(request).await {
                 Ok(response) => return Ok((response, sender)),
                 Err(mut error) => match error.take_message() {
@@ -505,7 +505,8 @@ impl Client {
             .method(&call.method)
             .uri(&call.path)
             .header(HOST, address.host_header());
-        // With HTTPS the proxy only sees the tunnel.
+        // Only plain HTTP requests are addressed to the proxy. An HTTPS request goes through a tunnel, so the proxy does not see
+        // it.
         if let (Some(proxy), Address::Tcp { .. }) = (&self.inner.proxy, address) {
             request = request.uri(&call.url);
             if let Some(authorization) = &proxy.authorization {

@@ -1,4 +1,4 @@
-//! HTTP proxies, chosen from the environment by the rules of Go's client, which Consul's commands use.
+//! Selects an HTTP proxy from the environment variables. It follows the rules of Go's HTTP client, as Consul's commands do.
 
 use std::io;
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use super::call::reason;
 use super::outgoing::basic_auth;
 use agent_io::BoxStream;
 
-/// Maximum size of the head of a proxy's response.
+/// Maximum size of the status line and headers of a proxy's response, in bytes.
 const HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// An HTTP proxy.

@@ -1,4 +1,4 @@
-//! `PUT /v1/operator/raft/verify`.
+//! Compares the state of all servers, with `PUT /v1/operator/raft/verify`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

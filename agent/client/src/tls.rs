@@ -54,7 +54,7 @@ pub fn crypto_provider() -> CryptoProvider {
 }
 
 impl ClientTls {
-    /// Loads the files.
+    /// Loads the certificate and key files, and builds the client's TLS configuration.
     ///
     /// # Errors
     /// The first file that cannot be read or parsed.

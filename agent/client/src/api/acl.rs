@@ -76,10 +76,10 @@ pub struct NewToken {
     pub secret_id: Option<String>,
     /// Free text.
     pub description: String,
-    /// The nodes whose permissions the token has.
+    /// Node identities, which give the token the permissions of these nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_identities: Option<Vec<NodeIdentity>>,
-    /// The services whose permissions the token has.
+    /// Service identities, which give the token the permissions of these services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_identities: Option<Vec<ServiceIdentity>>,
     /// The token's policies.
@@ -160,7 +160,7 @@ pub fn token_self() -> Request<Value> {
     Request::get(TOKEN_SELF_PATH)
 }
 
-/// Creates a token with the permissions of another. `fields` are those that differ.
+/// Clones a token: creates a new token with the same permissions. `fields` override fields of the original.
 pub fn clone_token(accessor_id: &str, fields: &impl Serialize) -> Request<Value> {
     Request::put(format!("{}/clone", Kind::Token.path_of(accessor_id))).with_json(fields)
 }
@@ -204,12 +204,12 @@ pub fn login(auth_method: &str, bearer_token: &str, meta: Map<String, Value>) ->
     Request::post("/v1/acl/login").with_json(&with_meta(body, meta))
 }
 
-/// Deletes the token that the request is sent with, which must come from a login.
+/// Deletes the caller's own token. The token must have been created by a login.
 pub fn logout() -> Request<Value> {
     Request::post("/v1/acl/logout")
 }
 
-/// Starts an OIDC login. The response has the provider's page in `AuthURL`.
+/// Starts an OIDC login. `AuthURL` in the response is the provider's login page.
 pub fn oidc_auth_url(
     auth_method: &str,
     redirect_uri: &str,

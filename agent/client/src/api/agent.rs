@@ -23,7 +23,7 @@ pub const VERSION_PATH: &str = "/v1/agent/version";
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentSelf {
-    /// Datacenter, node name and id, version, whether it is a server.
+    /// The agent's datacenter, node name, node ID and version, and whether it is a server.
     pub config: SelfConfig,
     /// The agent's own member record.
     pub member: AgentMember,
@@ -114,7 +114,8 @@ impl fmt::Display for MemberStatus {
     }
 }
 
-/// Reads the agent's configuration, member record and statistics. [`Client::self_`] returns the common fields as a type.
+/// Reads the agent's configuration, member record and statistics as raw JSON. [`Client::self_`] parses the commonly used fields
+/// into a struct.
 pub fn self_() -> Request<Value> {
     Request::get(SELF_PATH)
 }
@@ -124,7 +125,8 @@ pub fn host() -> Request<Value> {
     Request::get("/v1/agent/host")
 }
 
-/// Checks readiness, without a token. A 503 has the reason as text. Consul responds with 404.
+/// Checks whether the agent is ready; no token is needed. If it is not, the response is a 503 with the reason in the body. Consul
+/// has no such endpoint and responds with 404.
 pub fn ready() -> Request {
     Request::get(READY_PATH)
 }
@@ -180,7 +182,7 @@ pub fn metrics() -> Request<Value> {
     Request::get("/v1/agent/metrics")
 }
 
-/// Streams the metrics of each interval.
+/// Streams the metrics, with one report per collection interval.
 pub fn metrics_stream() -> Request {
     Request::get("/v1/agent/metrics/stream")
 }
@@ -240,7 +242,8 @@ impl Client {
         self.execute(&request).await.map(drop)
     }
 
-    /// As [`Client::join_wan`], and lets a secondary datacenter replicate from a primary that was rebuilt without its data.
+    /// Like [`Client::join_wan`], but also allows this secondary datacenter to replicate from a primary that was rebuilt without
+    /// its data.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -288,7 +291,7 @@ impl Client {
     }
 }
 
-/// Like [`join`], but keeps the colons and brackets of the address, which users read in the URL of an error message.
+/// Like [`join`], but does not escape the colons and brackets of the address, so that the URL is readable in error messages.
 fn join_as_typed(address: &str) -> Request {
     Request::put(format!("/v1/agent/join/{}", encode(address, ADDRESS)))
 }

@@ -14,11 +14,11 @@ const CONFIGURATION_PATH: &str = "/v1/operator/autopilot/configuration";
 pub struct Configuration {
     /// Whether failed servers are removed from the Raft configuration.
     pub cleanup_dead_servers: bool,
-    /// Longest time without contact to the leader for a healthy server, as a Go duration.
+    /// A server is unhealthy if its last contact with the leader is older than this Go duration.
     pub last_contact_threshold: String,
-    /// Number of log entries by which a healthy server may lag.
+    /// A server is unhealthy if it lags behind the leader by more than this many log entries.
     pub max_trailing_logs: u64,
-    /// Number of voters below which no failed server is removed.
+    /// Minimum number of voters: a failed server is not removed if fewer would remain.
     pub min_quorum: u64,
     /// How long a new server must be healthy before it votes, as a Go duration.
     pub server_stabilization_time: String,

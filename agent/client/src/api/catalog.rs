@@ -73,7 +73,7 @@ pub fn node(name: &str, slashes: Slashes) -> Request<Option<NodeServices>> {
     Request::get(format!("/v1/catalog/node/{}", slashes.escape(name)))
 }
 
-/// Reads a node with its services as a list.
+/// Reads a node and its services. Unlike in [`node`], the services are a list, not a map.
 pub fn node_services(name: &str) -> Request<Value> {
     Request::get(format!("/v1/catalog/node-services/{}", escape_path(name)))
 }

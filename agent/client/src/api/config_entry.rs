@@ -25,7 +25,7 @@ pub fn write(entry: impl Into<Bytes>) -> Request<bool> {
     Request::put("/v1/config").with_body(entry)
 }
 
-/// Deletes an entry. The response is a boolean only with a check-and-set.
+/// Deletes an entry. The response is a boolean only if the request is a check-and-set.
 pub fn delete(kind: &str, name: &str) -> Request<bool> {
     delete_by_key(&format!("{kind}/{name}"))
 }

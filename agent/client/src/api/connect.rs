@@ -17,7 +17,8 @@ pub fn set_ca_configuration(configuration: &impl Serialize) -> Request {
     Request::put(CA_CONFIGURATION_PATH).with_json(configuration)
 }
 
-/// Lists the status of all proxies. The type of the response belongs to `agent-rpc`, which depends on this crate.
+/// Lists the status of all proxies. The function is generic because the response type is defined in `agent-rpc`, which depends on
+/// this crate.
 pub fn proxy_status<T>() -> Request<T> {
     Request::get("/v1/connect/proxy-status")
 }

@@ -1,6 +1,7 @@
 //! The change history of keys and config entries.
 //!
-//! `table` selects keys or config entries. The caller chooses the types of the responses, because they contain stored objects.
+//! The parameter `table` selects KV entries or config entries. The responses contain the stored objects, so the caller chooses
+//! the response type.
 
 use super::{Request, escape_path};
 

@@ -16,23 +16,23 @@ const PATH: &str = "/v1/connect/intentions";
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Intention {
-    /// Empty for an intention of a `service-intentions` config entry.
+    /// Intention ID; empty if the intention is defined in a `service-intentions` config entry.
     #[serde(rename = "ID")]
     pub id: String,
     /// Free text.
     pub description: String,
-    /// The service that connects.
+    /// The source service, which opens the connection.
     pub source_name: String,
-    /// The service that is connected to.
+    /// The destination service, which accepts the connection.
     pub destination_name: String,
-    /// `allow` or `deny`; empty if there are permissions.
+    /// `allow` or `deny`; empty if the intention has L7 permissions instead.
     pub action: String,
     /// The L7 permissions.
     #[serde(deserialize_with = "super::null_is_default")]
     pub permissions: Vec<Value>,
     /// Metadata.
     pub meta: BTreeMap<String, String>,
-    /// Among matching intentions, the highest precedence decides.
+    /// If several intentions match, the one with the highest precedence applies.
     pub precedence: i64,
     /// Creation time in RFC 3339.
     pub created_at: String,
@@ -51,11 +51,11 @@ pub struct Checked {
 pub enum Selector<'a> {
     /// By its ID.
     Id(&'a str),
-    /// By its services.
+    /// By its source and destination services.
     Exact {
-        /// The service that connects.
+        /// The source service.
         source: &'a str,
-        /// The service that is connected to.
+        /// The destination service.
         destination: &'a str,
     },
 }

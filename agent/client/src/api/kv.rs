@@ -46,7 +46,7 @@ pub struct KvPut {
     pub datacenter: Option<String>,
 }
 
-/// Reads an entry, as a list of one. The response is 404 if the key does not exist.
+/// Reads an entry. The response is a list with one element, or 404 if the key does not exist.
 pub fn get(key: &str) -> Request<Vec<KvPair>> {
     Request::get(path(key))
 }
@@ -160,7 +160,7 @@ impl Client {
         self.send(&delete(prefix).flag("recurse")).await
     }
 
-    /// Like [`Client::send`], but returns an empty list for a 404 with an empty body, which is how a missing key is reported.
+    /// Like [`Client::send`], but returns an empty list for a 404 with an empty body. Agents report a missing key that way.
     async fn send_kv_read<T: DeserializeOwned>(
         &self,
         request: &Request<Vec<T>>,

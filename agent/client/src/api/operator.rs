@@ -1,6 +1,6 @@
 //! Usage and traffic reports.
 //!
-//! A function is generic if the type of its response belongs to `agent-rpc`, which depends on this crate.
+//! Some functions are generic because their response type is defined in `agent-rpc`, which depends on this crate.
 
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ use crate::{Client, Error};
 /// The path of [`configuration`].
 pub const CONFIGURATION_PATH: &str = "/v1/operator/raft/configuration";
 
-/// `/v1/operator/raft/configuration`.
+/// The response of `/v1/operator/raft/configuration`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RaftConfiguration {
@@ -75,7 +75,7 @@ impl Client {
         Ok(Some(leader).filter(|leader| !leader.is_empty()))
     }
 
-    /// Reads the Raft configuration from the leader. With `stale`, the agent's own server responds, even without a leader.
+    /// Reads the Raft configuration from the leader. With `stale`, any server may respond, even if there is no leader.
     ///
     /// # Errors
     /// Any [`Error`].

@@ -1,4 +1,4 @@
-//! A request as a value that is independent of the transport.
+//! Describes an API request as a value, independently of how it is sent.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -116,7 +116,7 @@ impl<T> Request<T> {
         self.param("cas", &modify_index.to_string())
     }
 
-    /// Blocks until the result's index exceeds `index`, at most for `wait`, such as `10s`.
+    /// Makes this a blocking query: it returns when the result's index exceeds `index`, or after `wait` (such as `10s`).
     pub fn blocking(self, index: u64, wait: &str) -> Self {
         self.param("index", &index.to_string()).param("wait", wait)
     }
@@ -137,7 +137,7 @@ impl<T: DeserializeOwned> Request<T> {
     }
 }
 
-// The following traits are not derived, because a derive would require them of `T`.
+// The following traits are implemented by hand, because deriving them would require `T` to implement them too.
 impl<T> Clone for Request<T> {
     fn clone(&self) -> Self {
         Self::new(self.method.clone(), self.path.clone()).with_body(self.body.clone())

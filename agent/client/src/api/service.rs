@@ -93,7 +93,7 @@ pub fn update_check(id: &str, status: &str, output: &str) -> Request {
     Request::put(path).with_json(&json!({ "Status": status, "Output": output }))
 }
 
-/// Enables or disables maintenance mode for a service, or without one for the node. An empty `reason` is not sent.
+/// Enables or disables maintenance mode for a service, or for the node if `service_id` is `None`. An empty `reason` is not sent.
 pub fn maintenance(service_id: Option<&str>, enable: bool, reason: &str) -> Request {
     let path = match service_id {
         Some(id) => format!("/v1/agent/service/maintenance/{}", escape_path(id)),

@@ -107,7 +107,8 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
 /// Start of the error message for a file in DER format.
 const DER: &str = "it is in DER format; convert it with";
 
-/// Whether the content begins like a certificate or a key in DER form: a sequence of more than 127 bytes.
+/// Whether the content looks like a certificate or key in DER format: it starts with the header of an ASN.1 SEQUENCE that is
+/// longer than 127 bytes.
 fn is_der(bytes: &[u8]) -> bool {
     matches!(bytes, [0x30, 0x81 | 0x82, ..])
 }
@@ -156,7 +157,7 @@ pub fn files_of(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 /// Reads a file. `what` describes its content in errors.
 pub fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = read_unchanged(what, path)?;
-    // Text around the PEM blocks may have any encoding.
+    // The text around the PEM blocks may have any encoding, so keep the raw bytes if decoding fails.
     Ok(text_file::decode(bytes.clone()).map_or(bytes, String::into_bytes))
 }
 

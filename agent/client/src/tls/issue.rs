@@ -14,7 +14,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use super::issuer::Issuer;
 use super::{pem, signing_key};
 
-/// Certificates are backdated by this much, because clocks may be behind.
+/// How far the start of a certificate's validity is backdated, because the verifier's clock may be behind.
 const BACKDATED: Duration = Duration::from_secs(600);
 
 /// A certificate with its key, both in PEM form.

@@ -83,7 +83,7 @@ impl Issuer {
     }
 }
 
-/// A key that leaves the signature empty.
+/// A signing key that produces an empty signature, so that rcgen builds an unsigned draft of a certificate.
 struct DraftKey<'a>(&'a KeyPair);
 
 impl PublicKeyData for DraftKey<'_> {

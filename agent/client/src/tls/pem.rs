@@ -35,7 +35,8 @@ impl Validity {
     }
 }
 
-/// Why a certificate and its key cannot be used. The public functions return the text, because their signatures are released.
+/// Why a certificate and its key cannot be used. The public functions convert this error to a `String`, because their signatures
+/// are part of a released API and must not change.
 #[derive(Debug, thiserror::Error)]
 enum PairError {
     #[error("ca.crt: {0}")]
@@ -71,7 +72,7 @@ enum PairError {
 #[error("it cannot be read: {0}")]
 struct Unreadable(x509_parser::nom::Err<X509Error>);
 
-/// Parses the certificates in a PEM text, at least one.
+/// Parses the certificates in a PEM text, which must contain at least one.
 ///
 /// # Errors
 /// When the text is damaged or has no certificate.
@@ -214,7 +215,7 @@ fn verify(
 
 fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, PairError> {
     let chain = pem::certificates(&pair.cert).map_err(PairError::ParseChain)?;
-    // The library's error may quote the key.
+    // Discard the library's error, because it may quote the private key.
     let key = PrivateKeyDer::from_pem_slice(normalize(&pair.key).as_bytes())
         .map_err(|_| PairError::NoKey)?;
     CertifiedKey::from_der(chain.clone(), key, &super::crypto_provider())

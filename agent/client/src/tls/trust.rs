@@ -1,5 +1,5 @@
-//! Trusted certificates. rustls keeps only the name and key of a trust anchor, so each handshake first selects the certificates
-//! that are valid CAs at that time.
+//! Trusted certificates. A rustls trust anchor has only a name and a key, so rustls cannot check its expiry or its CA flag. Each
+//! handshake therefore first selects the certificates that are valid CAs at that time.
 
 use std::path::{Path, PathBuf};
 
@@ -44,7 +44,7 @@ impl Trusted {
             path: PathBuf::new(),
             certificate: certificate.clone(),
             validity: Validity::of(&parsed),
-            // X.509 version 1 has no extensions, so such a certificate cannot be marked as a CA.
+            // Treat every X.509 version 1 certificate as a CA, because that version has no extension with which to mark one.
             is_ca: parsed.is_ca() || parsed.version() == X509Version::V1,
         })
     }
@@ -58,7 +58,8 @@ pub(super) fn parse(pem: &str) -> Result<Vec<Trusted>, ParseError> {
         .collect()
 }
 
-/// The certificates in a file, or else in the files of a directory; empty only if neither is given.
+/// Loads the certificates from `file`, or from the files in `directory` if no file is given. The result is empty only if neither
+/// is given.
 ///
 /// # Errors
 /// The first file that cannot be read or parsed.
@@ -85,8 +86,8 @@ pub fn load(file: Option<&Path>, directory: Option<&Path>) -> Result<Vec<Trusted
     Ok(all)
 }
 
-/// The trust anchors for verifying the presented certificate `shown`. A trusted certificate that is not a CA is an anchor only
-/// for itself.
+/// Selects the trust anchors for verifying `shown`, the certificate that the peer presented. A trusted certificate that is not a
+/// CA is included only if it is `shown` itself.
 pub fn roots_for(all: &[Trusted], shown: &CertificateDer<'_>, now: UnixTime) -> RootCertStore {
     roots(all.iter().filter(|trusted| {
         (trusted.is_ca || trusted.certificate == *shown)

@@ -23,7 +23,7 @@ use super::{ChainVerifier, Error, builder, crypto_provider};
 const BLOCK_LEN: usize = 16;
 const MAC_LEN: usize = 20;
 
-/// The CBC suites that Go's client offers. They differ from a GCM suite only in the protection of records.
+/// The CBC cipher suites that Go's client offers. Each is derived from a GCM suite, since only the encryption of records differs.
 static CBC_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
     use CipherSuite as S;
     let rsa = S::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256;
@@ -73,7 +73,8 @@ pub fn unverified() -> Result<Arc<ClientConfig>, Error> {
 /// AES-CBC with HMAC-SHA1 (RFC 5246, section 6.2.3.2). The field is the AES key length in bytes. The implementation is not
 /// constant-time, and must not be used for a connection whose server is verified.
 ///
-/// In the key block, the MAC keys take the place of an AEAD suite's keys, and the AES keys take the place of its IVs.
+/// rustls expects an AEAD cipher, so this type reinterprets the TLS key block: the AEAD keys hold the MAC keys, and the AEAD IVs
+/// hold the AES keys.
 struct Cbc(usize);
 
 impl Tls12AeadAlgorithm for Cbc {

@@ -47,8 +47,8 @@ impl ChainVerifier {
         Self { trust, provider }
     }
 
-    /// Verifies like Go, which also accepts a trusted self-signed certificate as the server's certificate. `openssl req -x509`
-    /// marks such certificates as CAs.
+    /// Verifies servers as Go does: a server may also present a trusted self-signed certificate directly, even if that
+    /// certificate is marked as a CA, as those from `openssl req -x509` are.
     pub(super) fn of_services(trusted: Vec<Trusted>, provider: Arc<CryptoProvider>) -> Self {
         let trust = Trust::Certificates(trusted);
         Self { trust, provider }
@@ -60,16 +60,16 @@ impl ChainVerifier {
         Self { trust, provider }
     }
 
-    /// Accepts any certificate and also skips the handshake signature, which would only prove that the server holds the key of an
-    /// unverified certificate.
+    /// Accepts any certificate, and does not check the handshake signature either. That check would only prove that the server
+    /// holds the key of an unverified certificate.
     pub(super) fn unchecked(provider: Arc<CryptoProvider>) -> Self {
         let trust = Trust::Unchecked;
         Self { trust, provider }
     }
 }
 
-/// Whether a certificate has the name and key of a trusted CA without name constraints, and is currently valid. Accepting it is
-/// safe, because the holder of that key could issue any certificate.
+/// Whether a certificate is currently valid, and has the name and key of a trusted CA that has no name constraints. Such a
+/// certificate is safe to accept, because the holder of that key could issue any certificate anyway.
 fn is_valid_root(own: &CertificateDer<'_>, roots: &RootCertStore, now: UnixTime) -> bool {
     let mut shown = RootCertStore::empty();
     let is_root = shown.add(own.clone()).is_ok()
