@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_proxy_gets_the_absolute_url() {
+    async fn request_through_a_proxy_has_an_absolute_url() {
         let proxy = ScriptedServer::start(&[(200, "")]).await;
         let variables = |name: &str| (name == "HTTP_PROXY").then(|| proxy.address.clone());
         let fetch = Fetch {
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_may_answer_before_it_reads_the_request() {
+    async fn response_that_arrives_before_the_request_is_read_is_accepted() {
         let (stream, mut server) = tokio::io::duplex(1024);
         server.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
         server.shutdown().await.unwrap();

@@ -6,7 +6,7 @@ use tokio::net::TcpListener;
 use super::*;
 
 #[tokio::test]
-async fn connections_are_reused_and_replaced_after_a_close() {
+async fn connection_is_reused_until_the_server_closes_it() {
     let server = ScriptedServer::start(&[
         (200, "a"),
         (500, " No cluster leader\n"),
@@ -47,7 +47,7 @@ async fn connections_are_reused_and_replaced_after_a_close() {
 }
 
 #[tokio::test]
-async fn refused_connection_is_worded_as_in_go() {
+async fn connection_refused_error_has_the_same_text_as_in_go() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     drop(listener);
@@ -86,7 +86,7 @@ async fn path_prefix_of_the_address_is_added_to_every_request() {
 }
 
 #[tokio::test]
-async fn missing_response_times_out() {
+async fn request_times_out_if_the_server_does_not_respond() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let client = Client::new(&address)

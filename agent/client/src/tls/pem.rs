@@ -41,7 +41,7 @@ impl Validity {
 enum PairError {
     #[error("ca.crt: {0}")]
     ParseCa(trust::ParseError),
-    #[error("ca.crt: it has expired, or lacks CA:TRUE")]
+    #[error("ca.crt: the certificate has expired, or lacks CA:TRUE")]
     NoValidCa,
     #[error("ca.crt: {0}")]
     BuildVerifier(VerifierBuilderError),
@@ -51,15 +51,15 @@ enum PairError {
     ReadValidity(Unreadable),
     #[error("tls.crt: {0}")]
     ParseCertificate(rustls::Error),
-    #[error("tls.crt: it expired {seconds} s ago")]
+    #[error("tls.crt: the certificate expired {seconds} s ago")]
     Expired { seconds: i64 },
-    #[error("tls.crt: it is not valid until {seconds} s from now")]
+    #[error("tls.crt: the certificate is not valid until {seconds} s from now")]
     NotYetValid { seconds: i64 },
-    #[error("tls.crt: it cannot be verified with ca.crt: {0}")]
+    #[error("tls.crt: the certificate cannot be verified with ca.crt: {0}")]
     Verify(rustls::Error),
     #[error("\"{name}\" is not a valid name for a certificate")]
     InvalidName { name: String },
-    #[error("tls.crt: it is not valid for {name}")]
+    #[error("tls.crt: the certificate is not valid for {name}")]
     MissingName { name: String },
     #[error("tls.key: there is no private key in PEM format")]
     NoKey,
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_pairs_are_refused_without_showing_the_key() {
+    fn invalid_certificate_and_key_pairs_are_refused_without_the_key_in_the_error() {
         let issuer = ca();
         let other = ca();
         let good = server(&issuer);
@@ -321,7 +321,7 @@ mod tests {
             ),
             (
                 check(&issuer.cert, &good, &name, now + 90_000),
-                "it expired",
+                "the certificate expired",
             ),
             (
                 check(&issuer.cert, &good, &name, now - 4000),
