@@ -40,8 +40,8 @@ impl DownPolicy {
 pub enum AclReplication {
     /// Nothing is replicated: the datacenter has its own ACLs.
     None,
-    /// Policies and roles are replicated, and tokens are resolved in the primary datacenter. A datacenter that already has tokens
-    /// keeps its own ACLs.
+    /// Policies and roles are replicated, and tokens are resolved in the primary datacenter. As an exception, a datacenter that
+    /// already has tokens keeps its own ACLs.
     Policies,
     /// Policies, roles and tokens.
     Tokens,
@@ -96,15 +96,15 @@ pub struct Tokens {
     /// `agent_master`.
     #[serde(alias = "agent_master")]
     pub agent_recovery: Secret,
-    /// For the agent's own requests. Default: `default`.
+    /// Token for the agent's own requests. Defaults to the `default` token.
     pub agent: Secret,
-    /// For requests without a token.
+    /// Token for requests that carry none.
     pub default: Secret,
-    /// For replication from the primary datacenter.
+    /// Token for replication from the primary datacenter.
     pub replication: Secret,
-    /// For services and checks from configuration files. Default: `default`.
+    /// Token for registering the services and checks from configuration files. Defaults to the `default` token.
     pub config_file_service_registration: Secret,
-    /// For DNS. Default: `default`.
+    /// Token for DNS queries. Defaults to the `default` token.
     pub dns: Secret,
 }
 
@@ -154,6 +154,8 @@ impl Default for Acl {
     }
 }
 
+/// Validates the ACL settings.
+///
 /// # Errors
 /// An unknown policy, or `default_policy = "deny"` without ACLs.
 pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Result<Acl, Error> {

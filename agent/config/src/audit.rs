@@ -1,6 +1,7 @@
 //! The block `audit`. Pure.
 //!
-//! Errors in this block are only warnings, because agents of release 0.2.0 start whatever the block contains.
+//! Errors in this block only cause warnings, for compatibility with release 0.2.0, whose agents start regardless of the block's
+//! content.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -196,7 +197,7 @@ fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, SinkError>
     };
 
     let mode = sink.mode.as_deref().unwrap_or("0600");
-    // The agent must be able to open the file again.
+    // Require write permission for the owner, because the agent must be able to reopen the file.
     let is_usable = |mode: &u32| *mode <= 0o777 && mode & 0o200 != 0;
     let Some(mode) = u32::from_str_radix(mode, 8).ok().filter(is_usable) else {
         return Err(SinkError::InvalidMode(mode.to_owned()));

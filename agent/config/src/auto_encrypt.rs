@@ -21,6 +21,8 @@ pub struct AutoEncrypt {
     pub ip_san: Vec<IpAddr>,
 }
 
+/// Validates the block `auto_encrypt`.
+///
 /// # Errors
 /// Contradictory settings, or invalid names.
 pub(super) fn check(layer: &Layer, server: bool) -> Result<AutoEncrypt, Error> {

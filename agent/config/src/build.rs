@@ -26,7 +26,7 @@ use agent_types::duration::{self, GoDuration};
 pub struct FlagSettings {
     /// The settings.
     pub layer: Layer,
-    /// Findings about flags that are deprecated, ignored or refused.
+    /// The deprecated, ignored or refused flags that must be reported to the user.
     pub findings: Vec<Finding>,
     /// `-hcl` fragments, which override everything else.
     pub hcl: Vec<String>,
@@ -318,7 +318,7 @@ fn check_data_dir(layer: &Layer, dev: bool, machine: &Machine) -> Result<(PathBu
     }
 }
 
-/// `leave_drain_time`, `rpc_hold_timeout` and `raft_multiplier`.
+/// Validates and returns `leave_drain_time`, `rpc_hold_timeout` and `raft_multiplier`, in this order.
 fn check_performance(layer: &Layer, dev: bool) -> Result<(Duration, Duration, u32), Error> {
     let performance = &layer.performance;
     let time = |key, value, default| at_least(key, value, default, ZERO);
@@ -384,7 +384,7 @@ fn check_limits(layer: &Layer) -> Result<Limits, Error> {
         http_max_request_body_size: size(
             "limits.http_max_request_body_size",
             layer.limits.http_max_request_body_size,
-            // Release 0.1.0 used `kv_max_value_size` for this limit too.
+            // Default to at least `kv_max_value_size`, because release 0.1.0 applied that limit to all request bodies.
             value_size.max(DEFAULT_BODY_SIZE),
         )?,
     })
@@ -456,7 +456,7 @@ fn check_bootstrap(
 }
 
 fn check_ports(layer: &Layer) -> Result<Ports, Error> {
-    // As in Consul, 0 disables a port like -1.
+    // As in Consul, both 0 and -1 disable a port.
     let optional = |key, value: Option<Number>, default: u16| match value {
         Some(Number(number)) if number <= 0 => Ok(None),
         value => within(key, value, default, 1, 65535).map(Some),

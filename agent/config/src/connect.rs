@@ -12,12 +12,14 @@ use agent_ca::settings::{self, PROVIDER, ParsedSettings};
 pub struct Connect {
     /// Whether the service mesh, and with it the CA, is enabled. Default true.
     pub enabled: bool,
-    /// Initial settings of the CA. The first leader of a cluster writes them into the replicated state, where `connect
-    /// ca set-config` changes them. Keys of the block `ca_config`, such as `LeafCertTTL` or `leaf_cert_ttl`. Key
-    /// `ca_provider` must be `consul`.
+    /// Initial settings of the CA, from the block `ca_config`. Its keys may be spelled like `LeafCertTTL` or `leaf_cert_ttl`. The
+    /// first leader of a cluster writes the settings into the replicated state; after that, change them with `connect ca
+    /// set-config`. Key `ca_provider` must be `consul`.
     pub ca: ParsedSettings,
 }
 
+/// Validates the block `connect`.
+///
 /// # Errors
 /// An unsupported provider, or invalid settings.
 pub(super) fn check(

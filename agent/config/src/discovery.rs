@@ -1,4 +1,4 @@
-//! Cloud auto-join: `retry_join` entries whose addresses come from a provider, such as `provider=k8s
+//! Cloud auto-join: `retry_join` entries that get their addresses from a provider, such as `provider=k8s
 //! label_selector="app=consul"`. The cloud providers are in `agent-cloud`.
 
 use std::io;
@@ -101,7 +101,7 @@ pub fn has_provider(entry: &str) -> bool {
     entry.contains("provider=") || entry.contains("exec=") || has_secret(entry)
 }
 
-/// Whether an entry contains credentials, in which case no message may quote it.
+/// Whether an entry contains credentials. Messages must not quote such an entry.
 pub(crate) fn has_secret(entry: &str) -> bool {
     Arguments::has_secret(entry)
 }

@@ -33,7 +33,8 @@ pub struct Dns {
     pub cache_max_age: Option<Duration>,
     /// TTL of answers about nodes. Default 0s.
     pub node_ttl: Duration,
-    /// TTL of answers about services, by name; a name may end in `*`. The longest match wins. Default none: 0s.
+    /// TTL of answers about services, by service name; a name may end in `*`. The longest match wins. Default: no entries, which
+    /// means a TTL of 0s.
     pub service_ttl: BTreeMap<String, Duration>,
     /// Whether instances with a warning check are omitted. Default false.
     pub only_passing: bool,
@@ -54,11 +55,11 @@ pub struct Dns {
 /// Values in SOA records, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Soa {
-    /// Default 3600.
+    /// Refresh interval. Default 3600.
     pub refresh: i32,
-    /// Default 600.
+    /// Retry interval. Default 600.
     pub retry: i32,
-    /// Default 86400.
+    /// Expiry time. Default 86400.
     pub expire: i32,
     /// How long a negative answer may be cached. Default 0.
     pub min_ttl: u32,

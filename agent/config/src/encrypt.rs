@@ -1,4 +1,4 @@
-//! Key `encrypt` and related keys.
+//! Gossip encryption: the setting `encrypt` and related settings.
 
 use super::Error;
 use super::build::invalid;
@@ -11,14 +11,19 @@ pub struct GossipEncryption {
     /// The initial key: 16, 24 or 32 bytes in base64. Once the keyring exists in the data directory, it is used instead.
     /// Key `encrypt`, flag `-encrypt`. Default none: gossip is not encrypted, unless there is a keyring.
     pub key: Option<GossipKey>,
-    /// Whether unencrypted messages are dropped. False only while a running cluster is migrated. Default true.
+    /// Whether unencrypted messages are dropped. Set to false only while encryption is being introduced in a running cluster.
+    /// Default true.
     pub verify_incoming: bool,
-    /// Whether outgoing messages are encrypted. False only while a running cluster is migrated. Default true.
+    /// Whether outgoing messages are encrypted. Set to false only while encryption is being introduced in a running cluster.
+    /// Default true.
     pub verify_outgoing: bool,
-    /// Whether the keys are saved in the data directory. Key and flag `disable_keyring_file` negate it. Default true.
+    /// Whether the gossip keys are saved in the data directory. The key or flag `disable_keyring_file` turns this off. Default
+    /// true.
     pub keyring_file: bool,
 }
 
+/// Validates the settings of gossip encryption.
+///
 /// # Errors
 /// When the key is invalid. The message omits the value, which may be a real key with a typo.
 pub(super) fn check(layer: &Layer) -> Result<GossipEncryption, Error> {

@@ -1,4 +1,4 @@
-//! Replaces values that Consul accepts and this agent cannot use. Pure.
+//! Replaces configuration values that are valid in Consul but that this agent cannot use. Pure.
 //!
 //! A value is replaced only if the result is no less safe than in Consul. Each replacement causes a warning.
 
@@ -100,7 +100,7 @@ fn clamp_numbers(layer: &mut Layer, warnings: &mut Vec<String>) {
     }
 }
 
-/// Consul documents a minimum of 8 hours, but does not enforce it.
+/// Raises reconnect timeouts below 8 hours to 8 hours. Consul documents that minimum, but does not enforce it.
 fn raise_reconnect_timeouts(layer: &mut Layer, warnings: &mut Vec<String>) {
     for (key, value) in [
         ("reconnect_timeout", &mut layer.reconnect_timeout),

@@ -80,7 +80,8 @@ pub fn read(paths: &[PathBuf], format: Option<Format>) -> Result<Vec<SourceFile>
         // Skip subdirectories and other files, such as Kubernetes' `..data`.
         entries.retain(|entry| {
             let is_known = format.is_some() || Format::of(entry).is_some();
-            // Keep a broken symlink, so that reading it fails: its target may be the file that enables ACLs.
+            // Keep a broken symlink in the list, so that reading it fails. Skipping it would be unsafe: its target may be the
+            // file that enables ACLs.
             is_known && !is_leftover(entry) && (entry.is_file() || !entry.exists())
         });
         for entry in entries {
@@ -103,7 +104,7 @@ const COPIES: [&str; 9] = [
     "save",
 ];
 
-/// Whether an editor, a package manager or macOS left this file beside the real one: `a.hcl~`, `.a.hcl.swp`, `#a.hcl#`,
+/// Whether this is a backup or temporary file of an editor, a package manager or macOS: `a.hcl~`, `.a.hcl.swp`, `#a.hcl#`,
 /// `.#a.hcl`, `a.hcl.bak`, `._a.hcl`.
 fn is_leftover(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -160,8 +161,8 @@ pub(super) fn parse(
     let mut layer = Layer::deserialize(&root).map_err(|first| {
         let mut others = keys::unknown(&root, "");
         let own = others.iter().position(|(at, _)| Some(*at) == first.at);
-        // The key table covers the agent's own blocks. For keys in services, checks and watches, use the deserializer's
-        // suggestion.
+        // Suggest a correction from the key table if possible. The table does not cover the keys inside services, checks and
+        // watches, so use the deserializer's suggestion for those.
         let meant = match own {
             Some(index) => keys::suggestion(&others.remove(index).1),
             None => first.suggestion(),
@@ -178,7 +179,8 @@ pub(super) fn parse(
 
 /// Extends a file error with a "did you mean" suggestion and the file's other unknown keys, so that all can be corrected at once.
 fn with_unknown_keys(mut error: Error, meant: Option<&str>, keys: &[(Position, String)]) -> Error {
-    /// Maximum number of keys to list. In a file that belongs to another program, every key is unknown.
+    /// Maximum number of unknown keys to list. The limit matters for a file that belongs to another program, where every key is
+    /// unknown.
     const NAMED_MAX: usize = 20;
     if let Error::File { file, message, .. } = &mut error {
         let question = |meant: Option<&str>| meant.map(|key| format!("; did you mean {key}?"));

@@ -14,8 +14,8 @@ pub struct GossipTimes {
     pub gossip_interval: Duration,
     /// Time between two probes of a random member. At least 1ms. Default 1s, in the WAN pool 5s.
     pub probe_interval: Duration,
-    /// Timeout of a direct probe, after which indirect ones are sent. Below `probe_interval`. Default 500ms, in the WAN
-    /// pool 3s.
+    /// Timeout of a direct probe, after which indirect probes are sent. Must be less than `probe_interval`. Default 500ms, in the
+    /// WAN pool 3s.
     pub probe_timeout: Duration,
     /// Multiplier for the suspicion timeout: a suspect member is declared failed after this number, times the logarithm of the
     /// number of members, times `probe_interval`. At least 1. Default 4, in the WAN pool 6.
@@ -38,7 +38,7 @@ impl GossipTimes {
         suspicion_mult: 6,
     };
 
-    /// Applies the block `name` to these defaults.
+    /// Overrides these defaults with the settings of the block `name`.
     pub(super) fn with(
         self,
         name: &str,
@@ -50,7 +50,8 @@ impl GossipTimes {
         };
 
         let interval = time("probe_interval", block.probe_interval, self.probe_interval)?;
-        // If only the interval is set, and is short, the default timeout must stay below it.
+        // If the user shortens the interval without setting a timeout, shorten the default timeout too, so that it stays below
+        // the interval.
         let timeout = self
             .probe_timeout
             .min(interval / 2)

@@ -57,8 +57,8 @@ pub(super) fn plaintext_port(
     auto: &AutoEncrypt,
     warnings: &mut Vec<String>,
 ) -> Option<u16> {
-    // Before Consul 1.14, a certificate enabled TLS on `ports.grpc`. Keep the port closed, so that such a configuration does not
-    // send private keys unencrypted.
+    // Before Consul 1.14, configuring a certificate enabled TLS on `ports.grpc`; now that port is always plaintext. Keep it
+    // closed for such an old configuration, so that private keys are not sent unencrypted.
     if layer.ports.grpc_tls.is_none() && super::tls::grpc_has_certificate(layer, auto) {
         if ports.grpc.is_some() {
             warnings.push(

@@ -7,7 +7,7 @@ use super::layer::{Layer, Number};
 use super::{Error, HttpAddress, HttpConfig, Tls};
 use agent_types::cidr::{self, IpNet};
 
-/// Go's server accepts this many bytes in addition to the configured limit.
+/// Number of header bytes that Go's HTTP server accepts beyond the configured limit.
 const GO_EXTRA_BYTES: usize = 4096;
 
 /// Upper bound for the configurable size limit of request headers, in bytes.
@@ -62,7 +62,8 @@ pub(super) fn https_addresses(
     Ok(addresses)
 }
 
-/// Listen addresses of one protocol, from its own key or else from `client_addr`.
+/// Listen addresses of one protocol. They come from the protocol's key in `addresses`, or from `client_addr` if that key is
+/// unset.
 pub(super) fn addresses(
     layer: &Layer,
     key: &'static str,

@@ -1,8 +1,8 @@
 //! The table of all configuration keys, which defines how each key is handled in a file or as a flag. The parser's messages and
 //! `docs/reference/configuration-keys.md` are generated from it. Pure.
 //!
-//! An unsupported key is refused if ignoring it would be less safe than requested. Otherwise it causes a warning. Only keys that
-//! Consul also ignores are ignored silently.
+//! An unsupported key is refused if ignoring it would make the agent less safe than the user asked for. Otherwise it causes a
+//! warning. A key is ignored silently only if Consul ignores it too.
 
 use std::collections::BTreeSet;
 
@@ -40,8 +40,10 @@ pub enum Effect {
 }
 use Effect::{AlwaysOn, Ignored, Refused, Removed, Renamed, Used, Warned};
 
-/// Deprecated keys, each with a key that it sets to true in addition to its replacement. In Consul, `acl_replication_token` also
-/// enables token replication. It does not here, because that would delete the ACLs of a secondary datacenter at an upgrade.
+/// Deprecated keys that have a side effect, as (deprecated key, key that it also sets to true).
+///
+/// `acl_replication_token` is left out on purpose. In Consul it also enables token replication, but here that would delete the
+/// ACLs of a secondary datacenter during an upgrade.
 const ALSO_ENABLED: [(&str, &str); 2] = [
     ("acl_datacenter", "acl.enabled"),
     ("start_join", "join_before_bootstrap"),
@@ -128,7 +130,7 @@ fn apply_to(
 ) -> Option<Entry> {
     let path = format!("{prefix}{}", entry.key.to_ascii_lowercase());
     let Some(effect) = effect(&path) else {
-        // A block, or a key that the parser will refuse.
+        // The path is not in the table, so it is either a block or an unknown key that the deserializer will refuse.
         apply_below(&mut entry.node, &format!("{path}."), found, renamed);
         return Some(entry);
     };
@@ -153,7 +155,7 @@ fn apply_to(
 /// Whether a key with this value must be reported to the user.
 fn is_noticed(path: &str, effect: Effect, value: &Value) -> bool {
     match (path, value) {
-        // Only these protocol versions are supported, so they need no report.
+        // These are the supported protocol versions, so there is nothing to report.
         ("raft_protocol", Value::Integer(3)) | ("protocol", Value::Integer(2 | 3)) => false,
         _ => match effect {
             Used | Ignored(_) => false,
@@ -177,7 +179,7 @@ enum Conflict {
 fn put(node: &mut Node, path: &str, value: Node, conflict: Conflict) {
     let entries = match &mut node.value {
         Value::Object(entries) => entries,
-        // A block in HCL.
+        // In HCL, a block may be written as a list of one object.
         Value::List(nodes) if nodes.len() == 1 => return put(&mut nodes[0], path, value, conflict),
         // Not a block: the deserializer reports this error with its position.
         _ => return,

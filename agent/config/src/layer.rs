@@ -56,7 +56,7 @@ impl<T> Merge for BTreeMap<String, T> {
     }
 }
 
-/// Declares the layer structs with their deserialization and merge, so that no field can be forgotten in either.
+/// Declares the layer structs and generates their deserialization and merging, so that neither can miss a field.
 macro_rules! layers {
     ($($name:ident { $($(#[$note:meta])* $field:ident: $kind:ty,)* })*) => {$(
         #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
@@ -101,7 +101,7 @@ layers! {
         check_update_interval: Option<GoDuration>,
         checks: Vec<CheckDefinition>,
         client_addr: Option<String>,
-        // Parsed separately: each kind has its own fields.
+        // Config entries are parsed separately, because each kind of entry has its own fields.
         #[serde(skip)]
         config_entries: Vec<ConfigEntry>,
         connect: ConnectLayer,
@@ -115,7 +115,7 @@ layers! {
         disable_keyring_file: Option<bool>,
         disable_kv_key_validation: Option<bool>,
         disable_remote_exec: Option<bool>,
-        // Only a flag; in a file it is an unknown key.
+        // `dev` can only be set as a flag. In a file it is an unknown key.
         #[serde(skip)]
         dev: Option<bool>,
         dns_config: DnsLayer,

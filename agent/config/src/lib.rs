@@ -82,7 +82,7 @@ pub use watches::{HttpHandler, Watch, WatchHandler};
 
 /// The validated configuration of an agent.
 ///
-/// Each field's comment names its configuration key and flag, unless they have the field's name.
+/// Each field's comment names its configuration key and flag, unless they are spelled like the field.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     /// Whether this agent is a server, which takes part in Raft and holds the state, or a client. Key and flag
@@ -98,8 +98,8 @@ pub struct Config {
     pub node_name: String,
     /// Node id. Default none: read from `DATA/node-id`, generated there at the first start.
     pub node_id: Option<Uuid>,
-    /// User-defined metadata of this node, at most 64 pairs; keys up to 128 of `A-Z a-z 0-9 _ -`, values up to 512
-    /// characters. Key `node_meta`, flag `-node-meta key:value`. Default none.
+    /// User-defined metadata of this node, at most 64 pairs. Keys have up to 128 characters from `A-Z a-z 0-9 _ -`, and values up
+    /// to 512 characters. Key `node_meta`, flag `-node-meta key:value`. Default none.
     pub node_meta: BTreeMap<String, String>,
     /// Datacenter: lower-case letters, digits, `-` and `_`. Members of other datacenters are rejected. Default `dc1`.
     pub datacenter: String,
@@ -114,8 +114,8 @@ pub struct Config {
     pub bind_addr: IpAddr,
     /// Bind address of gossip. Key `serf_lan`, flag `-serf-lan-bind`. Default `bind_addr`.
     pub serf_lan_bind: IpAddr,
-    /// Address advertised to other agents. Key `advertise_addr`, flag `-advertise`. Default: `bind_addr`, or the
-    /// machine's only private IPv4 address if that is 0.0.0.0, or its only IPv6 address if it has no IPv4.
+    /// Address advertised to other agents. Key `advertise_addr`, flag `-advertise`. Default: `bind_addr`. If that is 0.0.0.0, the
+    /// default is the machine's only private IPv4 address, or its only IPv6 address if it has no IPv4 address.
     pub advertise_addr: IpAddr,
     /// Listen addresses of the HTTP API. Keys `client_addr` (several separated by spaces), `addresses.http`,
     /// `ports.http`. Default 127.0.0.1:8500; empty if the port is -1.
@@ -140,12 +140,12 @@ pub struct Config {
     /// First and last port on which proxies expose health checks. Keys `ports.expose_min_port` and
     /// `ports.expose_max_port`. 1 to 65535 each; 0 or less (`None`) disables the assignment. Default 21500 to 21755.
     pub expose_ports: Option<(u16, u16)>,
-    /// Addresses to join at start, retried until one succeeds. `HOST`, `HOST:PORT`, IPv6 in brackets, or the arguments of an
-    /// auto-join provider, which may contain secrets. Default none.
+    /// Addresses to join at start, retried until one succeeds. Each entry is `HOST` or `HOST:PORT` (with an IPv6 address in
+    /// brackets), or the arguments of an auto-join provider, which may contain secrets. Default none.
     pub retry_join: Vec<String>,
     /// Pause between two attempts of `retry_join`. At least 1 ms. Default 30s.
     pub retry_interval: Duration,
-    /// Attempts of `retry_join` after which the agent exits with code 1; 0 means unlimited. Default 0.
+    /// Number of failed `retry_join` attempts after which the agent exits with code 1; 0 means unlimited. Default 0.
     pub retry_max: u32,
     /// Whether the agent contacts known members at start even after a graceful leave. Flag `-rejoin`. Default false.
     pub rejoin_after_leave: bool,
@@ -155,7 +155,7 @@ pub struct Config {
     pub auto_reload_config: bool,
     /// Whether `/v1/agent/service/ID` merges `proxy-defaults` and `service-defaults` into proxies. Default true.
     pub enable_central_service_config: bool,
-    /// Whether KV keys may have names that Consul rejects since 1.22. Default true.
+    /// Whether to allow the KV key names that Consul rejects since version 1.22. Default true.
     ///
     /// Consul's default is false. It is true here, so that existing keys stay usable (`docs/operate/configuration.md`).
     pub disable_kv_key_validation: bool,
@@ -212,8 +212,8 @@ pub struct Config {
     pub default_query_time: Duration,
     /// Maximum `wait` of a blocking query; a longer one is reduced to this. Default 600s.
     pub max_query_time: Duration,
-    /// Maximum staleness of `/v1/catalog` and `/v1/health` responses if the request sets no consistency mode; 0 disables stale
-    /// reads. Key `discovery_max_stale`. Default 0s.
+    /// Maximum staleness of `/v1/catalog` and `/v1/health` responses to requests that set no consistency mode. With 0, such
+    /// requests are not stale reads. Key `discovery_max_stale`. Default 0s.
     pub discovery_max_stale: Duration,
     /// Minimum TTL of a session. Default 10s.
     pub session_ttl_min: Duration,
@@ -260,7 +260,7 @@ pub struct Config {
 pub struct CheckSettings {
     /// Maximum length of a check's output, in bytes. Key and flag `check_output_max_size`. At least 1. Default 4096.
     pub output_max_size: usize,
-    /// How long a changed output may wait to be written to the catalog if the status is unchanged. Key
+    /// How long the agent may delay writing a check's new output to the catalog while the check's status is unchanged. Key
     /// `check_update_interval`. 0 writes immediately. Default 5m.
     pub update_interval: Duration,
     /// Whether outputs are discarded. Key `discard_check_output`. Default false.
@@ -332,8 +332,8 @@ pub struct HttpConfig {
     pub allow_write_http_from: Vec<IpNet>,
     /// Path prefixes that are answered with 403. Default none.
     pub block_endpoints: Vec<String>,
-    /// Maximum size of a request's headers, in bytes. Key `max_header_bytes`, to which 4096 are added as in Go's
-    /// server. At most 1 MiB. Default 64 KiB.
+    /// Maximum size of a request's headers, in bytes: the key `max_header_bytes` plus 4096, as in Go's HTTP server. At most 1
+    /// MiB. Default 64 KiB.
     pub header_bytes_max: usize,
     /// Headers that are added to all responses. Default none.
     pub response_headers: BTreeMap<String, String>,
@@ -344,22 +344,22 @@ pub struct HttpConfig {
 /// Raft snapshots and log retention. Top-level keys `raft_*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftSettings {
-    /// Number of committed entries since the last snapshot that triggers a new snapshot, unless their total size triggers one
-    /// earlier. Key `raft_snapshot_threshold`. At least 1. Default 16384.
+    /// A snapshot is taken after this many entries have been committed since the last one, or earlier if the entries are large.
+    /// Key `raft_snapshot_threshold`. At least 1. Default 16384.
     pub snapshot_threshold: u64,
     /// Log entries kept after a snapshot, so that a slow follower does not need the whole snapshot. Key
     /// `raft_trailing_logs`. At least 1. Default 10240.
     pub trailing_logs: u64,
-    /// Whether `raft_trailing_logs` is set explicitly. The entries are then kept regardless of their size.
+    /// Whether `raft_trailing_logs` is set explicitly. If so, that many entries are kept regardless of their total size.
     pub trailing_logs_set: bool,
     /// Whether a server that finds damaged data at startup moves it aside and rejoins, provided that a leader can commit without
     /// this server. Key `raft_self_heal`, not in Consul. Default true.
     pub self_heal: bool,
 }
 
-/// Identifies the exact Raft log from which a server may continue alone: `cluster_id`, `raft_id`, `last_log_term` and
-/// `last_log_index`, as `info` shows them. All four are required. A server with any other log ignores the block, and so does the
-/// matching server once it has been leader.
+/// Allows one server to continue alone after a loss of quorum. The block identifies that server's exact Raft log by `cluster_id`,
+/// `raft_id`, `last_log_term` and `last_log_index`, as `info` shows them. All four are required. A server with any other log
+/// ignores the block. The matching server also ignores it once it has been leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuorumRecovery {
     /// Cluster id in the `raft/` directory.
@@ -384,18 +384,18 @@ pub struct RaftClone {
     pub node_name: String,
 }
 
-/// Names the server whose `raft/` directory is moved aside, once per token. The token is part of the moved directory's name,
-/// which records that the move is done.
+/// Makes one server move its `raft/` directory aside, once for each value of `token`. The token becomes part of the moved
+/// directory's name, so the server can tell that it has already done the move.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftSetAside {
     /// Node name of the server. All others ignore the block.
     pub node_name: String,
-    /// Suffix of the moved directory's name: 1 to 64 of `A-Z a-z 0-9 . _ -`.
+    /// Suffix of the moved directory's name: 1 to 64 characters from `A-Z a-z 0-9 . _ -`.
     pub token: String,
 }
 
-/// Initial autopilot settings: how the leader manages the set of servers. The first leader of a cluster writes them
-/// into the replicated state, where `operator autopilot set-config` changes them.
+/// Initial autopilot settings: how the leader manages the set of servers. The first leader of a cluster writes them into the
+/// replicated state; after that, change them with `operator autopilot set-config`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Autopilot {
     /// Whether failed servers are removed once they are replaced and a quorum remains. Default true.
@@ -425,8 +425,8 @@ pub struct Limits {
     pub rpc_handshake_timeout: Duration,
     /// Maximum size of a KV value, in bytes. 1 to 16777216. Default 524288.
     pub kv_max_value_size: usize,
-    /// Maximum size of a transaction's body, in bytes; `kv_max_value_size` if that is more. 1 to 16777216. Default
-    /// 524288.
+    /// Maximum size of a transaction's body, in bytes. If `kv_max_value_size` is larger, that limit applies instead. 1 to
+    /// 16777216. Default 524288.
     pub txn_max_req_len: usize,
     /// Maximum size of the body of any other request, in bytes. 1 to 16777216. Default 524288, or `kv_max_value_size` if
     /// that is more.
@@ -501,7 +501,7 @@ pub enum Error {
         /// Description of the error.
         message: String,
     },
-    /// An unsupported setting without which the agent would be less safe than requested.
+    /// An unsupported setting that cannot be ignored, because the agent would be less safe than the user asked for.
     #[error("{setting} is not supported: {why}")]
     Refused {
         /// The key with its file and position, or the flag.

@@ -52,7 +52,7 @@ impl Machine {
         let has_ipv4 = !self.private_ipv4.is_empty()
             || self.network.problem.is_some()
             || ips.any(|ip| match ip {
-                // IPv6 pods on EKS have a link-local IPv4 address, at which they are not reachable.
+                // Ignore link-local addresses: IPv6-only pods on EKS have a link-local IPv4 address, but cannot be reached at it.
                 IpAddr::V4(ip) => !ip.is_loopback() && !ip.is_link_local(),
                 IpAddr::V6(_) => false,
             });
@@ -75,8 +75,8 @@ impl Machine {
     }
 }
 
-/// Returns a new random path on each call. A process ID would not be unique: a killed process leaves its directory behind, and
-/// IDs are reused, especially in containers.
+/// Returns a new random path for a temporary directory. The process ID would not make the name unique: a killed process leaves
+/// its directory behind, and process IDs are reused, especially in containers.
 fn temporary_dir() -> PathBuf {
     let name = format!("agent-dev-{}", OsRandom.uuid().simple());
     let preferred = std::env::temp_dir();
@@ -92,7 +92,7 @@ fn first_writable<'a>(directories: &[&'a Path]) -> Option<&'a Path> {
     directories.iter().copied().find(is_writable)
 }
 
-/// Parses the addresses that Linux lists as local: each is followed by a host route in the table.
+/// Extracts the local addresses from `/proc/net/fib_trie`. In that file, a local address is followed by a `/32 host LOCAL` line.
 fn local_ipv4(fib_trie: &str) -> Vec<Ipv4Addr> {
     let mut found = Vec::new();
     let mut last: Option<Ipv4Addr> = None;
@@ -109,7 +109,8 @@ fn local_ipv4(fib_trie: &str) -> Vec<Ipv4Addr> {
     found
 }
 
-/// Parses Linux's interface table: 32 hexadecimal digits, then index, prefix, scope, flags, name.
+/// Extracts the addresses from `/proc/net/if_inet6`. Each line has the address as 32 hexadecimal digits, then index, prefix,
+/// scope, flags and name.
 fn local_ipv6(if_inet6: &str) -> Vec<Ipv6Addr> {
     let mut found: Vec<_> = if_inet6
         .lines()

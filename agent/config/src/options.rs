@@ -1,4 +1,4 @@
-//! The sources of a configuration, which a reload reads again.
+//! The sources of a configuration. They are kept so that a reload can read them again.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! Remembers where each key was set, because most values are validated after all files have been merged. Pure.
+//! Records the file position of each key for error messages, because most values are validated only after all files have been
+//! merged. Pure.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ impl std::fmt::Display for Place {
     }
 }
 
-/// The place of each key's value in the last file that sets it, by key path.
+/// Maps each key path to the position of its value in the last file that sets it.
 #[derive(Debug, Default)]
 pub(super) struct Places(BTreeMap<String, Place>);
 
@@ -81,7 +82,8 @@ impl Places {
         }
     }
 
-    /// Finds a key by its full path, or by its last segment if `word` contains an underscore and so cannot be an ordinary word.
+    /// Finds the position of the key whose full path is `word`. If `word` contains an underscore, it cannot be an ordinary
+    /// English word, so it may also match just the last segment of a path.
     fn find(&self, word: &str) -> Option<&Place> {
         let below = |path: &str| path.rsplit('.').next() == Some(word);
         self.0.get(word).or_else(|| {

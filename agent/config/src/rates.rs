@@ -60,6 +60,8 @@ pub struct CallLimit {
 /// Consul's default for `limits.rpc_max_burst`.
 const MAX_BURST: u32 = 1000;
 
+/// Validates the rate limits.
+///
 /// # Errors
 /// An unknown mode, or a burst that is too large.
 pub(super) fn check(layer: &LimitsLayer) -> Result<Rates, Error> {

@@ -19,7 +19,8 @@ pub struct Diff {
 
 /// Compares two configurations field by field, each with its key.
 ///
-/// The old configuration is destructured without `..`, so that the compiler forces every new field into one of the groups.
+/// The macro destructures the old configuration without `..`, so a new field does not compile until it is listed in one of the
+/// groups.
 macro_rules! compare {
     ($old:expr, $new:expr,
      live { $($live:ident: $live_key:literal,)* }
@@ -167,7 +168,8 @@ impl Diff {
             tokens: Tokens::default(),
             ..config.acl.clone()
         };
-        // The leader creates the initial management token from the settings that it was started with.
+        // Exclude the initial management token, which is not reloadable: the leader creates it from the settings that it had at
+        // startup.
         let live_tokens = |config: &Config| Tokens {
             initial_management: Secret::default(),
             ..config.acl.tokens.clone()

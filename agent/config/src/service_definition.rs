@@ -54,7 +54,7 @@ pub enum Error {
     /// An unknown status.
     #[error("Bad check status")]
     BadStatus,
-    /// A check with the ID of the node's own check, which the leader would overwrite.
+    /// The check has the ID of the node's `serfHealth` check, so the leader would overwrite it.
     #[error(
         "The check ID \"serfHealth\" belongs to the node's gossip check, which would hide the failures of this check: choose another ID"
     )]
@@ -70,7 +70,7 @@ pub enum Error {
 /// Deserializes the fields of a normalized definition.
 ///
 /// # Errors
-/// The error names the first field with an invalid value, which serde's own error does not.
+/// The first field with an invalid value. Unlike serde's own error, this error names the field.
 fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
     let error = match T::deserialize(definition) {
         Ok(fields) => return Ok(fields),
@@ -83,7 +83,8 @@ fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
         };
         let error = read(value.clone()).err()?.to_string();
         let unquoted = serde_json::from_str::<Value>(value.as_str().unwrap_or_default());
-        // A duration without a unit has its own message, so do not suggest removing the quotes.
+        // Detect a valid value that was quoted by mistake. Exclude durations: a quoted duration without a unit gets its own
+        // message.
         let is_quoted = !error.starts_with("time: ")
             && unquoted.is_ok_and(|value| !value.is_null() && read(value).is_ok());
         Some(match key.as_str() {
@@ -168,8 +169,8 @@ impl RawDefinition {
     pub fn persisted(mut definition: Value) -> Self {
         ports::fit_persisted(&mut definition);
         for field in ["connect", "proxy"] {
-            // Earlier versions persisted values whose types API clients cannot decode. Convert them if possible; otherwise keep
-            // them unchanged.
+            // Earlier releases persisted values of the wrong JSON type, which API clients cannot decode. Convert such values if
+            // possible; otherwise keep them unchanged.
             if let Some(value) = definition.get_mut(field)
                 && let Ok(fitted) = mesh::with_api_names(value.clone())
             {
@@ -210,7 +211,7 @@ impl RawDefinition {
         let (own, sidecar) = self.split()?;
         let mut all = vec![own.to_service()?];
         if let Some(sidecar) = sidecar {
-            // Any port will do: the real one is assigned at registration.
+            // Use a placeholder port for validation. The real port is assigned at registration.
             all.push(sidecar.with_port(1).to_service()?);
         }
         Ok(all)

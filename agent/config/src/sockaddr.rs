@@ -1,5 +1,5 @@
-//! Templates for addresses, such as `{{ GetPrivateIP }}` or `{{ GetInterfaceIP "eth0" }}`, with the functions of the Go
-//! module `go-sockaddr`, which Consul uses for them. Pure, except for [`Network::detect`].
+//! Address templates, such as `{{ GetPrivateIP }}` or `{{ GetInterfaceIP "eth0" }}`. They support the functions of `go-sockaddr`,
+//! the Go module that Consul uses. Pure, except for [`Network::detect`].
 //!
 //! The syntax is that of Go's `text/template`: `syntax.rs` parses a template, `evaluate.rs` evaluates it, and `functions.rs` has
 //! the functions that templates can call.

@@ -11,7 +11,7 @@ use agent_types::size;
 const HISTORY_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 const HISTORY_BYTES: u64 = 64 << 20;
 
-/// Minimum size of the quota and of the history. A lower number probably lacks its unit.
+/// Minimum of the state quota and of the history size, in bytes. A smaller number probably means that the user forgot the unit.
 const BYTES_MIN: u64 = 1 << 20;
 
 /// Maximum number of excluded prefixes, because each write is compared with all of them.
@@ -20,13 +20,14 @@ const EXCLUDED_MAX: usize = 64;
 /// The limits on the replicated state. The leader's settings apply.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateLimits {
-    /// Key `limits.state_quota`. Without it, a cluster formed by 0.4.0 or later has `Auto`, and an older one `Warn`.
+    /// The state quota. Key `limits.state_quota`. If unset, it is `Auto` for a cluster formed by release 0.4.0 or later, and
+    /// `Warn` for an older cluster.
     pub quota: Option<Quota>,
     /// Block `history`; `None` if the history is disabled. It is enabled by default only with `-dev`.
     pub history: Option<RevisionSettings>,
 }
 
-/// The size of the state above which writes that would grow it are refused.
+/// The size limit of the state. Above it, writes that would grow the state are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Quota {
     /// The quota is derived from the memory of the smallest server.
@@ -54,7 +55,8 @@ pub(super) fn check(layer: &Layer, dev: bool) -> Result<StateLimits, Error> {
     let settings = RevisionSettings {
         max_age: history.max_age.map_or(HISTORY_AGE, |age| age.0),
         max_bytes: max_bytes.transpose()?.unwrap_or(HISTORY_BYTES),
-        // Commands accept a key with a leading slash and store it without one, so exclude both forms.
+        // Exclude each prefix both with and without a leading slash, because the CLI strips that slash from keys before it stores
+        // them.
         excluded: prefixes
             .flat_map(|prefix| [prefix, prefix.trim_start_matches('/')])
             .map(str::to_owned)

@@ -29,7 +29,8 @@ pub(super) fn expand(
         let address = match &addresses[..] {
             [address] => Some(address.clone()),
             [] if key.starts_with("advertise") => {
-                // Only a warning, as in Consul: users share one file between machines with and without a public address.
+                // As in Consul, an empty result is only a warning, because users share one file between machines with and without
+                // a public address.
                 warnings.push(format!("{key} is ignored: {}", no_address(text)));
                 None
             }
@@ -68,7 +69,8 @@ pub(super) fn expand(
     Ok(layer)
 }
 
-/// A warning about a list that is written as one string with commas, which works here but not in Consul.
+/// Returns a warning if several addresses are written as one comma-separated string. This agent accepts that, but Consul does
+/// not.
 fn comma_warning(key: &str, text: &str) -> Option<String> {
     if !text.contains(',') || sockaddr::is_template(text) || discovery::has_secret(text) {
         return None;

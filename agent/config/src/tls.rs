@@ -23,8 +23,9 @@ pub struct Tls {
     /// Time limit for the TLS handshake of an HTTPS or gRPC client. Key `limits.https_handshake_timeout`. At least 1ms.
     /// Default 5s.
     pub https_handshake_timeout: Duration,
-    /// With `enable_agent_tls_for_checks`, checks use the CAs and the certificate of `rpc`, and expect this name unless
-    /// they have their own. Key `server_name`. Default: the node's name.
+    /// The server name that health checks expect in a certificate, unless the check sets its own. It applies only with
+    /// `enable_agent_tls_for_checks`, which also makes checks use the CAs and the certificate of `rpc`. Key `server_name`.
+    /// Default: the node's name.
     pub name_for_checks: Option<String>,
 }
 
@@ -137,7 +138,7 @@ fn grpc(layer: &Layer, auto: &AutoEncrypt, warnings: &mut Vec<String>) -> Option
         );
         return None;
     }
-    // The agent opens no gRPC connections.
+    // Turn `verify_outgoing` off, because the agent opens no outgoing gRPC connections.
     let incoming_only = TlsInterfaceLayer {
         verify_outgoing: Some(false),
         ..layer.tls.grpc.clone()

@@ -22,7 +22,7 @@ pub struct Wan {
     pub retry_join: Vec<String>,
     /// Pause between two attempts of `retry_join`. Key `retry_interval_wan`. At least 1 ms. Default 30s.
     pub retry_interval: Duration,
-    /// Attempts of `retry_join` after which the agent exits with code 1; 0 means unlimited. Key `retry_max_wan`.
+    /// Number of failed `retry_join` attempts after which the agent exits with code 1; 0 means unlimited. Key `retry_max_wan`.
     /// Default 0.
     pub retry_max: u32,
     /// Timing of gossip. Block `gossip_wan`.

@@ -11,7 +11,7 @@ use agent_types::event;
 /// How long a blocking query waits.
 const WAIT: &str = "300s";
 
-/// Timeout of a blocking query, which allows for the jitter that the server adds to the wait time.
+/// Client timeout of a blocking query. It is longer than the wait time, because the server adds jitter to that time.
 pub const TIME_MAX: Duration = Duration::from_secs(360);
 
 /// Initial delay of the exponential backoff after a failure.
@@ -73,7 +73,7 @@ pub struct Watched {
     has_events: bool,
 }
 
-/// The index of the last response, or with type `agent_service` its hash.
+/// Identifies the last response of a watch: by its index, or by its content hash for the type `agent_service`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Seen {
     /// `X-Consul-Index`.
@@ -158,7 +158,7 @@ impl Watched {
         self
     }
 
-    /// The path with its parameters and `more`.
+    /// The request path with the query's own parameters, followed by the parameters in `more`.
     pub fn url(&self, more: Vec<(&str, Option<&str>)>) -> String {
         let own = self.params.iter().map(|(n, v)| (*n, v.as_deref()));
         format!("{}{}", self.path, query(more.into_iter().chain(own)))

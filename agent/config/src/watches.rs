@@ -10,10 +10,10 @@ use crate::watch::{Target, TargetError, Watched, state_warning};
 use agent_types::Secret;
 use agent_types::duration::GoDuration;
 
-/// Time limit for the request of an HTTP handler, without `timeout`.
+/// Time limit for the request of an HTTP handler that does not set `timeout`.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A watch: the agent runs the handler now and at each change of the data.
+/// A watch. The agent runs its handler once at the start, and then whenever the watched data changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Watch {
     /// Type, for messages.
@@ -42,11 +42,11 @@ pub enum WatchHandler {
 pub struct HttpHandler {
     /// URL. Key `path`.
     pub url: String,
-    /// Default POST.
+    /// The HTTP method. Default POST.
     pub method: String,
     /// Additional headers. Default none.
     pub header: BTreeMap<String, Vec<String>>,
-    /// Default 10s.
+    /// Time limit of the request. Default 10s.
     pub timeout: Duration,
     /// Whether to accept any certificate. Key `tls_skip_verify`. Default false.
     pub skip_verify: bool,

@@ -15,7 +15,7 @@ use agent_env::Net;
 /// Directory with the service account token and CA certificates that Kubernetes mounts into each pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// Annotation of a pod with the name or number of the port to join. Default: the agent's own gossip port.
+/// Pod annotation that gives the name or number of the port to join. Without it, this agent's own gossip port is used.
 const PORT: &str = "consul.hashicorp.com/auto-join-port";
 
 /// Time limit of a request.
@@ -174,8 +174,8 @@ struct Status {
 }
 
 impl Pod {
-    /// The address to join; `None` if the pod is not running, has no IP yet, or does not publish the port that its annotation
-    /// names.
+    /// The address at which to join this pod; `None` if the pod is not running, has no IP yet, or does not publish the port named
+    /// in its annotation.
     fn address(&self, host_network: bool) -> Option<String> {
         let Status {
             phase,

@@ -27,7 +27,7 @@ const NO_SOCKET_MODE: &str = "this version cannot set the owner or mode of Unix 
 const NO_RAFT_2: &str = "this version supports raft protocol 3 only";
 const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retry_join";
 
-/// Key paths, sorted bytewise. A path includes everything below it.
+/// The effect of each key, sorted bytewise by key path. The path of a block covers all keys in that block.
 ///
 /// Source: Consul's documentation since 1.0, and the undocumented keys that its parser accepts. `history`, `limits.state_quota`,
 /// `quorum_recovery`, `raft_clone`, `raft_self_heal` and `raft_set_aside` are specific to this project.

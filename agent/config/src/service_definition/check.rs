@@ -58,18 +58,18 @@ pub struct CheckDefinition {
 /// What a check does.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Kind {
-    /// The status is reported through the API, at least this often.
+    /// A TTL check: the status must be reported through the API at least this often.
     Ttl(Duration),
-    /// An HTTP request, which must be answered with 2xx.
+    /// An HTTP check, which passes on a 2xx response.
     Http(Http),
-    /// A TCP connection, which must be accepted.
+    /// A TCP check, which passes if the connection is accepted.
     Tcp {
         /// `HOST:PORT`.
         address: String,
-        /// With TLS, the handshake must succeed as well.
+        /// TLS settings. If they are set, the TLS handshake must succeed as well.
         tls: Option<Tls>,
     },
-    /// A UDP datagram, which must not be rejected.
+    /// A UDP check, which passes unless its datagram is rejected.
     Udp {
         /// `HOST:PORT`.
         address: String,
@@ -88,12 +88,12 @@ pub enum Kind {
         /// TLS settings; `None` for plain text.
         tls: Option<Tls>,
     },
-    /// The exit code of a program.
+    /// A script check, whose status is the exit code of a program.
     Script {
         /// Program and arguments.
         args: Vec<String>,
     },
-    /// The exit code of a program in a Docker container.
+    /// A Docker check, whose status is the exit code of a program in a container.
     Docker {
         /// Id or name of the container.
         container: String,
@@ -105,7 +105,7 @@ pub enum Kind {
         /// Name of the unit.
         name: String,
     },
-    /// The worst status among the checks of another node or service.
+    /// An alias check, which has the worst status among the checks of another node or service.
     Alias {
         /// The node; empty for this one.
         node: String,
@@ -121,7 +121,7 @@ pub enum Kind {
 pub struct Http {
     /// The URL.
     pub url: String,
-    /// Default GET.
+    /// The HTTP method. Default GET.
     pub method: String,
     /// Request headers, each with its values.
     pub header: BTreeMap<String, Vec<String>>,
@@ -423,7 +423,7 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
         Kind::OsService { name }
     } else if !fields.dockercontainerid.is_empty() {
         if !fields.shell.is_empty() {
-            // `Shell` applied to commands given as a single string, which Consul no longer supports.
+            // `Shell` was only used for a command given as a single string, and Consul no longer supports that form.
             tracing::warn!(
                 target: "agent",
                 "check {:?}: Shell has no effect, Args are executed directly", fields.name

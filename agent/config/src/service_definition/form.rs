@@ -1,7 +1,7 @@
 //! The JSON types of fields in Consul's API. Pure.
 //!
-//! Typed clients, such as all Go clients, reject a whole response if one value in it has the wrong type. One service with such a
-//! value would hide all other services from them, so it must not get into the catalog.
+//! Typed clients, including all Go clients, reject a whole response if one value in it has the wrong type. A single service with
+//! such a value would therefore break every listing for those clients, so it must not get into the catalog.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ impl Form {
             | (Self::Text, Value::String(_))
             | (Self::Switch, Value::Bool(_))
             | (Self::Object, Value::Object(_)) => true,
-            // Clients in Go refuse 80.0 for an integer.
+            // Go clients cannot decode 80.0 into an integer field, so only a real integer is accepted as it is.
             (Self::Number, Value::Number(number)) => number.is_i64(),
             (Self::Texts, Value::Array(items)) => items.iter().all(Value::is_string),
             (Self::Objects, Value::Array(items)) => items.iter().all(Value::is_object),

@@ -83,7 +83,8 @@ pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, PortE
     }
     match default {
         None if !valid.is_empty() => Err(PortError::NoDefault),
-        // API responses contain both `Port` and `Ports`, and must be accepted as a registration again.
+        // Allow `Port` if it equals the default port. API responses contain both `Port` and `Ports`, and clients may send a
+        // response back as a registration.
         Some(port) if single != 0 && single != port => Err(PortError::Conflict {
             single,
             default: port,
@@ -92,8 +93,8 @@ pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, PortE
     }
 }
 
-/// Normalizes the named ports of a persisted definition. Release 0.1.0 persisted any value here and ignored it, so invalid ports
-/// are dropped rather than causing the loss of the service.
+/// Normalizes the named ports of a persisted definition. Release 0.1.0 ignored this field and persisted any value in it. Invalid
+/// ports are therefore dropped, so that the service itself can still be loaded.
 pub(super) fn fit_persisted(definition: &mut Value) {
     let Some(fields) = definition.as_object_mut() else {
         return;

@@ -122,7 +122,7 @@ pub(super) fn normalize(
 ) -> Result<Value, FieldError> {
     let object = match value {
         Value::Object(object) => object,
-        // HCL blocks are lists.
+        // In HCL, a block may be written as a list of one object.
         Value::Array(mut list) if list.len() == 1 => {
             return normalize(list.remove(0), fields, unknown);
         }
@@ -150,7 +150,8 @@ pub(super) fn normalize(
                 }
             }
         };
-        // Clients send `"Check": {}` to mean no check. A check with only misspelt fields is not blank, and must be refused.
+        // Clients send `"Check": {}` to mean no check, so skip a blank check. A check that has only misspelt fields is not blank,
+        // so it is kept and then refused.
         if matches!(unknown, UnknownKeys::Collect(_)) && name == "check" && is_blank(&value) {
             continue;
         }
@@ -161,7 +162,7 @@ pub(super) fn normalize(
     Ok(Value::Object(result))
 }
 
-/// Whether a check has only Go's zero values, which for a duration is `"0s"`.
+/// Whether every field of a check has Go's zero value. For a duration, that value is `"0s"`.
 fn is_blank(check: &Value) -> bool {
     let is_zero_time = |key: &str, value: &Value| {
         let name = normalize_key(key);
@@ -186,8 +187,8 @@ fn normalize_value(
     match shape {
         Plain => Ok(value),
         Time => match value {
-            // Go clients send nanoseconds, but users may mean seconds. No real check uses less than a millisecond, so reject such
-            // values.
+            // A bare number means nanoseconds, as Go clients send it, but a user who writes `10` means seconds. No real check
+            // uses less than a millisecond, so reject such small numbers.
             Value::Number(number) if number.as_f64().is_some_and(|n| n > 0.0 && n < 1e6) => {
                 Err(FieldError::DurationWithoutUnit(number))
             }

@@ -10,8 +10,8 @@ use agent_state::entries::central_config::is_empty;
 /// Name of the block, under `connect`.
 const BLOCK: &str = "SidecarService";
 
-/// The field that marks a service as a sidecar registered from a `SidecarService` block. Clients and files cannot set it, because
-/// definitions have no such field.
+/// The internal field that marks a service as a sidecar registered from a `SidecarService` block. API clients and configuration
+/// files cannot set it, because it is not a valid field of a definition.
 pub(super) const IS_SIDECAR: &str = "locallyregisteredassidecar";
 
 /// The id of a service's sidecar.

@@ -7,14 +7,14 @@ use super::error::ErrorKind;
 use super::filter::FLAG_NAMES;
 use super::prefix::Prefix;
 
-/// The result of `math` for one address.
+/// Applies the template function `math` to one address.
 pub(super) fn calculate(
     address: Prefix,
     operation: &str,
     operand: &str,
 ) -> Result<Prefix, ErrorKind> {
     let signed = || match operand.parse::<i64>() {
-        // In two's complement, so that a negative number subtracts.
+        // Convert to two's complement, so that adding a negative operand subtracts it.
         Ok(number) if operand.starts_with(['+', '-']) => Ok(i128::from(number) as u128),
         _ => Err(ErrorKind::UnsignedOperand {
             operation: operation.to_owned(),
@@ -47,7 +47,7 @@ pub(super) fn attribute(of: &InterfaceAddress, name: &str) -> Result<String, Err
     let number = address.number();
     let host_bits = address.width() - address.length;
     let print = |number: u128| address.address(number).to_string();
-    // IPv6 networks, and IPv4 networks of one or two addresses, reserve no network and broadcast addresses.
+    // The first and last address of a network are reserved only in IPv4 networks with more than two addresses.
     let reserved = u128::from(address.ip.is_ipv4() && host_bits > 1);
     Ok(match name.to_lowercase().as_str() {
         "address" | "host" => address.ip.to_string(),

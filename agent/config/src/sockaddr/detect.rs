@@ -21,12 +21,13 @@ const ERROR: u16 = 2;
 /// `NLM_F_REQUEST | NLM_F_DUMP`: a request for all entries.
 const ALL_ENTRIES: u16 = 0x301;
 
-/// Length of a message's header, and of the fixed fields of links and addresses after it.
+/// Lengths in bytes of a netlink message header, and of the fixed fields that follow it in link and address messages.
 const HEADER_BYTES: usize = 16;
 const LINK_BYTES: usize = 16;
 const ADDRESS_BYTES: usize = 8;
 
-/// `IFLA_IFNAME`, `IFA_ADDRESS` and `IFA_LOCAL`. The two addresses differ only on a tunnel endpoint.
+/// The netlink attribute types `IFLA_IFNAME`, `IFA_ADDRESS` and `IFA_LOCAL`. The two address attributes differ only on a tunnel
+/// endpoint.
 const LINK_NAME: u16 = 3;
 const REMOTE_ADDRESS: u16 = 1;
 const LOCAL_ADDRESS: u16 = 2;
@@ -160,7 +161,7 @@ fn routes(path: &str) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// The interface of the default route: destination and mask are 0.
+/// Finds the interface of the IPv4 default route, which is the route whose destination and mask are 0.
 fn default_of_ipv4(routes: &str) -> Option<String> {
     routes.lines().find_map(|line| {
         let columns: Vec<_> = line.split_whitespace().collect();

@@ -2,7 +2,7 @@
 
 use super::Prefix;
 
-/// The function names that the error about an unknown function lists.
+/// The valid function names, as listed in the error about an unknown function.
 const FUNCTIONS: &str = "GetAllInterfaces, GetDefaultInterfaces, GetPrivateInterfaces, GetPublicInterfaces, GetPrivateIP, GetPrivateIPs, GetPublicIP, GetPublicIPs, GetInterfaceIP, GetInterfaceIPs, include, exclude, sort, unique, limit, offset, math, attr, join, len, eq, ne, not, and, or";
 
 /// An error in a template, with its position.

@@ -120,7 +120,7 @@ fn flag(name: &str) -> Result<(u32, Condition), ErrorKind> {
             let is_special = ip.is_unspecified() || ip.is_loopback() || ip.is_multicast();
             !is_special && !is_link_local(of) && ip != IpAddr::from([255_u8; 4])
         },
-        // An interface's own addresses are never of these kinds.
+        // These never match, because an address that is assigned to an interface is never a multicast address.
         "interface-local multicast" | "link-local multicast" => |_| false,
         _ => return Err(ErrorKind::UnknownFlag(name.to_owned())),
     };

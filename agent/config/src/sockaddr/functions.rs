@@ -174,7 +174,7 @@ impl<'a> Arguments<'a> {
     fn number(&mut self) -> Result<i64, ErrorKind> {
         let number = match self.next()? {
             Value::Number(number) => Some(number),
-            // go-sockaddr's documentation has `offset "-2"`.
+            // Also accept a quoted number, because go-sockaddr's documentation uses `offset "-2"`.
             Value::Text(text) => text.parse().ok(),
             _ => None,
         };

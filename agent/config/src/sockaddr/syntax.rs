@@ -289,7 +289,8 @@ struct Parser {
 }
 
 impl Parser {
-    /// Parses up to the next `end` or `else` of an outer block, which is returned, or to the end of the template.
+    /// Parses nodes until the `end` or `else` of the enclosing block, or until the end of the template. Returns the nodes, and
+    /// that `end` or `else` action if there is one.
     fn nodes(&mut self, depth: usize) -> Result<(Vec<Node>, Option<Action>), ErrorAtOffset> {
         let mut nodes = Vec::new();
         while let Some(item) = self.items.next() {
