@@ -60,7 +60,7 @@ enum SinkError {
     InvalidMode(String),
     #[error(transparent)]
     RotateBytes(super::Error),
-    #[error("the log or another sink has the same path: give it a file of its own")]
+    #[error("the agent's log or another sink has the same path: give this sink a file of its own")]
     DuplicatePath,
     #[error("at most {SINKS_MAX} sinks are allowed")]
     TooMany,
@@ -229,7 +229,7 @@ mod tests {
     use crate::tests::load_with;
 
     #[test]
-    fn hcl_and_json_have_the_same_sinks() {
+    fn sinks_are_parsed_identically_from_hcl_and_json() {
         let hcl = r#"
             data_dir = "/d"
             audit {
@@ -291,7 +291,7 @@ mod tests {
             ),
             (
                 r#""path": "/log""#,
-                "the log or another sink has the same path",
+                "the agent's log or another sink has the same path",
             ),
         ] {
             let more = format!(

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn server_without_verify_incoming_gets_a_warning() {
+    fn allow_tls_without_verify_incoming_causes_a_warning() {
         let text = format!(
             r#", "server": true, "tls": {{"defaults": {CERTIFICATE}}}, "auto_encrypt": {{"allow_tls": true}}"#
         );
@@ -145,13 +145,13 @@ mod tests {
     }
 
     #[test]
-    fn server_without_a_certificate_gets_a_warning() {
+    fn allow_tls_without_a_certificate_causes_a_warning() {
         let loaded = load_with(r#", "server": true, "auto_encrypt": {"allow_tls": true}"#).unwrap();
         assert!(loaded.warnings[0].contains("has no effect without cert_file"));
     }
 
     #[test]
-    fn contradictory_settings_are_refused_with_the_key_in_the_error() {
+    fn error_for_contradictory_settings_names_the_key() {
         for (text, wanted) in [
             (
                 r#""auto_encrypt": {"tls": true, "allow_tls": true}"#,

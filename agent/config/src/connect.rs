@@ -40,7 +40,7 @@ pub(super) fn check(
     ca::validate_user_provided(&parsed.settings).map_err(|source| error(source.to_string()))?;
     if is_secondary && !parsed.settings.private_key.is_empty() {
         return invalid(
-            "connect.ca_config: private_key and root_cert can only be set in primary_datacenter, whose root this datacenter uses",
+            "connect.ca_config: private_key and root_cert can only be set in primary_datacenter, because a secondary datacenter uses the primary's root CA",
         );
     }
     for name in &parsed.without_effect {
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn mesh_is_enabled_with_consul_defaults() {
+    fn mesh_is_enabled_by_default_with_the_same_ca_settings_as_consul() {
         let Loaded { config, warnings } = loaded("").unwrap();
         assert!(config.connect.enabled && warnings.is_empty());
         let settings = &config.connect.ca.settings;

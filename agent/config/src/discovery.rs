@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_shown_without_secrets() {
+    fn secrets_are_redacted_from_retry_join_entries() {
         let entries = [
             "10.0.0.1",
             "provider=k8s namespace=a",
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_use_consul_syntax() {
+    fn k8s_auto_join_entry_is_parsed_with_consul_syntax() {
         let entry = r#"provider=k8s namespace=consul label_selector="app=consul,component in (\"server\")" field_selector="spec.nodeName!=x" host_network=true"#;
         let wanted = PodQuery {
             namespace: "consul".into(),
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lists_are_resampled_on_each_attempt() {
+    fn each_attempt_takes_a_new_sample_of_a_long_address_list() {
         let random = agent_env::SeededRandom::new(1);
         let all: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
         let kept = || std::collections::BTreeSet::from_iter(sample(all.clone(), &random));
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_that_consul_ignores_cause_warnings_that_omit_their_values() {
+    fn warnings_about_ignored_provider_arguments_omit_their_values() {
         for (entry, wanted) in [
             (
                 "aws tag_key=k ecs_family=hidden",

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn all_settings_are_read() {
+    fn every_dns_setting_is_parsed() {
         let (dns, warnings) = settings(
             r#"client_addr = "127.0.0.2 ::1"
                ports { dns = 53 }

@@ -62,7 +62,7 @@ pub(super) fn plaintext_port(
     if layer.ports.grpc_tls.is_none() && super::tls::grpc_has_certificate(layer, auto) {
         if ports.grpc.is_some() {
             warnings.push(
-                "ports.grpc stays closed, because it has no TLS and a certificate is configured: use ports.grpc_tls, or set that to -1 to confirm gRPC without TLS"
+                "ports.grpc stays closed, because it has no TLS and a certificate is configured: use ports.grpc_tls, or set ports.grpc_tls to -1 to confirm gRPC without TLS"
                     .to_owned(),
             );
         }
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn use_auto_cert_affects_only_the_plaintext_port() {
+    fn use_auto_cert_closes_the_plaintext_port_and_does_not_affect_the_tls_port() {
         for (setting, plaintext) in [
             ("", Some(8502)),
             ("use_auto_cert = false", Some(8502)),

@@ -204,7 +204,7 @@ Local:
     }
 
     #[test]
-    fn loopback_and_link_local_addresses_do_not_count_as_ipv4() {
+    fn machine_with_only_loopback_and_link_local_ipv4_counts_as_ipv6_only() {
         let with = |ips: &[&str]| Machine {
             hostname: String::new(),
             private_ipv4: Vec::new(),

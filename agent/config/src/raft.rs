@@ -62,7 +62,7 @@ pub(super) fn check_raft_set_aside(layer: &Layer) -> Result<Option<RaftSetAside>
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     if token.is_empty() || token.len() > 64 || !token.chars().all(plain) {
         return invalid(format!(
-            "raft_set_aside.token must be 1 to 64 of A-Z a-z 0-9 . _ -, not {token:?}"
+            "raft_set_aside.token must be 1 to 64 characters from A-Z a-z 0-9 . _ -, not {token:?}"
         ));
     }
     Ok(Some(RaftSetAside { node_name, token }))

@@ -56,7 +56,7 @@ pub enum Error {
     BadStatus,
     /// The check has the ID of the node's `serfHealth` check, so the leader would overwrite it.
     #[error(
-        "The check ID \"serfHealth\" belongs to the node's gossip check, which would hide the failures of this check: choose another ID"
+        "The check ID \"serfHealth\" belongs to the node's gossip check, whose status would hide the failures of your check: choose another ID"
     )]
     ReservedCheckId,
     /// Invalid or contradictory settings of a check.

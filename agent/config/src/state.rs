@@ -67,7 +67,7 @@ pub(super) fn check(layer: &Layer, dev: bool) -> Result<StateLimits, Error> {
     }
     if history.exclude_prefixes.len() > EXCLUDED_MAX {
         return invalid(format!(
-            "history.exclude_prefixes can have at most {EXCLUDED_MAX} prefixes: use shorter ones"
+            "history.exclude_prefixes can have at most {EXCLUDED_MAX} prefixes: use fewer, more general prefixes"
         ));
     }
     let history = history.enabled.unwrap_or(dev).then_some(settings);

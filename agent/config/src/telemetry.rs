@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_address_has_the_protocol_of_its_sink() {
+    fn statsd_uses_udp_statsite_uses_tcp_and_dogstatsd_accepts_a_unix_socket() {
         let loaded = load_with(
             r#", "telemetry": {"statsd_address": ":8125", "statsite_address": "[::1]:9", "dogstatsd_addr": "unix:///d.sock"}"#,
         );

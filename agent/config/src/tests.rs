@@ -354,7 +354,7 @@ fn invalid_settings_are_refused_with_consul_messages() {
         ),
         (
             r#", "raft_set_aside": {"node_name": "a", "token": "a/b"}"#,
-            "raft_set_aside.token must be 1 to 64 of A-Z a-z 0-9 . _ -, not \"a/b\"",
+            "raft_set_aside.token must be 1 to 64 characters from A-Z a-z 0-9 . _ -, not \"a/b\"",
         ),
         (
             r#", "log_level": "loud""#,
@@ -582,7 +582,7 @@ fn without_positions(node: &document::Node) -> String {
 }
 
 #[test]
-fn nonstandard_numbers_are_refused() {
+fn numbers_that_are_not_valid_json_are_refused() {
     for number in [
         "0.", "-", "-.5", ".5", "1.e3", "1e", "+1", "01", "0x10", "1e999",
     ] {
@@ -596,7 +596,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn garbage_never_panics(text in "\\PC{0,60}|[\\[\\]{}\"=:,#/*<\\-a-z0-9\\\\\n ]{0,80}") {
+    fn arbitrary_input_never_panics(text in "\\PC{0,60}|[\\[\\]{}\"=:,#/*<\\-a-z0-9\\\\\n ]{0,80}") {
         let _ = load_text("a.json", &text);
         let _ = load_text("a.hcl", &text);
     }
@@ -628,7 +628,7 @@ fn a_key_may_be_repeated_with_the_same_value() {
 }
 
 #[test]
-fn all_unknown_keys_of_a_file_are_named() {
+fn error_lists_all_unknown_keys_of_a_file() {
     let error = load_text(
         "a.hcl",
         "servr = true\nports { htp = 1 }\nnode_meta { a = \"b\" }",
@@ -638,7 +638,7 @@ fn all_unknown_keys_of_a_file_are_named() {
 }
 
 #[test]
-fn tokens_are_cached_for_the_shortest_ttl() {
+fn token_cache_uses_the_shortest_of_the_token_policy_and_role_ttls() {
     for (ttls, seconds) in [
         (r#""token_ttl": "1h""#, 3600),
         (r#""token_ttl": "1h", "policy_ttl": "1s""#, 1),

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn all_wan_settings_are_read() {
+    fn every_wan_setting_is_parsed() {
         let text = r#"{"data_dir": "/d", "bind_addr": "127.0.0.1", "server": true, "serf_wan": "127.0.0.2",
             "advertise_addr_wan": "9.9.9.9", "ports": {"serf_wan": 5}, "start_join_wan": ["a"], "retry_join_wan": ["b"],
             "retry_interval_wan": "1s", "retry_max_wan": 3, "gossip_wan": {"probe_interval": "2s", "suspicion_mult": 9},
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused_and_join_addresses_on_a_client_cause_a_warning() {
+    fn wan_settings_are_refused_if_invalid_and_warned_about_if_ineffective() {
         let without_pool =
             r#", "server": true, "ports": {"serf_wan": -1}, "retry_join_wan": ["a"]"#;
         assert!(load_with(without_pool).unwrap().warnings[0].contains("disables the WAN pool"));

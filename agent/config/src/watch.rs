@@ -250,7 +250,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_new_events_are_passed_on() {
+    fn handler_receives_only_new_events() {
         let target = Target {
             kind: "event",
             ..Target::default()
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn lower_index_means_a_reset_except_for_events() {
+    fn lower_index_resets_a_watch_unless_it_watches_events() {
         let seen = |index| Seen {
             index,
             ..Seen::default()
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn watched_keys_always_have_a_session() {
+    fn handler_receives_a_session_field_for_every_watched_key() {
         let select = |kind, response| {
             let target = Target {
                 kind,

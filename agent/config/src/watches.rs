@@ -57,7 +57,7 @@ pub struct HttpHandler {
 enum WatchError {
     #[error(transparent)]
     Target(#[from] TargetError),
-    #[error("{0} is not valid for this type")]
+    #[error("{0} is not valid for this type of watch")]
     KeyNotAllowed(&'static str),
     #[error("Handler type '{0}' not recognized")]
     UnknownHandlerType(String),
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_watch() {
+    fn error_for_an_invalid_watch_identifies_the_watch() {
         let nodes = r#"{"type": "nodes", "args": "x"}"#;
         for (watch, wanted) in [
             (r#""type": "zz""#, "Unsupported watch type: zz"),

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn errors_say_what_the_service_account_needs() {
+    async fn errors_name_what_the_service_account_is_missing() {
         let (found, _) = ask(&[(403, "{}")], &pods(false)).await;
         let error = found.unwrap_err().to_string();
         assert!(

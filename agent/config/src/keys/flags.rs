@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_flag_has_a_key_and_the_table_is_sorted() {
+    fn flag_table_is_sorted_and_maps_every_flag_to_a_known_key() {
         assert!(FLAGS.is_sorted_by(|a, b| a.0 < b.0));
         for (flag, key, _) in FLAGS {
             assert!(effect(key).is_some(), "-{flag} names no key: {key}");
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_share_the_effect_of_their_key() {
+    fn unsupported_flag_is_handled_like_its_configuration_key() {
         let effect = |name, value| check_flag(name, value).map(|found| found.effect);
         assert!(matches!(effect("segment", "abc"), Some(Warned(_))));
         assert!(matches!(effect("raft-protocol", "2"), Some(Refused(_))));

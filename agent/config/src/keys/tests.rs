@@ -14,7 +14,7 @@ fn loaded(more: &str) -> (Config, Vec<String>) {
 }
 
 #[test]
-fn table_is_sorted_and_its_used_keys_match_the_layer_fields() {
+fn key_table_is_sorted_and_every_used_key_is_a_field_of_layer() {
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
     // `dev` is only a flag. The others are fields of the shared `tls` struct that are unused in these blocks.
     let not_keys = [

@@ -40,7 +40,7 @@ pub enum PortError {
     SeveralDefaults,
     /// The service's `Port` differs from the default port.
     #[error(
-        "Port {single} and Ports are mutually exclusive: remove Port, or make it the default of Ports, {default}"
+        "Port {single} and Ports are mutually exclusive: remove Port, or set it to {default}, the default port in Ports"
     )]
     Conflict {
         /// The service's `Port` field.

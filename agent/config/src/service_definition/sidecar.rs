@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn sidecar_block_becomes_a_service() {
+    fn sidecar_service_block_defines_a_proxy_service() {
         let web = json!({
             "ID": "web1", "Name": "web", "Port": 80, "Tags": ["a"], "Meta": {"v": "1"}, "Address": "10.0.0.9",
             "Connect": {"SidecarService": {}},
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv6_address_is_bracketed_and_a_socket_has_no_port_check() {
+    fn default_tcp_check_brackets_an_ipv6_address_and_is_omitted_for_a_socket() {
         let web = json!({"Name": "web", "Address": "::1", "Connect": {"SidecarService": {}}});
         let definition = split(web)
             .unwrap()

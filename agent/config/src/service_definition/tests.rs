@@ -18,7 +18,7 @@ fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
 }
 
 #[test]
-fn api_and_file_spellings_give_the_same_service() {
+fn api_and_file_field_names_parse_to_the_same_service() {
     let api = json!({"ID": "w1", "Name": "web", "Tags": ["a"], "Port": 80, "EnableTagOverride": true,
         "Meta": {"Key_A": "v"}, "TaggedAddresses": {"lan_ipv4": {"Address": "10.0.0.1", "Port": 8}},
         "Weights": {"Passing": 5}, "Unknown": 0,
@@ -112,7 +112,7 @@ fn zero_values_from_client_libraries_count_as_unset() {
 }
 
 #[test]
-fn numbers_that_may_mean_seconds_are_refused() {
+fn small_duration_without_a_unit_is_refused() {
     let why = "10 has no unit, and would be read as nanoseconds: write \"10s\" for seconds";
     let web = json!({"name": "web", "check": {"http": "http://x/", "interval": 10}});
     let in_file = RawDefinition::service_in_file(web.clone()).expect_err("ambiguous");
@@ -133,7 +133,7 @@ fn numbers_that_may_mean_seconds_are_refused() {
 }
 
 #[test]
-fn names_that_cannot_be_looked_up_are_refused() {
+fn names_with_non_printable_characters_are_refused() {
     for name in ["a\nb", "a\tb", "a\u{2028}b"] {
         let why = format!("{name:?} contains a newline, a tab");
         let ttl = json!({"TTL": "1m"});
@@ -155,7 +155,7 @@ fn names_that_cannot_be_looked_up_are_refused() {
 }
 
 #[test]
-fn several_checks_are_numbered() {
+fn checks_without_an_id_get_numbered_ids() {
     let found = service(
         json!({"Name": "web", "Checks": [{"TTL": "1s"}, {"CheckID": "mine", "TTL": "1s"}, {"TTL": 5_000_000_000_u64}]}),
     );

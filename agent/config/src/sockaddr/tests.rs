@@ -155,7 +155,7 @@ fn attr_and_math_work_on_addresses() {
 }
 
 #[test]
-fn blocks_and_variables_work_as_in_go() {
+fn template_blocks_and_variables_evaluate_as_in_go() {
     check(
         r#"{{ with $ifs := GetAllInterfaces | include "name" "^eth1$" | sort "+address" -}}
              {{- range $ifs -}}

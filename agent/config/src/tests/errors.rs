@@ -7,7 +7,7 @@ fn refusal(files: &[SourceFile], flags: &FlagSettings) -> String {
 }
 
 #[test]
-fn invalid_value_is_reported_in_the_file_that_sets_it() {
+fn error_for_an_invalid_value_names_the_file_that_sets_it() {
     let files = [
         file("a.hcl", "data_dir = \"/d\"\nports { http = 80 }"),
         file("b.json", r#"{"ports": {"http": 70000}}"#),

@@ -404,7 +404,7 @@ fn with(path: &str, value: Value) -> Result<Loaded, Error> {
 }
 
 #[test]
-fn every_consul_key_is_treated_as_expected() {
+fn every_consul_key_is_accepted_warned_about_or_refused_as_expected() {
     let plain = load_with("").expect("valid").config;
     for (path, value, expected) in keys() {
         let result = with(path, value.clone());
@@ -500,7 +500,7 @@ fn diff_of(key: &str, value: Value) -> Diff {
 
 /// The operator does not restart agents when only these keys change.
 #[test]
-fn a_reload_fully_applies_every_live_key() {
+fn no_reloadable_key_needs_a_restart() {
     let values = keys();
     for key in LIVE_KEYS {
         let known = values.iter().find(|(path, ..)| path == key);
@@ -527,7 +527,7 @@ fn a_reload_fully_applies_every_live_key() {
 }
 
 #[test]
-fn every_other_key_needs_a_restart() {
+fn keys_that_are_not_reloadable_need_a_restart() {
     fn has_live(path: &str, value: &Value) -> bool {
         let below = |(key, value): (&String, &Value)| has_live(&format!("{path}.{key}"), value);
         is_live_in_this_release(path)
