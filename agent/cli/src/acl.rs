@@ -90,8 +90,8 @@ impl FormatFlags {
         }
     }
 
-    /// Prints a resource or a list of resources, either as JSON or with `pretty`, which receives each resource and the value of
-    /// -meta.
+    /// Prints a resource or a list of resources, as JSON or as text. `pretty` formats one resource as text, given the resource
+    /// and the value of -meta.
     fn print(
         &self,
         value: &Value,
@@ -133,7 +133,7 @@ fn text<'a>(row: &'a Value, key: &str) -> &'a str {
     row[key].as_str().unwrap_or_default()
 }
 
-/// The `name` variable of a templated policy. Older agents return it as `Name`.
+/// The `name` variable of a templated policy. Older agents spell the key `Name`.
 fn variable(variables: &Value) -> &str {
     match text(variables, "name") {
         "" => text(variables, "Name"),
@@ -331,8 +331,8 @@ impl GrantFlags {
     }
 }
 
-/// Removes each existing service identity whose datacenters contain, or are contained in, those of a new identity for the same
-/// service. Warns about the identities for that service that remain.
+/// Removes the existing service identities that a new identity replaces: those for the same service whose datacenters are a
+/// subset or a superset of the new identity's. Warns about any other identity for that service, because it stays valid.
 fn narrow_identities(row: &mut Map<String, Value>, new: &[Value], io: &mut Io<'_>) {
     let Some(Value::Array(identities)) = row.get_mut("ServiceIdentities") else {
         return;
@@ -406,7 +406,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Sends a request, and returns the JSON of the response, which is null for an empty body. `failed` is the prefix of errors.
+    /// Sends a request, and returns the JSON of the response, or null if the body is empty. Error messages start with `failed`.
     async fn send(&self, request: Request<Value>, failed: &str) -> Result<Value, Failure> {
         let request = request.params(self.params.iter().copied());
         let response = self.client.execute(&request).await;
@@ -437,7 +437,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Links to policies or roles that are given by ID or by name.
+    /// Builds the links to the policies or roles that the user gave by ID or by name.
     async fn links(
         &self,
         kind: Kind,

@@ -202,12 +202,12 @@ pub(crate) struct Flags {
     ui_dir: Option<String>,
     #[command(flatten)]
     unsupported: UnsupportedFlags,
-    /// Positional arguments, which are rejected with a clearer message than clap's
+    /// Positional arguments. They are collected only to reject them with a clearer message than clap's
     #[arg(hide = true)]
     arguments: Vec<String>,
 }
 
-/// Consul's unsupported flags. Holds a finding for each one that was given.
+/// The flags of Consul that this agent does not support, with a finding for each one that the user gave.
 #[derive(Debug, Default)]
 struct UnsupportedFlags(Vec<Finding>);
 
@@ -221,7 +221,7 @@ pub(super) fn definition() -> Command {
     Flags::augment_args(Command::new("agent"))
 }
 
-/// The agent's flags as arguments of another command, which collects their values and passes them to [`parse`].
+/// The agent's flags, for use in another command. That command only collects their values, and then passes them to [`parse`].
 pub(super) fn collected_flags() -> Vec<Arg> {
     let command = definition();
     let args = command.get_arguments().filter(|arg| !arg.is_positional());

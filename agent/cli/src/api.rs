@@ -133,7 +133,7 @@ impl ApiFlags {
 
         let client = client.with_proxy(&env);
         let client = match env("CONSUL_HTTP_AUTH") {
-            // A user without a password.
+            // The value is a user name without a password, so append an empty password.
             Some(user) if !user.contains(':') => client.with_basic_auth(&format!("{user}:")),
             Some(auth) => client.with_basic_auth(&auth),
             None => Ok(client),
@@ -153,8 +153,8 @@ impl ApiFlags {
         Ok(self.token.clone())
     }
 
-    /// The connection flags that were given, so that other commands can reach the same agent. Never includes the secret of
-    /// `-token`.
+    /// The connection flags that the user gave, for printing further commands that reach the same agent. The secret in `-token`
+    /// is never included.
     pub(super) fn given(&self) -> Vec<String> {
         let flags = [
             ("http-addr", &self.http_addr),
@@ -245,7 +245,7 @@ pub(super) fn flag_or_variable(flag: Option<&str>, name: &str, io: &Io<'_>) -> O
 /// The value of an environment variable, unless it is empty.
 fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
     let value = env(name)?;
-    // `$(cat FILE)` keeps a byte order mark and the `\r` of a Windows line ending.
+    // Strip a byte order mark and the `\r` of a Windows line ending, which `$(cat FILE)` leaves in the value.
     let value = value.trim_start_matches('\u{feff}');
     let value = value.trim_end_matches(['\r', '\n']);
     Some(value.to_owned()).filter(|value| !value.is_empty())
@@ -256,7 +256,7 @@ fn read_token(file: &str) -> Result<Option<String>, Failure> {
     let failed = format!("Error loading token file {file}");
     let bytes = agent_env::bounded_file::read(file).map_err(Failure::because(&failed))?;
     let text = text_file::decode(bytes).map_err(Failure::because(&failed))?;
-    // `jq .SecretID` prints the token in quotes.
+    // Strip quotes, because `jq .SecretID` prints the token with them.
     let token = text.trim().trim_matches('"');
     if token.contains(|c: char| c.is_control() || !c.is_ascii()) {
         let text = format!("{failed}: it must contain only the secret ID of a token");

@@ -163,8 +163,8 @@ async fn list<T: DeserializeOwned>(
     Ok((list, may_be_filtered(&response.headers)))
 }
 
-/// Whether ACLs may have filtered a response. Agents omit the filter header for requests without a token, so a default policy of
-/// deny counts too.
+/// Whether ACLs may have filtered a response. Agents omit the filter header for requests without a token, so this is also true
+/// whenever the default ACL policy is deny.
 fn may_be_filtered(headers: &HeaderMap) -> bool {
     let policy = headers.get("X-Consul-Default-Acl-Policy");
     headers.contains_key("X-Consul-Results-Filtered-By-Acls")

@@ -57,7 +57,7 @@ impl RunningCommand {
         let id = i32::try_from(child.id()).map_err(io::Error::other)?;
         let (tell, ended) = oneshot::channel();
         std::thread::spawn(move || {
-            // The receiver may be gone.
+            // Ignore the error: the receiver may have been dropped.
             let _ = tell.send(feed_and_wait(child, &input));
         });
         Ok(Self {
@@ -96,7 +96,7 @@ impl RunningCommand {
                 processes.insert(self.id);
             }
             for process in processes.into_iter().filter_map(Pid::from_raw) {
-                // It may have ended already, or belong to another user.
+                // Ignore the error: the process may have exited already, or may belong to another user.
                 let _ = kill_process(process, signal);
             }
             if timeout(GRACE, self.all_ended()).await.is_ok() {
@@ -125,7 +125,7 @@ impl RunningCommand {
 
 fn feed_and_wait(mut child: Child, input: &[u8]) -> io::Result<ExitStatus> {
     if let Some(mut stdin) = child.stdin.take() {
-        // The command may not read its input.
+        // Ignore the error: the command may exit without reading its input.
         let _ = stdin.write_all(input);
     }
     child.wait()

@@ -46,7 +46,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     };
 
     let mut plan: Vec<_> = directories.iter().map(|path| (path, role(path))).collect();
-    // Commit the voter last, so that a rerun after a crash selects the same voter.
+    // Commit the voter's directory last, so that a rerun after a crash still selects the same directory as the voter.
     plan.sort_by_key(|(_, role)| matches!(role, Role::Voter(_)));
     for (directory, role) in &plan {
         let prepared = data_dir::clone::prepare(&env, directory, *role).await;
@@ -108,8 +108,8 @@ fn lock(directory: &Path) -> Result<agent_env::FileLock, Failure> {
     data_dir::lock(directory, "stop it, or clone a copy of the directory").map_err(Failure::from)
 }
 
-/// Selects the directory with the highest last term, then last index. By Raft's rules, it has every entry that any of the others
-/// knows to be committed. The first directory wins a tie.
+/// Selects the directory with the most complete log, comparing the term and then the index of the last entry. By Raft's rules,
+/// that log has every entry that any of the other servers knows to be committed. The first directory wins a tie.
 async fn most_complete<'a>(
     env: &Env,
     directories: &'a [PathBuf],

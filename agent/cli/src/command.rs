@@ -1,8 +1,8 @@
 //! The root of the tree of commands.
 //!
 //! A command group is an enum with a variant for each subcommand. A variant's doc comment is its line in the group's help. With
-//! `defer`, clap builds only the flags of the selected command, and the doc comment of the flags struct opens that command's own
-//! help.
+//! `defer`, clap builds only the flags of the selected command. The doc comment of a flags struct is the description at the top
+//! of that command's own help.
 
 use std::pin::{Pin, pin};
 
@@ -237,7 +237,7 @@ fn block_on(command: impl Future<Output = CommandResult>) -> CommandResult {
     block_on_dyn(command)
 }
 
-/// Not generic, so that the runtime is compiled once and not for each command.
+/// The non-generic part of [`block_on`], so that the runtime code is compiled once instead of for each command.
 fn block_on_dyn(command: Pin<&mut dyn Future<Output = CommandResult>>) -> CommandResult {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -260,7 +260,7 @@ fn index(cas: bool, index: Option<u64>) -> Result<Option<String>, Failure> {
     }
 }
 
-/// Kind and name of an entry, whose keys may have any case.
+/// Extracts the kind and name of an entry. The keys `Kind` and `Name` are matched case-insensitively.
 fn names(entry: &Value, document: &DocumentFile) -> Result<(String, String), Failure> {
     let field = |name: &str| {
         let fields = entry.as_object().into_iter().flatten();
@@ -295,8 +295,8 @@ pub(super) async fn find<T>(
     Ok(client.find(&request).await?.map(Value::Object))
 }
 
-/// Writes an entry from [`find`], or a new entry, with check-and-set. Returns false if the entry was changed or created
-/// concurrently.
+/// Writes an entry with check-and-set. The entry is either new or was read with [`find`]. Returns false if it was created or
+/// changed concurrently.
 pub(super) async fn write_if_unchanged(
     client: &Client,
     entry: &Value,

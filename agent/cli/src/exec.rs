@@ -224,7 +224,7 @@ impl Job<'_> {
                     let moved = next != index;
                     index = next;
                     if !new.is_empty() {
-                        // Output is printed before the exit code.
+                        // Sort the exit codes last, so that a node's output is printed before its exit code.
                         new.sort_by_key(|key| key.ends_with(EXIT));
                         return Ok::<_, Error>(new);
                     }

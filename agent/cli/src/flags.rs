@@ -58,7 +58,7 @@ impl Normal {
         line.push("--".to_owned());
         line.extend_from_slice(&self.arguments);
 
-        // Go takes the last of a repeated flag; clap would refuse the second.
+        // Let the last value of a repeated flag win, as in Go. By default, clap would refuse the repetition.
         let parser = parser.no_binary_name(true).args_override_self(true);
         let parser = parser.disable_help_flag(true).disable_help_subcommand(true);
         Ok(parser.try_get_matches_from(line)?)
@@ -151,7 +151,7 @@ pub(crate) fn split(word: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Builds a command, which adds the flags whose definition the tree has deferred.
+/// Builds a clap command. This adds its flags, which the command tree defines lazily.
 pub(crate) fn build(command: Command) -> Command {
     let mut command = command.disable_help_flag(true);
     command.build();
@@ -174,7 +174,7 @@ pub(crate) fn is_switch(arg: &Arg) -> bool {
     arg.get_value_parser().type_id() == TypeId::of::<bool>()
 }
 
-/// Hides a flag from the help, and makes it only collect its raw values for [`given`].
+/// Turns a flag into a hidden one that only collects its raw values. Read them with [`given`].
 pub(crate) fn collected(flag: Arg, kind: FlagKind) -> Arg {
     let flag = flag.hide(true).action(ArgAction::Append);
     match kind {
@@ -199,7 +199,8 @@ fn is_called(arg: &Arg, name: &str) -> bool {
             .is_some_and(|aliases| aliases.contains(&name))
 }
 
-/// Whether the word after a flag is its value. A switch takes one only if it has `num_args = 0..=1`.
+/// Whether the word after a flag is that flag's value. For a switch, this is true only if the switch has `num_args = 0..=1` and
+/// the word is a boolean.
 fn takes(flag: &Arg, next: &str) -> bool {
     if !is_switch(flag) {
         return true;
@@ -212,7 +213,7 @@ fn takes(flag: &Arg, next: &str) -> bool {
 
 /// Converts the value of an integer flag to decimal, if it uses Go's literal syntax: `0x1f`, `0o17`, `0b11` or `1_000`.
 ///
-/// A leading zero does not mean octal, because earlier releases read `010` as ten.
+/// Unlike in Go, a leading zero does not mean octal, because earlier releases read `010` as ten.
 fn as_decimal(flag: &Arg, value: &str) -> Option<String> {
     let integers = [
         TypeId::of::<u8>(),

@@ -1,6 +1,6 @@
 //! The help of a command, rendered from the tree. Pure.
 //!
-//! Clap's own help would show flags with two dashes, and switches with a value.
+//! Clap's own help is not used, because it would show flags with two dashes, and switches with a value.
 
 use clap::{Arg, Command};
 
@@ -24,7 +24,7 @@ pub(super) trait Example {
 
 impl Example for Command {
     fn example(self, line: &str) -> Self {
-        // Clap has no field for examples, and `before_help` has no other use here.
+        // Store the examples in `before_help`, which is otherwise unused, because clap has no field for examples.
         let earlier = self.get_before_help().cloned().unwrap_or_default();
         self.before_help(format!("{earlier}{line}\n"))
     }

@@ -55,7 +55,7 @@ pub(crate) trait Selection: Args {
     /// Advice on how to restore rows that are not in the history.
     const REMEDY: &'static str;
 
-    /// The name, and whether it is a prefix.
+    /// Returns the name of the selected key or entry, and whether that name is a prefix.
     fn name(&self) -> Result<(String, bool), Failure>;
 
     fn target(&self) -> Result<Target, Failure> {
@@ -120,8 +120,8 @@ impl Target {
     }
 }
 
-/// Prints the latest changes with time, index, the writer's accessor ID and the difference, also those of deleted keys
-/// and entries. Needs write permission, and history.enabled on the servers.
+/// Prints the latest changes, including those of deleted keys and entries. Each change is shown with its time, its index, the
+/// writer's accessor ID and a diff. Needs write permission, and history.enabled on the servers.
 #[derive(Args)]
 pub(crate) struct Flags<S: Selection> {
     #[command(flatten)]
@@ -132,10 +132,10 @@ pub(crate) struct Flags<S: Selection> {
     /// Number of changes, at most 100
     #[arg(long, default_value_t = 20)]
     n: usize,
-    /// Delete the earlier values instead
+    /// Delete the earlier values from the history instead of printing them
     #[arg(long)]
     purge: Option<bool>,
-    /// Output format; json has the whole values
+    /// Output format; json includes the complete values
     #[arg(long, value_enum, default_value_t = Format::Pretty)]
     format: Format,
     #[command(flatten)]

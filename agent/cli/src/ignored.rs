@@ -1,5 +1,5 @@
-//! Flags that a command accepts but ignores, either always or in combination with other flags. Each causes a warning. A flag is
-//! refused only if ignoring it would grant or delete more than the user asked for.
+//! Flags that a command accepts but ignores, either always or in combination with other flags. Each causes a warning. Such a flag
+//! is refused instead if ignoring it would grant or delete more than the user asked for.
 
 use super::flags::Normal;
 use super::{Failure, Io, Line};

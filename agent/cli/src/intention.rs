@@ -154,7 +154,8 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
 
         let params = flags.server.params();
         let request = match &existing {
-            // An intention of a service-intentions config entry has no ID. It is found by source and destination.
+            // An intention that is defined in a service-intentions config entry has no ID, so address it by source and
+            // destination.
             Some(existing) if existing.id.is_empty() => {
                 api::intention::write(exact(&new), &intention, &params)
             }

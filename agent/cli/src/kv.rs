@@ -15,7 +15,7 @@ mod get;
 mod import;
 mod put;
 
-/// Maximum input size for one value. It fits the largest value that an agent can accept, even in base64.
+/// Maximum input size for one value, in bytes. This is enough for the largest value that an agent can accept, even in base64.
 pub(super) const VALUE_BYTES_MAX: u64 = 32 << 20;
 
 #[derive(Subcommand)]

@@ -1,8 +1,8 @@
 //! Parses the flags and arguments that follow a command's name. Pure.
 //!
-//! An argument may begin with a dash. Two clap settings mark the arguments that are passed through unchanged:
-//! - `trailing_var_arg`: the last value name is another program, and the words after that are its arguments.
-//! - `allow_hyphen_values`: the last value name is a value to store.
+//! An argument may begin with a dash. Two clap settings mark the arguments that must be passed through unchanged:
+//! - `trailing_var_arg`: the last positional argument is another program, and the words after it are that program's arguments.
+//! - `allow_hyphen_values`: the last positional argument is a value to store.
 
 use clap::{Arg, FromArgMatches as _};
 
@@ -85,7 +85,8 @@ impl<'a> Line<'a> {
 
 /// Whether an invalid command line should print the help instead of its error, as `config read -kind -h` does in Consul.
 ///
-/// This is never true for a command that runs a program: `lock -typo job df -h` must not look like a success.
+/// This is never true for a command that runs a program. In `lock -typo job df -h`, the `-h` belongs to `df`, and printing the
+/// help would make the failed command look successful.
 pub(super) fn may_ask_for_help(place: &Place<'_>, args: &[String]) -> bool {
     let mut positionals = place.definition().get_positionals();
     flags::mentions_help(args) && !positionals.any(Arg::is_trailing_var_arg_set)
@@ -93,7 +94,8 @@ pub(super) fn may_ask_for_help(place: &Place<'_>, args: &[String]) -> bool {
 
 /// The exit code if the command at `place` fails.
 pub(super) fn failure_code(place: &Place<'_>) -> u8 {
-    // No flag is required, so this also works if the given flags are invalid.
+    // Parse the command without any flags, so that this also works if the given flags are invalid. No command has a required
+    // flag.
     parse(place, &Normal::default()).map_or(1, |command| command.failure_code())
 }
 

@@ -25,7 +25,8 @@ pub(super) use leadership::Leadership;
 use renewal::Renewal;
 use semaphore::Semaphore;
 
-/// The `Flags` value of lock keys. It must match Consul's client, so that the two exclude each other.
+/// The `Flags` value of lock keys. It must be the same as in Consul's client, so that locks taken by either client exclude each
+/// other.
 const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 
 /// TTL of the session, which is renewed well before it expires.
@@ -35,7 +36,7 @@ const SESSION_TTL: Duration = Duration::from_secs(15);
 const WAIT: &str = "15s";
 const TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Pause before the next attempt when a free lock was refused, usually because of the lock delay after a lost session.
+/// Pause before the next attempt if acquiring a free lock fails. The usual cause is the lock delay after a session was lost.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Extra time beyond `-timeout` for the requests that acquire a free lock.
@@ -172,7 +173,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         "" => format!("Consul lock for '{}' at '{key}'", command.join(" ")),
         name => name.to_owned(),
     };
-    // Semaphores use `Delete`, because nothing else would remove the contender key of a killed process.
+    // Semaphore sessions use the `Delete` behavior, because nothing else would remove the contender key of a killed process.
     let behavior = if flags.n == 1 {
         Behavior::Release
     } else {
@@ -256,8 +257,8 @@ async fn hold(
         status = running.wait() => {
             let status = status.map_err(Failure::because("Child process died"))?;
             let code = exit_code(flags, status, io);
-            // Stop the descendants only if the command was killed. After a normal exit, they were left running on purpose and do
-            // not need the lock.
+            // Stop the descendants only if the command was killed by a signal. If it exited normally, it left them running on
+            // purpose, and they do not need the lock.
             if status.signal().is_some() {
                 stop(&mut running, Signal::TERM, io).await;
             }
@@ -292,7 +293,8 @@ async fn acquire(flags: &Flags, lock: &Guard, renewal: &Renewal) -> Result<(), F
     .await
     .and_then(|acquired| acquired)
     .map_err(Failure::because(failed))?;
-    // The lock may have been acquired right after an outage, so wait for a recent session renewal.
+    // The lock may have been acquired right after an outage, when the last session renewal is old. Wait for a recent renewal
+    // before running the command.
     let renewed = timeout(SESSION_TTL, renewal.current()).await;
     renewed.map_err(|_| Failure::Message(format!("{failed}: the session cannot be renewed")))
 }

@@ -57,7 +57,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         .await
         .map_err(Failure::because("Error retrieving members"))?;
 
-    // Every agent is a member of its own LAN pool, so an empty list needs an explanation.
+    // Every agent is a member of its own LAN pool, so an empty list is unexpected. Print the likely cause.
     if members.is_empty() && filter.is_none() {
         io.warn(if flags::on(flags.wan) {
             NO_WAN_MEMBERS

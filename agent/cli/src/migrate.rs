@@ -59,13 +59,13 @@ pub(crate) struct Flags {
     /// Token for the old cluster; to copy tokens it needs the permission acl = "write"
     #[arg(long, help_heading = CONNECTION)]
     from_token: Option<String>,
-    /// File that holds this token
+    /// File that holds the token for the old cluster
     #[arg(long, help_heading = CONNECTION)]
     from_token_file: Option<String>,
     /// Token for the new cluster [environment: CONSUL_HTTP_TOKEN]
     #[arg(long, help_heading = CONNECTION)]
     to_token: Option<String>,
-    /// File that holds this token [environment: CONSUL_HTTP_TOKEN_FILE]
+    /// File that holds the token for the new cluster [environment: CONSUL_HTTP_TOKEN_FILE]
     #[arg(long, help_heading = CONNECTION)]
     to_token_file: Option<String>,
     /// PEM file with the CA certificates of the old cluster
@@ -77,13 +77,13 @@ pub(crate) struct Flags {
     /// PEM file with the client certificate for the old cluster
     #[arg(long, help_heading = CONNECTION)]
     from_client_cert: Option<String>,
-    /// PEM file with its private key
+    /// PEM file with the private key of -from-client-cert
     #[arg(long, help_heading = CONNECTION)]
     from_client_key: Option<String>,
     /// PEM file with the client certificate for the new cluster [environment: CONSUL_CLIENT_CERT]
     #[arg(long, help_heading = CONNECTION)]
     to_client_cert: Option<String>,
-    /// PEM file with its private key [environment: CONSUL_CLIENT_KEY]
+    /// PEM file with the private key of -to-client-cert [environment: CONSUL_CLIENT_KEY]
     #[arg(long, help_heading = CONNECTION)]
     to_client_key: Option<String>,
     /// Server name that the certificate of the old cluster's agent must contain
@@ -104,8 +104,8 @@ pub(crate) struct Flags {
     /// Compare both clusters, print what differs, and write nothing; the exit code is 1 if anything differs
     #[arg(long)]
     verify: Option<bool>,
-    /// Also delete objects that exist only in the cluster at -to; if all keys are copied, end its sessions too. For migrating
-    /// back
+    /// Also delete objects that exist only in the cluster at -to; if all keys are copied, also end the sessions in that cluster.
+    /// Use it to migrate back
     #[arg(long)]
     prune: Option<bool>,
     /// Nodes to copy: external for those that no agent manages, or all
@@ -219,8 +219,8 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(u8::from(failed > 0))
 }
 
-/// Copies like `-prune`, without asking for confirmation, for the datacenter of `config`. Returns the number of objects that
-/// could not be copied.
+/// Copies the datacenter of `config` as `migrate -prune` does, without asking for confirmation. Returns the number of objects
+/// that could not be copied.
 pub(super) async fn mirror(
     from: Client,
     to: Client,
@@ -229,7 +229,7 @@ pub(super) async fn mirror(
 ) -> Result<usize, Failure> {
     let mut options = flags::parse::<Flags>(&["-prune".to_owned()])?.options()?;
     if config.is_secondary() {
-        // Writes of replicated objects would go to the primary datacenter, which may have newer ones.
+        // Skip replicated objects in a secondary datacenter: writing them would go to the primary, which may have newer versions.
         let replicated = [
             Kind::Policies,
             Kind::Roles,
@@ -257,8 +257,8 @@ pub(super) async fn mirror(
     Ok(failed(&result))
 }
 
-/// Copies, and then follows changes if requested. A signal aborts the copy; while following, the first signal triggers a final
-/// comparison and a second one aborts.
+/// Copies, and then follows changes if requested. During the copy, a signal aborts the command. While it follows changes, the
+/// first signal triggers a final comparison, and a second one aborts.
 async fn copy(
     flags: &Flags,
     mode: Mode,
@@ -424,7 +424,7 @@ impl Flags {
 fn client(side: &str, flags: &ApiFlags, io: &mut Io<'_>) -> Result<Client, Failure> {
     flags.client(io).map_err(|failure| match failure {
         Failure::Message(text) => {
-            // The message names the flags of other commands, which lack the `from` or `to` prefix.
+            // The error message uses the flag names of other commands, so add the `from` or `to` prefix to them.
             let text = text.replace("-client-", &format!("-{side}-client-"));
             Failure::Message(format!("-{side}: {text}"))
         }

@@ -1,4 +1,5 @@
-//! Reports what a command has left out. Success implies that nothing was left out, so every omission is named.
+//! Reports what a command has left out. Users take a plain success to mean that nothing was left out, so every omission must be
+//! reported.
 
 use std::fmt;
 
@@ -28,7 +29,7 @@ impl Omissions {
         self.0.push(sentence.into());
     }
 
-    /// Adds a sentence that ends in these names, if there are any.
+    /// Adds a sentence followed by the list of these names. Adds nothing if there are no names.
     pub(super) fn add_names<'a>(
         &mut self,
         sentence: &str,
@@ -63,7 +64,7 @@ impl Omissions {
         self.add("ACLs hide some rows from this token, and these are left out. Use a token with more permissions.");
     }
 
-    /// Reads a list, and records whether ACLs have filtered it. Agents report that only for requests with a token.
+    /// Reads a list, and records whether ACLs have filtered it. Agents report such filtering only for requests with a token.
     pub(super) async fn read_list<T: DeserializeOwned>(
         &mut self,
         client: &Client,

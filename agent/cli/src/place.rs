@@ -12,7 +12,7 @@ pub(super) struct Place<'a> {
     root: &'a Command,
     /// The commands below the root, one for each word.
     path: Vec<&'a Command>,
-    /// The last command of `path`, built on demand with its flags, which the tree defers.
+    /// The last command of `path`, with its flags. It is built on demand, because the tree defines flags lazily.
     built: OnceCell<Command>,
 }
 

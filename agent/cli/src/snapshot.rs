@@ -67,7 +67,8 @@ struct S3Flags {
     /// Region of the bucket [environment: AWS_REGION, AWS_DEFAULT_REGION] [default: us-east-1]
     #[arg(long, help_heading = CONNECTION)]
     aws_s3_region: Option<String>,
-    /// Name the bucket in the path of URLs, not in the host [default: true if an endpoint is set or its name has a dot]
+    /// Put the bucket name in the path of URLs instead of the host [default: true if an endpoint is set or the bucket name has a
+    /// dot]
     #[arg(long, help_heading = CONNECTION)]
     aws_s3_path_style: Option<bool>,
 }

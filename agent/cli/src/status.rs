@@ -25,7 +25,7 @@ const CRITICAL: u8 = 2;
 /// Exit code if there are only warnings.
 const WARNING: u8 = 3;
 
-/// An unhealthy server no longer counts as alive once its last response to the leader is this old.
+/// An unhealthy server stops counting as alive when it has not responded to the leader for this long.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum number of repairs to show, latest first.
@@ -177,7 +177,8 @@ pub(super) async fn fetch(
     const FAILED: &str = "Error querying the status";
     let params = datacenter.map(|name| ("dc", Some(name)));
     let request = api::agent::diagnosis::<Value>().params(params);
-    // A client that inherits the servers' ACL policy returns a 500 for a token that it cannot resolve.
+    // A valid token that cannot be resolved normally gives a 403. A client agent that inherits the servers' ACL policy returns a
+    // 500 instead.
     let may_be_unresolved = |status: StatusCode| {
         status == StatusCode::FORBIDDEN
             || (status == StatusCode::INTERNAL_SERVER_ERROR && datacenter.is_none())
@@ -233,7 +234,8 @@ fn state_facts(usage: &StateUsage) -> Vec<Vec<Cell>> {
 }
 
 impl Server {
-    /// Whether this server is a running voter. A lagging voter is unhealthy, but counts because it still responds to the leader.
+    /// Whether this server is a running voter. A lagging voter counts as running although it is unhealthy, because it still
+    /// responds to the leader.
     fn is_live_voter(&self) -> bool {
         let responds = duration::parse(&self.last_contact).is_ok_and(|age| age < CONTACT_AGE_MAX);
         self.status != "non-voter" && (self.healthy || responds)

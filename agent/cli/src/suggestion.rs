@@ -33,8 +33,8 @@ pub(super) fn unknown_command(group: &Place<'_>, word: &str) -> String {
     }
 }
 
-/// Returns a hint for a line such as `agent -http-addr=... members`, where a flag precedes the command and the line would be read
-/// as starting an agent.
+/// Returns a hint for a command line such as `agent -http-addr=... members`. A flag comes before the command there, so the line
+/// would be interpreted as starting an agent.
 pub(super) fn flag_before_command(tree: &Command, args: &[String]) -> Option<String> {
     let root = Place::root(tree);
     let (name, _) = flags::split(args.first()?);

@@ -34,7 +34,7 @@ mod scratch;
 mod swap;
 mod unit;
 
-/// Environment variable that tests set to replace `/` in the paths of unit files and records.
+/// Environment variable with which tests replace the root directory `/` in the paths of unit files and takeover records.
 const ROOT: &str = "AGENT_TAKEOVER_ROOT";
 
 /// Maximum number of hosts listed in a message.
@@ -68,8 +68,8 @@ pub(crate) enum Command {
     Watch(ArmFlags),
 }
 
-/// Saves the last snapshot on Consul's leader, and proves that it lacks no write. Run this after you have replaced Consul on
-/// the followers, as Consul's user or as root, with a management token.
+/// Saves the last snapshot on Consul's leader, and verifies that it contains all writes. Run this after you have replaced Consul
+/// on the followers, as Consul's user or as root, with a management token.
 #[derive(Args)]
 pub(crate) struct SaveFlags {
     #[command(flatten)]
@@ -141,14 +141,14 @@ pub(crate) struct BackFlags {
     force: Option<bool>,
 }
 
-/// Gives the data directory of a stopped agent back to Consul: with today's services, checks and maintenance, and on a
-/// server with the Raft data from before the takeover.
+/// Gives the data directory of a stopped agent back to Consul. The current services, checks and maintenance modes are kept, and a
+/// server gets back its Raft data from before the takeover.
 #[derive(Args)]
 pub(crate) struct UndoFlags {
     /// Data directory of the agent
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Proceed although the new cluster has formed, whose writes Consul lacks
+    /// Proceed although the new cluster has formed; Consul will lack the writes of that cluster
     #[arg(long)]
     force: Option<bool>,
 }

@@ -44,7 +44,7 @@ struct AdminFlags {
 pub(crate) struct UpstreamsFlags {
     #[command(flatten)]
     admin: AdminFlags,
-    /// Accepted as in Consul, so that both commands take the same flags.
+    /// Unused. As in Consul, these flags are accepted so that both commands take the same flags.
     #[command(flatten)]
     _api: ApiFlags,
     #[command(flatten)]

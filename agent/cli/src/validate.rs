@@ -131,8 +131,9 @@ fn validate(flags: &Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
         .map_err(Failure::because(FAILED))?;
 
     let mut warnings = loaded.warnings;
-    // Installation scripts validate before they install the certificates. Operators of all releases pass `-report`, and
-    // restart agents if the check passes.
+    // Without `-report`, missing TLS files are only a warning, because installation scripts validate before they install the
+    // certificates. With `-report` they are an error: every release of the operator passes that flag, and restarts agents if the
+    // check passes.
     let may_lack_files = flags.report.is_none();
     match Tls::load(&loaded.config) {
         Err(error) if may_lack_files && is_missing_file(&error) => io.warn(format!(
@@ -177,7 +178,8 @@ fn is_missing_file(error: &agent_tls::Error) -> bool {
 /// Checks that the certificates could be loaded, and that their CA is usable.
 fn check_tls(loaded: Result<Tls, agent_tls::Error>) -> Result<Tls, Failure> {
     let tls = loaded.map_err(Failure::because(FAILED))?;
-    // Releases up to 0.4.0 accept such a CA, so an upgrade would disconnect this agent from the cluster.
+    // Treat a missing or expired CA as an error. Releases up to 0.4.0 accept such a CA, so an agent that works today would be
+    // disconnected from the cluster by an upgrade.
     if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
         return Err(Failure::because(FAILED)(defect));
     }
@@ -214,8 +216,8 @@ fn check_start(config: &Config) -> Result<(), StartError> {
         } else {
             path.parent()
         };
-        // At startup the agent creates the data directory and its parents. The parents include the empty path, which is the
-        // current directory.
+        // The directory need not exist yet if it is the data directory or one of its parents, because the agent creates those at
+        // startup. The empty path, which means the current directory, counts as such a parent.
         if folder.is_some_and(|folder| !folder.is_dir() && !config.data_dir.starts_with(folder)) {
             return Err(StartError::MissingDirectory {
                 key,

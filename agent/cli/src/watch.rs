@@ -123,7 +123,7 @@ enum Reader {
         seen: Seen,
         last: Option<Value>,
     },
-    /// For `-changes`.
+    /// The reader for `-changes`, which passes on only changed and deleted keys.
     Changes(KvPosition),
 }
 

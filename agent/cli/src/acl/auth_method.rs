@@ -71,7 +71,7 @@ pub(crate) struct Flags {
     /// Scope of the tokens that it issues: local (this datacenter) or global
     #[arg(long)]
     token_locality: Option<String>,
-    /// Names of the tokens that it issues, such as '${auth_method_name}-${value.NAME}' [default: type and name of the auth
+    /// Format of the names of issued tokens, such as '${auth_method_name}-${value.NAME}' [default: type and name of the auth
     /// method]
     #[arg(long)]
     token_name_format: Option<String>,

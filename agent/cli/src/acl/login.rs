@@ -87,7 +87,7 @@ async fn exchange(
 ) -> Result<Value, Failure> {
     let bearer = agent_env::text_file::read(&flags.bearer_token_file);
     let bearer = bearer.map_err(Failure::because("Error reading bearer token file"))?;
-    // `jq .token` prints the token in quotes.
+    // Strip quotes, because `jq .token` prints the token with them.
     let bearer = bearer.trim().trim_matches('"');
     if bearer.is_empty() {
         let text = format!("No bearer token found in {}", flags.bearer_token_file);

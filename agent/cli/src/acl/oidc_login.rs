@@ -1,4 +1,5 @@
-//! `agent login -type=oidc`: a login in the browser, which the provider redirects to a callback that this command serves.
+//! `agent login -type=oidc`: the user logs in with a browser, and the provider then redirects the browser to a callback URL that
+//! this command serves.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ const PATH: &str = "/oidc/callback";
 /// Timeout for the whole login. The servers discard a pending login after this time.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Timeout for the browser to send a request. Browsers also open connections that they never use.
+/// Timeout for the browser to send a request on a connection. It is needed because browsers also open connections that they never
+/// use.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Maximum size of a request.

@@ -123,7 +123,7 @@ pub(crate) struct Flags {
     /// Node identity to add: NODE:DATACENTER; may be repeated
     #[arg(long)]
     append_node_identity: Vec<String>,
-    /// Print the token of this request
+    /// Print the token that this command is run with
     #[arg(long = "self")]
     own: Option<bool>,
     /// Also print the content of the token's policies and roles
@@ -153,7 +153,7 @@ impl Flags {
         }
     }
 
-    /// Sets the immutable fields. In an update or a clone, they must equal the existing values.
+    /// Sets the fields that cannot be changed after creation. In an update or a clone, their values must equal the existing ones.
     fn set_immutable(&self, row: &mut Map<String, Value>) {
         if !self.secret.is_empty() {
             row.insert("SecretID".to_owned(), json!(self.secret));
@@ -294,7 +294,8 @@ async fn read(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult 
     flags.format.print(&row, io, pretty)
 }
 
-/// Updates a token. Each kind of grant that is given replaces the existing ones, unless its -merge flag is set.
+/// Updates a token. Given policies, roles or identities replace the existing ones of the same kind, unless the -merge flag for
+/// that kind is set.
 async fn update(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult {
     let accessor = flags.accessor(call).await?;
     let failed = format!("Error when retrieving current token {accessor:?}");

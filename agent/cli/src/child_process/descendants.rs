@@ -10,8 +10,8 @@ struct Process {
     session: i32,
 }
 
-/// The IDs of all running descendants in this process's session. A descendant that starts its own session is a daemon, which is
-/// meant to outlive the command that started it.
+/// The IDs of all running descendants in this process's session. Descendants with their own session are left out, because they
+/// are daemons and are meant to outlive the command that started them.
 pub(super) fn running() -> Vec<i32> {
     let processes: Vec<Process> = fs::read_dir("/proc")
         .into_iter()

@@ -110,9 +110,9 @@ async fn set_config(flags: SetFlags, line: &Line<'_>, io: &mut Io<'_>) -> Comman
     Ok(0)
 }
 
-/// Gives the CA a new private key, and so a new self-signed root certificate. The old root cross-signs it, and stays
-/// trusted until the certificates that it signed have expired. Other settings are kept. The key is stored as
-/// PrivateKey: a later set-config without one rotates the root again.
+/// Gives the CA a new private key, and therefore a new self-signed root certificate. The old root cross-signs the new one, and
+/// stays trusted until the certificates that it signed have expired. Other settings are kept. The key is stored as PrivateKey, so
+/// a later set-config without PrivateKey rotates the root again.
 #[derive(Args)]
 pub(crate) struct RotateFlags {
     #[command(flatten)]

@@ -33,7 +33,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let client = flags.api.client(io)?;
     let starts_envoy = !on(flags.bootstrap);
 
-    // Run all checks that do not need the registration first, so that a failure leaves no registered gateway behind.
+    // Run every check that can be done before the gateway is registered, so that a failed check leaves no registration behind.
     if starts_envoy
         && !on(flags.ignore_envoy_compatibility)
         && let Some(warning) = process::check_version(flags.binary())?
@@ -121,8 +121,8 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     Err(process::exec(flags.binary(), &flags.envoy_args, &bootstrap))
 }
 
-/// Returns a message if the directory of the access log file is missing. Envoy exits if it cannot open a log file of its
-/// bootstrap.
+/// Returns a message if the directory of the access log file is missing. This matters because Envoy exits if it cannot open a log
+/// file that its bootstrap configuration names.
 fn missing_log_directory(logs: &Value) -> Option<String> {
     let directory = Path::new(logs["Path"].as_str()?).parent()?;
     let is_missing = directory.is_absolute() && !directory.is_dir();

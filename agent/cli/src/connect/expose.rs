@@ -113,7 +113,8 @@ async fn allow(client: &Client, gateway: &str, service: &str, io: &mut Io<'_>) -
     let failed = Failure::because("Error looking up existing intention");
     let existing = find(client, api::intention::read(pair, &[])).await;
     let existing = existing.map_err(failed)?;
-    // Also keep an intention with L7 permissions: replacing it with "allow" would drop its restrictions.
+    // Keep any existing intention that does not deny. That includes one with L7 permissions: replacing it with "allow" would drop
+    // its restrictions.
     if existing.is_some_and(|intention| intention["Action"] != "deny") {
         writeln!(
             io.out,

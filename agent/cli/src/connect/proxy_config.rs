@@ -36,7 +36,8 @@ pub(super) enum Problem {
     NotObjects,
     #[error("expected one JSON object")]
     SeveralObjects,
-    /// Holds the unexpanded URL, because an environment variable may contain a secret.
+    /// The value is not a valid sink URL. The error holds the URL before expansion, because an environment variable may contain a
+    /// secret.
     #[error("{0:?} must be or expand to udp://IP:PORT or unix://PATH")]
     NotSinkUrl(String),
     #[error("expected NAME or NAME=VALUE, got {0:?}")]

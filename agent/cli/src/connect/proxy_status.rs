@@ -13,8 +13,9 @@ use crate::{CommandResult, Failure, Io, escape};
 use agent_client::api;
 use agent_rpc::{ProxyState, ProxyStatus};
 
-/// Lists the proxies and gateways of a datacenter, the worst first: the agent that serves each, its version of Envoy,
-/// whether it has its current configuration, and why not. Shows those for which the token has service:read and node:read.
+/// Lists the proxies and gateways of a datacenter, those with problems first. For each it shows the agent that serves it, its
+/// Envoy version, whether its configuration is current, and if not, why. Shows only those for which the token has service:read
+/// and node:read.
 #[derive(Args)]
 pub(crate) struct Flags {
     #[command(flatten)]

@@ -46,7 +46,7 @@ pub(crate) struct Flags {
     /// IP address to which all DNS queries are redirected
     #[arg(long, default_value = "")]
     consul_dns_ip: String,
-    /// Redirect only the DNS queries for -consul-dns-ip (default: 127.0.0.1), to this port of it
+    /// Redirect only the DNS queries that are sent to -consul-dns-ip (default: 127.0.0.1), to this port on that address
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     consul_dns_port: u16,
     /// Inbound port, or FIRST:LAST, that is not redirected; can be repeated

@@ -23,7 +23,7 @@ pub(super) fn create(folder: &Path) -> io::Result<()> {
     let temporary = PathBuf::from(temporary);
     let encoder = GzEncoder::new(File::create_new(&temporary)?, Compression::default());
     let mut archive = tar::Builder::new(encoder);
-    // The directory contains no symlinks.
+    // There is no need to follow symlinks, because the directory contains none.
     archive.follow_symlinks(false);
     let name = folder.file_name().unwrap_or_default();
     archive.append_dir_all(name, folder)?;

@@ -15,7 +15,7 @@ pub(super) async fn capture(plan: &Plan, end: Instant) -> Result<(), CaptureErro
     if !plan.wants("pprof") {
         return Ok(());
     }
-    // An agent without a heap profile has no other profiles either, and fails here at once.
+    // Fetch the heap profile first, to fail early: an agent that does not serve it serves no other profile either.
     download(plan, "heap", "heap.prof", SLACK).await?;
     let seconds = plan.duration.as_secs();
     let long = plan.duration + SLACK;

@@ -37,7 +37,7 @@ const BATCHED_KEY_BYTES_MAX: usize = 2048;
 /// Number of keys between two reports of progress.
 const PROGRESS_KEYS: usize = 10_000;
 
-/// Two versions of a row. `None` means that the row does not exist in that version.
+/// Two versions of a row (a key or a config entry). `None` means that the row does not exist in that version.
 #[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Difference {
@@ -122,7 +122,8 @@ impl Difference {
             (Some(Version::Entry(fields)), None) => {
                 let field =
                     |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
-                // Use the entry's own name, because the history lowercases names and permissions apply to the original spelling.
+                // Use the name stored in the entry. The history has only the lowercased name, but ACLs are checked against the
+                // original spelling.
                 let request = match field("Name") {
                     "" => api::config_entry::delete_by_key(&self.name),
                     name => api::config_entry::delete(field("Kind"), name),
@@ -134,7 +135,7 @@ impl Difference {
     }
 }
 
-/// Formats the first differences, out of `count` in total, each with its changed lines.
+/// Formats the first differences, each with its changed lines. `count` is the total number of differences.
 pub(crate) fn print(differences: &[Difference], count: usize) -> String {
     let mut out = String::new();
     // Writing to a string cannot fail.
@@ -208,8 +209,8 @@ pub(crate) fn confirm(again: &str, io: &mut Io<'_>) -> Result<bool, Failure> {
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
-/// Writes each difference with check-and-set. Config entries depend on each other, so failed writes are retried as long as other
-/// writes succeed.
+/// Writes each difference with check-and-set. A config entry may be accepted only after another one has been written, so failed
+/// writes are retried as long as each round makes progress.
 pub(crate) async fn write(
     client: &Client,
     differences: Vec<Difference>,
@@ -277,7 +278,7 @@ async fn write_batch<'a>(
     results
 }
 
-/// The error for a concurrent write that the preview did not show.
+/// The error for data that was modified concurrently, after the preview was shown.
 pub(crate) fn written_meanwhile() -> Failure {
     let text = "Nothing was written, because the data was modified concurrently: review the difference again";
     Failure::Message(text.into())

@@ -19,7 +19,8 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
 
     let mut omissions = Omissions::default();
     if target.table == Entries::TABLE {
-        // Entries are replicated, and each datacenter records their changes itself.
+        // Config entries are replicated, but each datacenter keeps its own history of them, so look for history in the other
+        // datacenters.
         let all = client.send(&api::catalog::datacenters()).await;
         let mut left = Vec::new();
         for datacenter in all.map_err(Failure::because(

@@ -17,9 +17,9 @@ use agent_client::{Client, api};
 /// Timeout of a request. It is long because an undo of many keys is a single request.
 const TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Restores keys or config entries to their state at an index or a time; by default, to before their last change. Shows the
-/// difference and asks first. Refuses if any of them was modified concurrently. The exit code is 2 if nothing was written because
-/// there was no confirmation, and 3 if the restore may be incomplete.
+/// Restores keys or config entries to their state at an index or a time; by default, to their state before the last change. Shows
+/// the difference and asks for confirmation first. Refuses if any of them was modified concurrently. The exit code is 2 if
+/// nothing was written because there was no confirmation, and 3 if the restore may be incomplete.
 #[derive(Args)]
 pub(crate) struct Flags<S: Selection> {
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub(crate) struct Flags<S: Selection> {
     /// Do not ask for confirmation
     #[arg(long)]
     yes: Option<bool>,
-    /// Refuse if any selected key or entry was modified after this index, which an earlier preview has printed
+    /// Refuse if any selected key or entry was modified after this index; an earlier preview prints the index to use
     #[arg(long)]
     unchanged_since: Option<u64>,
     #[command(flatten)]
@@ -94,7 +94,8 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     if plan.is_filtered {
         omissions.add_hidden();
     }
-    // For a single row whose change was found, the earlier value is certain even if the history has a gap.
+    // A gap in the history matters only for a prefix, or if no change was found. If the change of a single key or entry was
+    // found, its earlier value is certain.
     let has_gap = plan.index < plan.complete_since && (target.is_prefix || plan.count == 0);
     if has_gap {
         omissions.add(format!(

@@ -36,7 +36,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let recurse = flags.recurse == Some(true);
     let cas = flags.cas == Some(true);
     let usage = |text: &str| Err(Failure::Usage(text.into()));
-    // A missing argument must not delete everything: the empty prefix has to be typed as "".
+    // A missing argument must not delete all keys. To delete everything, the user must pass the empty prefix "" explicitly.
     if key.is_empty() && (!recurse || flags.key.is_empty()) {
         return usage("Error! Missing KEY argument");
     }

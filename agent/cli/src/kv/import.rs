@@ -63,8 +63,8 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         }
     };
 
-    // Decode everything before writing the first key. Use the snapshot size limit, since an export is no larger than a snapshot
-    // of all keys.
+    // Decode all entries before writing the first key. The input is limited to the maximum snapshot size, since an export is no
+    // larger than a snapshot of all keys.
     let max_bytes = agent_client::archive::ARCHIVE_BYTES_MAX as u64;
     let entries = parse(io.read_data(data, max_bytes)?).map_err(|error| {
         let hint = if std::path::Path::new(data).is_file() {

@@ -1,4 +1,4 @@
-//! A lock with its session, for a command of which only one instance may be active at a time.
+//! Leader election with a lock and its session, for a command of which only one instance may be active at a time.
 
 use tokio::time::Instant;
 

@@ -1,7 +1,7 @@
 //! Renews the session of a lock, and signals when renewal has failed for too long.
 //!
-//! The leader invalidates a session two TTLs after its last renewal. A holder gives up after one TTL, which leaves it the second
-//! TTL to stop its command.
+//! The leader invalidates a session two TTLs after its last renewal. The lock holder gives up after one TTL without a renewal, so
+//! it has one more TTL in which to stop its command.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::SESSION_TTL;
 use agent_client::{Client, api};
 
-/// Timeout of one attempt, so that several fit into a TTL.
+/// Timeout of one renewal attempt. It is short, so that several attempts fit into one TTL.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Pause after a failed attempt.
@@ -26,7 +26,7 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    /// Starts to renew a session whose creation was requested at `created`.
+    /// Starts renewing a session. `created` is the time at which the request to create the session was sent.
     pub(super) fn start(client: Client, session: &str, created: Instant) -> Self {
         let request = api::session::renew(session);
         Self::with(created, move || {
@@ -72,7 +72,7 @@ impl Renewal {
     /// Waits until the last renewal is less than half a TTL old.
     pub(super) async fn current(&self) {
         let mut renewed = self.renewed.clone();
-        // The sender lives as long as `self`.
+        // Waiting cannot fail, because the sender lives as long as `self`.
         drop(renewed.wait_for(|at| at.elapsed() < SESSION_TTL / 2).await);
     }
 }

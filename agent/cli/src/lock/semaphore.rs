@@ -1,7 +1,7 @@
 //! A semaphore that uses the protocol of Consul's client, so that the two interoperate.
 //!
-//! Each contender locks a key under the prefix with its session; the key is deleted with the session. The key `.lock`
-//! contains the holders and is changed with check-and-set. A holder whose contender key is gone does not count.
+//! Each contender locks its own key under the prefix with its session; that key is deleted with the session. The key `.lock`
+//! lists the holders and is changed with check-and-set. A listed holder whose contender key is gone no longer occupies a slot.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,8 @@ impl Semaphore {
             let query_deadline = if index > 0 { deadline } else { None };
             let (pairs, next) = until(query_deadline, self.fetch(index)).await??;
             index = next;
-            // Without its contender key, other contenders would not count this session as a holder.
+            // Fail if this session's contender key is gone, because other contenders would then not count the session as a
+            // holder.
             if !is_contender(&pairs, &self.session) {
                 return Err(AcquireError::SessionEnded);
             }

@@ -104,8 +104,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-/// Fails if `id` is a token's secret ID. Secret and accessor IDs look alike, and anyone who may read the entry would see the
-/// secret.
+/// Fails if `id` is a token's secret ID. Secret and accessor IDs are easy to confuse, and a secret ID in the config entry would
+/// be exposed to anyone who may read the entry.
 async fn refuse_secret(client: &Client, id: Uuid) -> Result<(), Failure> {
     let client = client.with_token(&id.to_string());
     let client = client.map_err(Failure::because("Invalid -accessor-id"))?;

@@ -14,9 +14,9 @@ use agent_env::Env;
 use agent_raft::recovery::LostServer;
 use agent_types::diagnosis::{self, Kind, Survivor};
 
-/// Recovers a cluster whose quorum is permanently lost. Run it on a remaining server while they all are running. It
-/// compares their logs, and if this server has the most complete one, writes raft/peers.json: after a restart, the
-/// server is the only voter. Writes that only the lost servers had are lost. Needs operator:read and agent:read.
+/// Recovers a cluster whose quorum is permanently lost. Run it on one of the remaining servers while all of them are running. It
+/// compares their logs. If this server has the most complete log, it writes raft/peers.json, so that the server is the only voter
+/// after a restart. Writes that had reached only the lost servers are lost. Needs operator:read and agent:read.
 #[derive(Args)]
 pub(crate) struct Flags {
     #[command(flatten)]

@@ -20,7 +20,8 @@ use agent_types::diagnosis::Kind;
 /// Maximum time to wait for an agent to exit after it has left.
 const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Interval of attempts to lock the directory. Shorter than the 100 ms after which systemd restarts a service.
+/// Interval between attempts to lock the data directory. It is shorter than systemd's restart delay of 100 ms, so that this
+/// command gets the lock before the agent is restarted.
 const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Moves the Raft data of a server aside, so that it joins as a new server at its next start. Run it on the server's
@@ -104,8 +105,8 @@ fn danger(diagnosis: &Diagnosis) -> Option<&'static str> {
         let text = "would lose its quorum, because another server is unhealthy";
         return diagnosis.is_essential().then_some(text);
     }
-    // After a divergence, the remedy names this server only if the other side has a leader. This server's data is then not
-    // needed.
+    // If the servers' histories have diverged, the diagnosis has a remedy step for this server only if the other side has a
+    // leader. In that case, this server's data is not needed for a recovery.
     let problems = diagnosis.problems.iter();
     let diverged = problems.filter(|problem| problem.kind == Kind::DivergedHistory);
     let mut steps = diverged.flat_map(|problem| &problem.steps);

@@ -96,7 +96,7 @@ fn path_in(message: &str) -> String {
     keys.collect::<Vec<_>>().join(".")
 }
 
-/// The ID of a check is `id` in files, and `CheckID` in the API.
+/// Renames the ID field of each check from `id`, as in files, to `CheckID`, as in the API.
 fn rename_check_ids(service: &mut Value) {
     let fields = service.as_object_mut().into_iter().flatten();
     for (_, value) in fields.filter(|(name, _)| matches!(name.as_str(), "check" | "checks")) {

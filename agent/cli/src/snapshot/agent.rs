@@ -40,7 +40,8 @@ struct SnapshotAgent {
     settings: Settings,
     /// The client. It is rebuilt after a failure, because the token and certificate files may have changed.
     client: RefCell<Client>,
-    /// The service ID of this snapshot agent. It depends on the destination, so that several snapshot agents can share one agent.
+    /// The service ID of this snapshot agent. It is derived from the destination, so that several snapshot agents can register
+    /// with the same local agent.
     id: String,
 }
 
@@ -71,7 +72,7 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
         io,
     );
     if token_file.is_some_and(|file| !Path::new(&file).is_file()) {
-        // A pipe can be read only once.
+        // Load the token once and cache it, because the token file may be a pipe, which can be read only once.
         settings.api.load_token(io)?;
     }
 
@@ -132,8 +133,8 @@ impl SnapshotAgent {
                 let leadership = held.insert(created.map_err(CampaignError::CreateSession)?);
                 log(io, "Waiting for the lock");
                 let withdraw = async {
-                    // Another process holds the lock and reports the save status, so remove this process's own, possibly
-                    // critical, check.
+                    // If the lock is not acquired soon, another process holds it and reports the save status. Remove this
+                    // process's own "saving" check, which may still be critical.
                     sleep(RETRY_PAUSE).await;
                     self.withdraw_report().await;
                     std::future::pending().await
@@ -254,7 +255,8 @@ impl SnapshotAgent {
         if self.send(&update).await.is_ok() {
             return Ok(());
         }
-        // Register the check as passing, then update it: a new output reaches the catalog immediately only if the status changes.
+        // Register the check as passing and then update it, because a new output reaches the catalog immediately only if the
+        // status changes with it.
         let check = json!({
             "ID": self.check_id("saving"),
             "ServiceID": self.id,

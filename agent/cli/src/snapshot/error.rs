@@ -52,7 +52,7 @@ pub(super) enum Error {
     NotRead { name: String, source: Box<Error> },
     #[error("{name} was not deleted: {source}")]
     NotDeleted { name: String, source: Box<Error> },
-    /// `-delete` names the snapshot that was just saved.
+    /// The flag `-delete` refers to the snapshot that was just saved.
     #[error("it is the new snapshot")]
     DeletesNewSnapshot,
 }

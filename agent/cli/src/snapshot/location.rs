@@ -212,11 +212,11 @@ fn check_sum(found: &Bytes, wanted: &str) -> Result<(), Error> {
     }
 }
 
-/// Writes an object and reads it back. Returns a temporary object that could not be deleted.
+/// Writes an object and reads it back. If a temporary object could not be deleted afterwards, returns that object.
 ///
-/// S3 replaces an object atomically, but the replacement must first be verified. An existing object is therefore kept until a
-/// verified copy under a temporary key is copied over it. Only the temporary key is ever deleted, because another writer may have
-/// replaced the object at `key` in the meantime.
+/// An existing object must be kept until its replacement is verified. The new data is therefore written to a temporary key,
+/// verified, and then copied over the existing object, which S3 does atomically. Only the temporary key is ever deleted, because
+/// another writer may have replaced the object at `key` in the meantime.
 async fn write_object(
     s3: &S3,
     key: &str,
@@ -244,7 +244,7 @@ async fn write_object(
         // If the temporary object cannot be deleted, empty it so that it takes no space.
         let _ = s3.put(&other, Bytes::new()).await;
     }
-    // The first error is the one to report.
+    // If both the replacement and the deletion failed, report the error of the replacement.
     replaced?;
     Ok(deleted.err().map(|error| LeftOver {
         url: s3.url(&other),

@@ -47,8 +47,8 @@ pub(super) async fn restore(
         }
     }
 
-    // Write before deleting, so that a restore that the quota refuses has deleted nothing. If the state shrinks overall, keep the
-    // order, because the deletes may free the space that the writes need.
+    // Do the writes before the deletes, so that nothing has been deleted if the state quota refuses the restore. If the restore
+    // shrinks the state overall, do not reorder, because the deletes may free the space that the writes need.
     let sum = |side: fn(&Difference) -> &Option<Version>| -> usize {
         let versions = differences
             .iter()
@@ -95,7 +95,7 @@ async fn compare(
         .into_iter()
         .map(|entry| (0, entry))
         .chain(saved.kv_entries().map(|entry| (1, entry)));
-    // Filter the current keys too: a read of `a//` that finds nothing returns the keys of `a/`.
+    // Filter the current keys by prefix too, because a read of `a//` that finds nothing returns the keys of `a/` instead.
     for (side, entry) in sides.filter(|(_, entry)| entry.key().starts_with(prefix)) {
         let pair = pairs.entry(entry.key().to_owned()).or_default();
         pair[side] = Some(entry);

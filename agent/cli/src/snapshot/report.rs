@@ -1,8 +1,9 @@
-//! The report of a job. The kubelet passes it on as the termination message of the job's container.
+//! The report of a Kubernetes Job. The kubelet publishes it as the termination message of the Job's container.
 //!
-//! The kubelet truncates a message at 4,096 bytes, or earlier if the pod has more than three containers, which share 12 KiB. A
-//! truncated report cannot be parsed. Numbers, the checksum and the names of old snapshots are therefore always complete, and
-//! other texts are shortened. The most important fields come first, in case the report is truncated anyway.
+//! The kubelet truncates a message at 4,096 bytes. The limit is lower if the pod has more than three containers, because they
+//! share 12 KiB. A truncated report cannot be parsed, so this module shortens free-form texts to make the report fit. Numbers,
+//! the checksum and the names of old snapshots are never shortened. The most important fields come first, in case the report is
+//! truncated anyway.
 
 use std::fs;
 use std::path::Path;
@@ -102,8 +103,8 @@ pub(crate) fn write_text(file: &Path, text: &str) -> Result<(), Failure> {
     fs::write(file, text).map_err(Failure::because(&failed))
 }
 
-/// Writes a job's error as one line. Otherwise the kubelet would use the last 2,048 bytes of the log, which may lack the
-/// beginning of a long message.
+/// Writes a job's error to the report file, as one line. Without a report, the kubelet would use the last 2,048 bytes of the log,
+/// which may lack the beginning of a long message.
 pub(crate) fn write_failure(file: Option<&Path>, result: &CommandResult) {
     let (Some(file), Err(Failure::Message(text) | Failure::Usage(text))) = (file, result) else {
         return;

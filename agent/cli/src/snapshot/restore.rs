@@ -33,7 +33,8 @@ pub(crate) struct Flags {
     /// Restore only if the snapshot has this SHA-256 checksum, in hexadecimal
     #[arg(long)]
     sha256: Option<String>,
-    /// Restore only the keys with this prefix, and delete newer ones there; shows the difference and asks first
+    /// Restore only the keys with this prefix, and delete keys with the prefix that are not in the snapshot; shows the difference
+    /// and asks first
     #[arg(long, conflicts_with = "report")]
     prefix: Option<String>,
     /// With -prefix: do not ask
@@ -93,7 +94,8 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
 
     drop(saved);
     let size = bytes.len();
-    // Unwrap the archive here, because agents of release 0.2.0 treat every such container as a Consul snapshot.
+    // If this is one of our snapshots wrapped in Consul's archive format, unwrap it here, because agents of release 0.2.0 treat
+    // every such archive as a Consul snapshot.
     let bytes =
         agent_consul_snapshot::unwrap_own(&bytes, agent_env::bounded_file::snapshot_bytes_max())
             .map_err(Failure::because(failed))?;
@@ -128,7 +130,8 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         ..Report::default()
     };
     report.write(flags.report.as_deref())?;
-    // Jobs always exit with 0, because the operator treats any other code as a restore that did not happen.
+    // In a job, exit with 0 even if objects were left out, because the operator takes any other code to mean that nothing was
+    // restored.
     Ok(if left_out > 0 && flags.report.is_none() {
         2
     } else {

@@ -1,7 +1,8 @@
 //! Retries of a request until the agent accepts it.
 //!
-//! A Kubernetes job connects to the Service of the ready servers, and may start at the same time as they do. The job's node may
-//! learn about the first ready server slightly later than other nodes, and the job has only one attempt.
+//! A Kubernetes Job connects through the Service of the ready servers, and may start at the same time as those servers. The Job's
+//! node may learn about the first ready server slightly later than other nodes do. The Job itself runs only once, so it must
+//! retry the request.
 
 use std::time::Duration;
 

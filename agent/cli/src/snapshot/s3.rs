@@ -21,7 +21,8 @@ use agent_cloud::retries::after;
 use agent_cloud::transport::{Answer, Headers, NoAnswer, TIME_MAX, Transport};
 use agent_env::RealNet;
 
-/// Maximum length of a server message in an error. A Job's report is limited to 4 KiB.
+/// Maximum length of a server's message in an error, in characters. It is limited because the error must fit into a Job's report
+/// of at most 4 KiB.
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// Why S3 cannot be used, or a request has failed.
@@ -70,7 +71,8 @@ pub(super) struct S3 {
     endpoint: String,
     transport: Transport,
     retries: Retries,
-    /// The encryption to request on every write, including copies, which do not inherit it from their source.
+    /// The encryption to request on every write. That includes copies, because a copy does not inherit the encryption of its
+    /// source.
     pub(super) encryption: Option<Encryption>,
 }
 
@@ -327,7 +329,8 @@ impl S3 {
         }
     }
 
-    /// Additional advice for a denied write. S3 reports a violation of a bucket's encryption policy like any missing permission.
+    /// Additional advice for a denied write. It is needed because S3 reports a violation of the bucket's encryption policy with
+    /// the same error as a missing permission.
     fn encryption_advice(&self, verb: &str, code: &str) -> &'static str {
         if (verb, code) != ("write", "AccessDenied") {
             return "";

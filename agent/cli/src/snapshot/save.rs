@@ -88,7 +88,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
                 format!("-delete names {text}, which is the destination of the new snapshot");
             return Err(Failure::Usage(text));
         }
-        // Use the short retry time even in a job: the next job deletes whatever is left.
+        // Use the short retry time for deletions even in a job, because the next job deletes any snapshots that remain.
         let mut old = location(text, false, io)?;
         old.share_credentials(&target);
         older.push((text, old));
@@ -138,7 +138,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
 
     for (text, location) in older {
         if flags.report.is_some() && !report.has_room_for(text) {
-            // Delete only what the report can list. The next job is asked to delete this snapshot again.
+            // Skip the deletion, because the report has no room to record it. The next job will be asked to delete this snapshot.
             writeln!(io.out, "Did not delete {text}: the report is full")?;
             continue;
         }
@@ -152,7 +152,8 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
                 writeln!(io.out, "Deleted {text}")?;
                 report.deleted.push(text.clone());
             }
-            // The new snapshot is saved, so the command has succeeded. The report lists what is left to delete.
+            // A failed deletion does not fail the command, because the new snapshot is saved. The report lists what is left to
+            // delete.
             Err(error) => {
                 io.fail(format!("Error deleting {text}: {error}"));
                 report.add_not_deleted(text, &error.to_string());

@@ -63,13 +63,13 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
     if !consul.is_server {
         unit.install_watcher(&host.record.agent)?;
     }
-    // The key is written last, because `swap` treats it as evidence that the steps above have completed.
+    // Write the `armed/` key last, because `swap` treats it as evidence that the steps above have completed.
     Board(&step.client).arm(&node, &host.record.servers).await?;
     Ok(format!("{node} is armed.\n{next}"))
 }
 
-/// Writes this host's `armed/` key again if its last `swap` ended before any server stopped Consul. A failed `prepare` may have
-/// deleted the key in the meantime.
+/// Restores this host's `armed/` key, which a failed `prepare` may have deleted. Does so only if the host's last `swap` ended
+/// before any server stopped Consul.
 async fn restore_key(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
     let seen = host.see_servers().await;
     if host.unit.is_switched() || seen.iter().any(|seen| matches!(seen, Seen::Agent(_))) {
@@ -113,7 +113,8 @@ pub(super) fn check(host: &Host<'_>, consul: &Consul) -> Result<(), Failure> {
         },
     )?;
 
-    // A symlink under /proc/PID/root is resolved outside the sandbox, so its target must be checked separately.
+    // Check both the binary's path and its target: a symlink under /proc/PID/root is resolved outside the unit's sandbox, so it
+    // may appear to exist although the sandbox hides the target.
     let link = Path::new(&host.record.agent);
     for path in [link, &link.canonicalize().unwrap_or_default()] {
         let path = path.display();
@@ -208,7 +209,8 @@ fn check_client(host: &Host<'_>) -> Result<(), Failure> {
         agent,
         ..
     } = &host.record;
-    // If the unit is stopped, there is no running Consul to protect, and its runtime directory may be missing.
+    // Skip the checks if the unit is already switched or is stopped. There is then no running Consul to protect, and a stopped
+    // unit's runtime directory may be missing.
     if host.unit.is_switched() || host.unit.is_inactive()? {
         return Ok(());
     }
@@ -235,7 +237,7 @@ async fn switch(host: &mut Host<'_>, cluster: Option<Uuid>) -> Result<String, Fa
     if stays_stopped {
         host.select(Mode::Agent)?;
         unit.reload()?;
-        // If the host is booting, Consul may have started in the meantime.
+        // Check again, because Consul may have started in the meantime if the host is booting.
         stays_stopped = unit.is_inactive()?;
     }
 

@@ -1,5 +1,5 @@
-//! `agent takeover cancel` and `back`, which return a host to Consul. Only `back` copies data, and it blocks other agents during
-//! the copy.
+//! `agent takeover cancel` and `agent takeover back`, which return a host to Consul. Only `back` copies the writes of the new
+//! cluster to Consul, and it blocks other agents during that copy.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use agent_data_dir::takeover::progress::Seen;
 use agent_data_dir::{self as data_dir, takeover};
 use agent_env::write_atomic;
 
-/// How long a server that may hold writes of the new cluster waits for a majority of the other servers to cancel.
+/// How long a server waits for a majority of the servers to cancel too, if it may hold writes of the new cluster.
 const MAJORITY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A client that accepts no connection for this long counts as lost.
@@ -50,7 +50,8 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
     if !matches!(phase, Phase::Disarmed | Phase::Armed) {
         fallback::check_command(&host)?;
     }
-    // After an interrupted `swap`, the new cluster may be serving although the record does not say so.
+    // Also run the checks for `back` after an interrupted `swap`, because the new cluster may be serving although the recorded
+    // phase is still `Swapping`.
     if phase == Phase::Swapped || (phase == Phase::Swapping && verb == Verb::Back) {
         fallback::check(&host, step).await?;
     }
@@ -60,8 +61,8 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         leave_as_client(&mut host, verb).await?;
     }
     if host.record.phase == Phase::Returning {
-        // Consul deregisters a blocked client, so clients are blocked only if data is copied. An earlier `back` may have started
-        // a copy.
+        // Block the clients only if data may be copied, because Consul deregisters a blocked client. That includes a `cancel`
+        // after an earlier `back`, which may have started a copy.
         let report = host.record.report.as_ref();
         if verb == Verb::Back || report.is_some_and(|report| report.may_copy) {
             host.block_possible_writers();
@@ -76,7 +77,7 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
     host.unit.remove_watcher()?;
     plan::forget_rehearsal(&host.env, &host.record.directory)?;
 
-    // If this write succeeds, Consul also has a leader.
+    // Delete the `armed/` key. A successful write also confirms that Consul has a leader.
     let node = &host.record.node;
     let disarmed = retry(host.wait, async || Board(&step.client).disarm(node).await).await;
     disarmed.map_err(with_next(&repeat))?;
@@ -124,7 +125,7 @@ async fn leave_as_client(host: &mut Host<'_>, verb: Verb) -> Result<(), Failure>
     }
 
     let seen = host.see_servers().await;
-    // A client that was swapped with -force knows no servers.
+    // An empty list passes the check, because a client that was swapped with -force has no recorded servers to probe.
     let has_consul = seen.is_empty() || seen.contains(&Seen::Consul);
     ensure(has_consul && !seen.iter().any(Seen::is_serving), || {
         format!(
@@ -167,7 +168,8 @@ async fn leave_as_server(host: &mut Host<'_>, verb: Verb, step: &Step) -> Result
         return host.enter(Phase::Returning);
     }
 
-    // A server that may hold writes and cannot copy them leaves only after a majority of the servers has returned to Consul.
+    // If this server may hold writes but cannot copy them, it may leave the new cluster only after a majority of the servers has
+    // returned to Consul.
     let may_leave = |seen: &[Seen]| match &obstacle {
         Some(why) => ensure(consul_count(seen) > seen.len() / 2, || why.clone()),
         None => Ok(()),
@@ -204,8 +206,8 @@ async fn obstacle_to_copy(
         host.note_swapped_clients(&step.client).await;
         host.note_consul_clients(&step.client).await;
 
-        // If the query fails, the servers' reports decide later, because the rollback must also work if the new cluster is
-        // broken.
+        // Ignore a failed query, because the rollback must also work if the new cluster is broken. The servers' reports are
+        // evaluated later in any case.
         if let Ok(raft) = step.client.raft_configuration(true).await {
             let voters: Vec<_> = raft.servers.iter().filter(|peer| peer.voter).collect();
             let servers = host.record.servers.iter();
@@ -220,8 +222,8 @@ async fn obstacle_to_copy(
         }
     }
 
-    // Blocking the servers of other datacenters is not enough: systemd may lack IP filtering, and a gateway or NAT hides their
-    // addresses.
+    // Require the user's confirmation in a federation. Blocking the servers of other datacenters is not reliable: systemd may
+    // lack IP filtering, and a gateway or NAT hides their addresses.
     let datacenters: Vec<_> = host.record.outsiders.datacenters.keys().cloned().collect();
     if !datacenters.is_empty() && !step.ignores_datacenters {
         return Ok(Some(format!(

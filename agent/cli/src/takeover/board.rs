@@ -1,4 +1,5 @@
-//! The state that hosts share through Consul: keys under [`PREFIX`], and a session for each server that runs `swap`.
+//! The state that hosts share through Consul during a takeover: keys under [`PREFIX`], and a session for each server that runs
+//! `swap`.
 
 use std::collections::BTreeMap;
 
@@ -15,19 +16,19 @@ use agent_data_dir::takeover::plan::{Plan, Server};
 
 const PREFIX: &str = "consulcluster-takeover/";
 
-/// A key for each armed host, with the node IDs of the servers that it knows.
+/// Key prefix with one key for each armed host. The value lists the node IDs of the servers that the host knows.
 const ARMED: &str = "armed/";
 /// Prefix of the keys that are used during a rollback to Consul.
 const BACK: &str = "back/";
 const REPORTS: &str = "back/reports/";
-/// A key for each client whose Consul is isolated.
+/// Key prefix with one key for each client whose Consul agent is isolated.
 const ISOLATED: &str = "back/isolated/";
-/// The name of the server that copies the data.
+/// Key that holds the name of the server that copies the data.
 const COPIER: &str = "back/copier";
-/// Holds the ID of the new cluster, from the start of a swap until Consul has all writes again.
+/// Key that holds the ID of the new cluster. It exists from the start of a swap until Consul has all writes again.
 const SWAP: &str = "swap";
-/// A key for each new cluster whose writes were copied to Consul. Without this key, a Consul that has lost its data would appear
-/// to have all writes.
+/// Key prefix with one key for each new cluster whose writes were copied to Consul. The absence of [`SWAP`] alone would not prove
+/// that, because a Consul that has lost its data lacks that key too.
 const RETURNED: &str = "returned/";
 
 const CONSISTENT: &[(&str, Option<&str>)] = &[("consistent", None)];
@@ -91,7 +92,7 @@ impl Board<'_> {
         Ok(reports)
     }
 
-    /// The server that copies the data, and the index of its claim.
+    /// The server that has claimed the job of copying the data, and the modify index of its claim.
     pub(super) async fn copier(&self) -> Result<Option<(String, u64)>, Failure> {
         let key = format!("{PREFIX}{COPIER}");
         let pair = self.0.kv_get(&key, CONSISTENT).await.map_err(failed)?;
@@ -101,7 +102,8 @@ impl Board<'_> {
         }))
     }
 
-    /// Makes `node` the server that copies the data, if the current claim has this index. Index 0 means that there is no claim.
+    /// Makes `node` the server that copies the data, with a check-and-set on the current claim's `index`. Index 0 means that
+    /// there is no claim yet.
     pub(super) async fn claim(&self, node: &str, index: u64) -> Result<(), Failure> {
         self.put(COPIER, &json!(node), Some(index)).await
     }
@@ -112,7 +114,7 @@ impl Board<'_> {
         self.put(SWAP, &json!(cluster), None).await
     }
 
-    /// The cluster whose writes Consul may lack.
+    /// The ID of the new cluster if Consul may still lack its writes.
     pub(super) async fn unfinished(&self) -> Result<Option<Uuid>, Failure> {
         self.read_swap(CONSISTENT).await
     }
@@ -170,7 +172,8 @@ impl Board<'_> {
     }
 
     async fn sessions(&self, node: &str, plan: &Plan) -> Result<Vec<Session>, Failure> {
-        // Use a stale read, because Consul loses its quorum as soon as the first followers have seen all sessions.
+        // Use a stale read, because Consul may already have lost its quorum: a follower stops Consul as soon as it has seen the
+        // sessions of all servers.
         let request = api::session::on_node(node, Slashes::Kept).stale();
         let mut sessions = self.0.send(&request).await.map_err(failed)?;
         sessions.retain(|session| session.name == session_name(plan));

@@ -1,4 +1,4 @@
-//! Queries of `agent takeover` to the API of the local Consul agent. None of them needs a quorum.
+//! The queries that `agent takeover` sends to the local Consul agent. None of them needs a quorum.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -92,7 +92,7 @@ impl Consul {
         let directory = given.unwrap_or_else(|| Path::new(text("DebugConfig", "DataDir")));
         let is_own = match agent_env::bounded_file::read_to_string(directory.join("node-id")) {
             Ok(stored) => stored.trim().eq_ignore_ascii_case(id),
-            // Consul does not write the file if the node ID is set in its configuration.
+            // Accept a missing `node-id` file, because Consul does not write it if the node ID is set in its configuration.
             Err(error) => {
                 error.kind() == std::io::ErrorKind::NotFound && directory.join("serf").exists()
             }
@@ -295,8 +295,8 @@ async fn is_this_agent(client: &Client) -> bool {
     ready.is_ok_and(|response| response.status != StatusCode::NOT_FOUND)
 }
 
-/// Whether Consul exits if its first join of the `LAN` or `WAN` pool fails. Consul versions that retry the join do not report
-/// this field.
+/// Whether Consul exits if its first join of the `LAN` or `WAN` pool fails, which is the case if it reports `StartJoinAddrs`.
+/// Consul versions that retry the join do not report that field.
 pub(super) fn has_start_join(about: &Value, pool: &str) -> bool {
     about["DebugConfig"][format!("StartJoinAddrs{pool}")][0].is_string()
 }

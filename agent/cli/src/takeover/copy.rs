@@ -27,7 +27,8 @@ pub(super) async fn complete(
     io: &mut Io<'_>,
 ) -> Result<(), Failure> {
     let node = &host.record.node;
-    // The new cluster cannot form without every server.
+    // A server without a report was never swapped. The new cluster then never formed, because it needs every server, so Consul
+    // need not be isolated.
     let was_never_swapped = host.config.server && host.record.report.is_none();
     let (mode, client) = if was_never_swapped {
         (Mode::Consul, step.client.clone())
@@ -51,7 +52,8 @@ pub(super) async fn complete(
             return Ok(None);
         };
 
-        // A host that was lost during an earlier swap has no record of the current swap.
+        // Check that this host took part in the unfinished swap. A host that was lost during an earlier swap has the plan of that
+        // swap instead.
         let is_own = host.record.plan.as_ref().map(Plan::cluster) == Some(unfinished);
         match &host.record.report {
             Some(own) if is_own => {
@@ -82,8 +84,9 @@ pub(super) async fn complete(
     }
 
     if host.record.report.is_some() {
-        // The WAL store of Consul 1.16 cannot read a segment from which it has removed uncommitted entries, as the former
-        // leader does now. Consul then panics at its next start, unless a snapshot covers that segment.
+        // Make Consul take a snapshot, to work around a bug in the WAL store of Consul 1.16. The former leader now truncates its
+        // uncommitted entries, and the store cannot read a truncated segment again. Consul would panic at its next start unless a
+        // snapshot covers that segment.
         let _ = client
             .with_timeout(host.wait)
             .follow(&api::snapshot::save().stale())
@@ -93,7 +96,7 @@ pub(super) async fn complete(
     Ok(())
 }
 
-/// The new cluster whose writes Consul may still lack.
+/// The ID of the new cluster if Consul may still lack its writes.
 async fn unfinished_swap(
     host: &Host<'_>,
     step: &Step,
@@ -138,7 +141,8 @@ async fn take_turn(
 
     match decide::verdict(own, &reports, host.record.servers.len()) {
         Verdict::NothingToCopy => {
-            // Take the claim first, because a server that has seen fewer reports may try to copy.
+            // Claim the copy before marking it complete, because a server that has seen fewer reports might otherwise start
+            // copying.
             board.claim(node, index).await?;
             board.complete(cluster).await.map(|()| false)
         }
@@ -212,7 +216,7 @@ async fn copy(
     };
     let scratch = Scratch::start(archive.into(), &host.config.datacenter, token).await?;
 
-    // The copy deletes every key that the source lacks, so the keys that coordinate the rollback are written to the source.
+    // Write the keys that coordinate the rollback to the source too, because the copy deletes every key that the source lacks.
     let source = scratch.client();
     Board(&source).clear().await?;
     Board(&source).begin(cluster).await?;
@@ -222,7 +226,7 @@ async fn copy(
     }
 
     if token.is_some() {
-        // Consul before 1.11 starts with its legacy ACL system, which has no policies.
+        // Wait until Consul can list policies. Consul before 1.11 starts in legacy ACL mode, which has no policies.
         retry(host.wait, async || {
             let policies = consul.send(&api::acl::list(api::acl::Kind::Policy)).await;
             policies.map_err(Failure::because("Error querying Consul"))

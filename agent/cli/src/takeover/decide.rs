@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use agent_data_dir::takeover::plan::blocks_quorum;
 use agent_raft::RaftId;
 
-/// A server's state at the time when it left the new cluster. The server never votes there again with this Raft ID.
+/// A server's state at the time when it left the new cluster. After reporting, the server never votes in that cluster again with
+/// this Raft ID.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Report {
     pub(super) raft_id: RaftId,
@@ -23,7 +24,7 @@ pub(super) struct Report {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The new cluster has committed nothing, and never can.
+    /// The new cluster has committed nothing, and can no longer commit anything.
     NothingToCopy,
     /// The new cluster can no longer commit, and this server has all committed entries.
     Copy,
@@ -41,14 +42,15 @@ pub(super) fn verdict(own: &Report, reports: &[Report], servers: usize) -> Verdi
         return Verdict::NothingToCopy;
     }
 
-    // The same rule as in a Raft election: every committed entry is on one of these servers, and none of them is ahead of this
-    // server.
+    // Apply the rule of a Raft election. If the reporting voters overlap every quorum, each committed entry is on one of them. If
+    // none of them is ahead of this server, this server has all committed entries.
     let covers = |voters: &BTreeSet<RaftId>| {
         let is_covered =
             |report: &&Report| voters.contains(&report.raft_id) && report.last <= own.last;
         blocks_quorum(reports.iter().filter(is_covered).count(), voters.len())
     };
-    // Without a majority of reports, this server could be returning late to a Consul cluster that is already in use again.
+    // Require reports from a majority. Otherwise this server might be a latecomer, and its copy would overwrite a Consul cluster
+    // that is already in use again.
     let has_majority = reports.len() > servers / 2;
     if !has_majority || !own.may_copy || !own.has_seen_leader || own.voters.is_empty() {
         Verdict::Wait

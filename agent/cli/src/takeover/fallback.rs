@@ -18,7 +18,7 @@ use agent_data_dir::takeover::consul_raft::ConsulRaft;
 use agent_data_dir::takeover::{self, FORMER};
 use agent_types::version::PRODUCT;
 
-/// Linux allows 107 bytes in a socket path, and the path of the HTTPS socket is one byte longer than that of the HTTP socket.
+/// Maximum length of the HTTP socket's path. Linux allows 107 bytes, and the path of the HTTPS socket is one byte longer.
 const SOCKET_PATH_MAX_BYTES: usize = 106;
 
 /// ID of the policy `global-management`.
@@ -29,8 +29,8 @@ const MANAGEMENT_POLICY: &str = "00000000-0000-0000-0000-000000000001";
 pub(super) struct Baseline {
     unix_ms: u64,
     token_digest: Vec<u8>,
-    /// The error of `consul validate`, if any. That command does not see the agent's flags, so it can reject the files of a
-    /// working agent.
+    /// The error that `consul validate` reported while Consul was running, if any. That command does not see the agent's flags,
+    /// so it can reject files that work.
     validation_error: Option<String>,
 }
 
@@ -166,7 +166,8 @@ fn validation_error(record: &Record) -> Option<String> {
     }
 }
 
-/// Builds a command for Consul's binary. It runs neither as root nor with root's token, because Consul's user may own the binary.
+/// Builds a command that runs Consul's binary. It does not run as root and does not get root's token, because Consul's user may
+/// own the binary and could have replaced it.
 fn consul_command(record: &Record) -> Command {
     let mut command = Command::new(&record.consul.program);
     command

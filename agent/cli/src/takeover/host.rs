@@ -1,6 +1,7 @@
 //! An armed host: its takeover record, and control of the agent that it runs.
 //!
-//! A step writes the record before it acts, so a repeated step continues where the first one stopped.
+//! Each step writes its phase to the takeover record before it acts, so that an interrupted step can be repeated and continues
+//! where it stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -38,7 +39,7 @@ pub(super) const SOCKET: &str = "takeover.sock";
 /// The last step that has begun on a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Phase {
-    /// Consul runs, after `cancel` or `back`.
+    /// Consul runs again, after `cancel` or `back`.
     Disarmed,
     Armed,
     Swapping,
@@ -46,7 +47,7 @@ pub(super) enum Phase {
     Swapped,
     /// The host has left the new cluster, and waits until Consul has all writes.
     Returning,
-    /// Consul has all writes.
+    /// Consul has all writes, and is being restarted in its normal mode.
     Resuming,
 }
 
@@ -71,12 +72,12 @@ pub(super) struct Record {
     pub(super) agent: String,
     pub(super) servers: Vec<Server>,
     pub(super) baseline: Option<Baseline>,
-    /// Set on a server when `swap` begins.
+    /// The swap plan. It is set on a server when `swap` begins.
     pub(super) plan: Option<Plan>,
     /// Gossip addresses of Consul's clients that this server has not seen in the new cluster.
     pub(super) clients: BTreeMap<String, SocketAddr>,
-    /// Consul's members at the time of the swap, without the swapped clients. Unlike `clients`, this never contains an address
-    /// taken from a packet's source, which could be another interface of a server.
+    /// Consul's members at the time of the swap, except for clients that have been swapped since. Unlike `clients`, this never
+    /// includes the source address of a packet, because such an address could be another interface of a server.
     pub(super) outsiders: Outsiders,
     /// This server's state when it left the new cluster.
     pub(super) report: Option<Report>,
@@ -113,7 +114,8 @@ impl Record {
         units.into_iter().map(|unit| unit.name).collect()
     }
 
-    /// Whether `prepare` has failed since `arm`. `prepare` cannot record this in the phase, because it may run as Consul's user.
+    /// Whether `prepare` has failed since `arm`. This is not a [`Phase`], because `prepare` may run as Consul's user, who cannot
+    /// write the record.
     pub(super) fn has_failed_prepare(&self) -> bool {
         self.phase == Phase::Armed && !plan::is_rehearsed(&self.directory)
     }
@@ -283,7 +285,7 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// Adds the Consul agents that have tried to join the new cluster to the record, named by their addresses.
+    /// Adds the Consul agents that have tried to join the new cluster to the record. Their addresses serve as their names.
     pub(super) async fn note_consul_clients(&mut self, agent: &Client) {
         let stats = agent.stats().await.unwrap_or_default();
         let addresses = stats
@@ -308,15 +310,16 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// Makes [`Mode::Isolated`] block the hosts that may run a Consul agent with a reachable API, unless this server depends on
-    /// them.
+    /// Selects the addresses that [`Mode::Isolated`] blocks: the hosts that may run a Consul agent through which applications
+    /// could write. Hosts that this server depends on are not blocked.
     pub(super) fn block_possible_writers(&mut self) {
         let Record {
             servers, outsiders, ..
         } = &self.record;
         let mut addresses: BTreeSet<_> = outsiders.clients.values().copied().collect();
         for (datacenter, servers) in &outsiders.datacenters {
-            // A secondary datacenter gets its tokens and policies from the primary.
+            // Do not block the primary datacenter if ACLs are enabled, because a secondary gets its tokens and policies from
+            // there.
             let is_needed =
                 self.config.acl.enabled && *datacenter == self.config.primary_datacenter;
             if !is_needed && !outsiders.must_join_wan {
@@ -394,7 +397,7 @@ async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Failure> {
         FileLock::try_new(open()?).map_err(busy)
     })
     .await?;
-    // The PID file is only used for the message above, so errors are ignored.
+    // Ignore errors, because the PID file is only used for the message above.
     let _ = fs::write(&holder, std::process::id().to_string());
     Ok(lock)
 }

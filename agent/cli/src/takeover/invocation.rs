@@ -55,7 +55,7 @@ impl Invocation {
     }
 }
 
-/// The path by which this binary was started, which may be a link that an upgrade changes.
+/// The path by which this binary was started. Symlinks are not resolved, because an upgrade may change their target.
 ///
 /// Call this before [`Invocation::load`] changes the working directory.
 pub(super) fn own_binary() -> Result<String, Failure> {
@@ -79,7 +79,8 @@ fn find_link(name: &Path, search_path: &OsStr, target: &Path) -> Option<PathBuf>
     std::path::absolute(candidates.into_iter().find(leads_to_target)?).ok()
 }
 
-/// Finds Consul's process by its open gossip snapshot file in this data directory. A process in another container is not found.
+/// Finds Consul's process: the one that has the gossip snapshot file in this data directory open. A process in another container
+/// is not found.
 pub(super) fn consul_pid(directory: &Path) -> Option<u32> {
     let snapshot = directory.join("serf/local.snapshot").canonicalize().ok()?;
     let has_snapshot = |pid: &u32| {

@@ -65,7 +65,8 @@ pub(super) async fn save_snapshot(
             )));
         }
 
-        // Take the fingerprint before reading the indexes, so that every entry in the fingerprint is also covered by the indexes.
+        // Take the fingerprint of the log before reading the Raft indexes, so that the indexes cover every entry that the
+        // fingerprint covers.
         let fence = if peers.iter().any(|peer| peer.voter && peer.id != plan.own) {
             Fence::NoQuorum
         } else {
@@ -74,7 +75,7 @@ pub(super) async fn save_snapshot(
         let index = snapshot.about.index;
         let raft = consul.raft().await?;
         let needed = match fence {
-            // After a restart, Consul applies its log only once it has a quorum.
+            // A commit index of 0 means that Consul has restarted. It then applies its log only once it has a quorum again.
             Fence::NoQuorum if raft.commit_index == 0 => {
                 return Err(Failure::Message(format!(
                     "Consul has restarted on {node}, so its snapshot may lack writes, and the swap must be cancelled"
@@ -149,7 +150,7 @@ pub(super) fn give_to_owner(directory: &Path) -> Result<(), Failure> {
                 }
             }
         }
-        // A hard link may lead to a file outside of the directory.
+        // Skip files with several hard links, because they may also be files outside this directory.
         if found.uid() != owner.uid() && (found.is_dir() || found.nlink() == 1) {
             lchown(path, Some(owner.uid()), Some(owner.gid()))?;
         }

@@ -91,7 +91,7 @@ async fn rehearse(
     ))
 }
 
-/// Keeps this host from swapping, and the servers from counting it as armed. Unlike `cancel`, this does not need root.
+/// Prevents this host from swapping, and stops the servers from counting it as armed. Unlike `cancel`, this does not need root.
 async fn disarm(env: &Env, consul: &Consul, io: &mut Io<'_>) -> Result<(), Failure> {
     let node = &consul.node;
     let may_be_armed = plan::is_rehearsed(&consul.directory);

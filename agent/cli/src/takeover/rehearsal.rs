@@ -39,7 +39,7 @@ impl Findings {
     }
 }
 
-/// Checks that `binary` can replace Consul on this host. Changes to Consul's working directory.
+/// Checks that `binary` can replace Consul on this host. As a side effect, changes this process's working directory to Consul's.
 pub(super) async fn check_host(consul: &Consul, binary: &str) -> Result<Findings, Failure> {
     let mut findings = Findings::default();
     findings.errors.extend(separate_raft(&consul.directory));

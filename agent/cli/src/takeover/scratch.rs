@@ -90,12 +90,13 @@ impl Scratch {
             .args(["agent", "-config-file"])
             .arg(path.join(CONFIG))
             .env_clear()
-            // With this variable, the server exits and deletes the directory when its standard input ends.
+            // This variable makes the server exit and delete the directory when its standard input is closed.
             .env("AGENT_SCRATCH_DIRECTORY", &path)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
-            // The server must survive a SIGKILL to this process group, in order to delete its files.
+            // Start the server in its own process group, so that it survives a SIGKILL to this group and can still delete its
+            // files.
             .process_group(0)
             .spawn()?;
 

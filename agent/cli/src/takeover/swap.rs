@@ -30,7 +30,8 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
     let mut host = match Host::open(&step.unit, step.wait).await? {
         Some(host) => host,
         None => {
-            // The last step of the migration guide deletes the record, so the host may already be swapped.
+            // The host may already be swapped although it has no takeover record, because the last step of the migration guide
+            // deletes the record.
             if let Ok(Some(node)) = swapped_node(&step.client).await {
                 return Ok(swapped(&node));
             }
@@ -100,7 +101,8 @@ async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
             )
         })
     });
-    // Consul can lose its quorum before this server has seen the last session.
+    // Also stop waiting once another server has begun the swap, because Consul can lose its quorum before this server has seen
+    // the last session.
     let others_begun = async {
         while !begun(host, &plan).await {
             sleep(POLL_INTERVAL).await;
@@ -142,7 +144,8 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     let (clients, outsiders) = consul
         .clients_and_outsiders(&host.config.datacenter)
         .await?;
-    // A client that knows only servers which have since been removed would never swap.
+    // A host counts as armed only if it knows at least one current server. A client that knows only removed servers would never
+    // swap.
     let is_armed = |name: &String| {
         armed
             .get(name)
@@ -232,7 +235,7 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
         Ok(probe::waiting_followers(env, plan).await?)
     })
     .await?;
-    // Without this key, clients would not wait for the data copy during a rollback.
+    // Check that the swap key is still set. Without it, clients would not wait for the data copy during a rollback.
     let marked = Board(&step.client).unfinished_stale().await?;
     ensure(marked == Some(plan.cluster()), || {
         "The key consulcluster-takeover/swap was changed, so the swap must be cancelled".to_owned()
@@ -242,8 +245,8 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
         .map(drop)
 }
 
-/// Saves the snapshot of a single-server cluster. Such a server commits without followers, so its log must not change between the
-/// snapshot and the stop.
+/// Saves the snapshot of a single-server cluster. Such a server can still commit writes, since it needs no followers, so this
+/// checks that its log has not changed between the snapshot and the stop.
 async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
     let save = async |client: Client| {
         let consul = host.find_consul(client).await?;

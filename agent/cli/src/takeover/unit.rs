@@ -16,22 +16,22 @@ use super::invocation::Invocation;
 use crate::Failure;
 use agent_env::{RealDisk, write_atomic};
 
-/// systemd reads drop-in files in the order of their names, and these must come last.
+/// Names of the drop-in files. systemd reads drop-ins in the order of their names, so the prefix `zz-` makes these come last.
 const COMMAND_FILE: &str = "zz-takeover.conf";
 const KILL_FILE: &str = "zz-takeover-kill.conf";
 
 const STATE_DIRECTORY: &str = "var/lib/consulcluster-takeover";
 
-/// Extension of the file that lists the units which systemd has stopped together with Consul.
+/// Extension of the state file that lists the units that systemd stopped together with Consul.
 const BOUND: &str = "bound";
 
 const HEADER: &str = "# Written by 'agent takeover'.";
 
-/// Drop-in that stops the unit with SIGKILL. A graceful leave would end the node's sessions, and remove a server from the Raft
-/// configuration. The signal counts as success, so that systemd does not start the units in `OnFailure=`.
+/// Drop-in that stops the unit with SIGKILL, because a graceful leave would end the node's sessions and remove a server from the
+/// Raft configuration. The drop-in declares SIGKILL a successful exit, so that systemd does not start the units in `OnFailure=`.
 const KILL: &str = "[Service]\nExecStop=\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n";
 
-/// Without this flag, systemd would also stop every unit that requires Consul.
+/// The `systemctl` flag that affects only this unit. Without it, systemd would also stop every unit that requires Consul.
 const ONLY_THIS_UNIT: &str = "--job-mode=ignore-requirements";
 
 /// Consul's systemd service.
@@ -154,7 +154,7 @@ impl Unit {
     }
 
     pub(super) fn start(&self) -> Result<(), Failure> {
-        // Reset systemd's start rate limit. This fails for a stopped unit that systemd has unloaded.
+        // Reset systemd's start rate limit. Ignore the error, which occurs for a stopped unit that systemd has unloaded.
         let _ = systemctl(&["reset-failed", &self.service()]);
         // Do not block: with `Type=notify`, Consul is ready only after it has joined other agents.
         systemctl(&["start", "--no-block", &self.service()]).map(drop)
@@ -254,7 +254,7 @@ fn original_arguments(files: &str) -> Option<String> {
     let mut settings = joined.lines().filter_map(|line| line.split_once('='));
     let (_, command) = settings.rfind(|(key, _)| key.trim() == "ExecStart")?;
     let (program, arguments) = command.trim().split_once(char::is_whitespace)?;
-    // These prefixes change the privileges or the arguments of the process.
+    // Refuse the `ExecStart` prefixes that change the privileges or the arguments of the process.
     let is_plain = !program.starts_with(['@', ':', '+', '!'])
         && arguments.split_whitespace().next() == Some("agent");
     is_plain.then(|| arguments.trim().to_owned())

@@ -46,7 +46,7 @@ pub(super) fn run(given: Flags, io: &mut Io<'_>) -> CommandResult {
 }
 
 fn authority(given: &Flags, domain: &str) -> Result<Authority, Failure> {
-    // An empty constraint would permit every name.
+    // Drop empty values, because an empty name constraint would permit every name.
     let mut only_names = non_empty(&given.additional_name_constraint);
     if flags::on(given.name_constraint) {
         only_names.extend([domain.to_owned(), "localhost".to_owned()]);

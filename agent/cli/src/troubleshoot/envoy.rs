@@ -15,7 +15,8 @@ use agent_types::spiffe::{self, Id, ServiceId};
 pub(super) struct Envoy {
     /// Whether Envoy has an xDS stream to its agent.
     pub(super) is_connected: bool,
-    /// Whether Envoy has ever rejected a listener. Its config dump shows a rejected listener only until the next update.
+    /// Whether Envoy has ever rejected a listener. The config dump alone cannot tell, because it shows a rejected listener only
+    /// until the next update.
     pub(super) has_rejected_listener: bool,
     pub(super) listeners: Vec<Listener>,
     /// The clusters that each route configuration routes to.

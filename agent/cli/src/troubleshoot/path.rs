@@ -31,7 +31,7 @@ pub(super) struct Check {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Outcome {
     Passed,
-    /// Requests may succeed, or only some of them may.
+    /// The check cannot tell whether requests succeed, or only some requests do.
     Uncertain,
     Failed,
 }
@@ -189,7 +189,8 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
         Upstream::Ip(_) => listener.is_transparent(),
     };
     let candidates = envoy.listeners.iter().filter(is_meant);
-    // Prefer an inactive listener: after a port change, the application uses the port of the rejected listener.
+    // If several listeners match, prefer an inactive one. After a port change that Envoy rejected, the application dials the new
+    // port, which belongs to the inactive listener.
     let Some(listener) = candidates.min_by_key(|listener| listener.is_active) else {
         return match upstream {
             _ if envoy.listeners.is_empty() => {

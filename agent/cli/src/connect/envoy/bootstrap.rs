@@ -1,4 +1,4 @@
-//! Envoy's bootstrap configuration, as a function of the flags and of `Proxy.Config`. Pure.
+//! Generates Envoy's bootstrap configuration from the flags and `Proxy.Config`. Pure.
 
 mod admin_listeners;
 mod stats;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::connect::proxy_config::{InvalidKey, ProxyConfig};
 
-/// The static cluster of the xDS server. Source: Consul.
+/// Name of the static Envoy cluster that points to the xDS server. Source: Consul.
 const AGENT_CLUSTER: &str = "local_agent";
 
 /// Maximum program size of a compiled regular expression. Envoy's default of 100 is too small for SPIFFE IDs.
@@ -228,8 +228,8 @@ fn agent_cluster(xds: &XdsServer) -> Value {
     cluster["typed_extension_protocol_options"][OPTIONS] = typed(OPTIONS, http2);
     if let Some(pem) = &xds.ca_pem {
         let context = json!({
-            // Envoy's default maximum is TLS 1.2. With that version, Envoy accepts no P-384 key, and the agent may refuse the
-            // connection.
+            // Allow TLS 1.3. Envoy's default maximum is TLS 1.2; with that version, Envoy does not accept P-384 keys, and the
+            // agent may refuse the connection.
             "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
             "validation_context": {"trusted_ca": {"inline_string": pem}},
         });

@@ -61,7 +61,8 @@ pub(crate) struct Flags {
     /// PEM file with the CA certificates that verify the gRPC port [environment: CONSUL_GRPC_CACERT] [default: -ca-file]
     #[arg(long)]
     pub(super) grpc_ca_file: Option<String>,
-    /// Directory of such files [environment: CONSUL_GRPC_CAPATH] [default: -ca-path]
+    /// Directory of PEM files with the CA certificates that verify the gRPC port [environment: CONSUL_GRPC_CAPATH] [default:
+    /// -ca-path]
     #[arg(long)]
     pub(super) grpc_ca_path: Option<String>,
     /// Print the bootstrap configuration, which contains the token, instead of starting Envoy
@@ -103,13 +104,13 @@ pub(crate) struct Flags {
     /// PEM file with the CA certificates for TLS on envoy_prometheus_bind_addr
     #[arg(long)]
     pub(super) prometheus_ca_file: Option<String>,
-    /// Directory of such files
+    /// Directory of PEM files with the CA certificates for TLS on envoy_prometheus_bind_addr
     #[arg(long)]
     pub(super) prometheus_ca_path: Option<String>,
     /// PEM file with the certificate for TLS on envoy_prometheus_bind_addr
     #[arg(long)]
     pub(super) prometheus_cert_file: Option<String>,
-    /// PEM file with the private key of that certificate
+    /// PEM file with the private key of -prometheus-cert-file
     #[arg(long)]
     pub(super) prometheus_key_file: Option<String>,
     /// Log the steps of this command to standard error
@@ -166,7 +167,8 @@ impl Flags {
         }
         let address = match self.gateway? {
             GatewayKind::Ingress => self.address.clone().unwrap_or_default(),
-            // Not by default: 8443 is a common port for its listeners.
+            // An API gateway serves /ready only if -address is given, because the default port 8443 is often used by its own
+            // listeners.
             GatewayKind::Api => self.address.clone()?,
             GatewayKind::Mesh | GatewayKind::Terminating => return None,
         };

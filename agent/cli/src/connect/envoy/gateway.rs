@@ -165,7 +165,7 @@ fn definition(
         )));
     }
 
-    // Nothing listens on an API gateway's port unless it serves /ready there, so add a TCP check only in that case.
+    // Add a TCP check for an API gateway only if it serves /ready on its registered port. Otherwise nothing listens on that port.
     let is_ready_there = flags.ready_address() == Some((lan.host.clone(), lan.port));
     if kind != GatewayKind::Api || is_ready_there {
         let (host, port) = match (kind, flags.ready_address()) {

@@ -14,7 +14,7 @@ use agent_xds::discovery::SemanticVersion;
 
 const DISABLE_HOT_RESTART: &str = "--disable-hot-restart";
 
-/// Envoy options that indicate that the user configures hot restarts.
+/// Envoy options whose presence means that the user has configured hot restarts.
 const HOT_RESTART_OPTIONS: [&str; 5] = [
     DISABLE_HOT_RESTART,
     "--drain-time-s",

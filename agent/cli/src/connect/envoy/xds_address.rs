@@ -18,7 +18,7 @@ use agent_client::{Address, Client, api};
 /// The conventional port of gRPC without TLS.
 const DEFAULT_PORT: u16 = 8502;
 
-/// Timeout of the reachability test, which delays Envoy's start.
+/// Timeout of the reachability test. It is short, because the test delays Envoy's start.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Determines the xDS server from the flags, or else by asking the agent.

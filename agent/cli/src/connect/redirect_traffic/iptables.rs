@@ -38,7 +38,7 @@ pub(super) fn apply(
                 source,
             })?;
         }
-        // All tables are read first, so that nothing changes if a family is not available.
+        // Read all tables before changing any, so that nothing changes if an address family is not available.
         let mut plans = Vec::new();
         for family in families {
             let current = run(program(*family), &["-t", "nat", "-S"], "")?;
@@ -77,7 +77,7 @@ fn run(program: &str, args: &[&str], input: &str) -> Result<String, Error> {
         program: program.to_owned(),
         source,
     };
-    // Debian leaves these directories out of PATH for users other than root.
+    // Add the sbin directories, which Debian leaves out of PATH for users other than root.
     let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin".into());
     path.push(":/usr/sbin:/sbin");
     let mut child = Command::new(program)

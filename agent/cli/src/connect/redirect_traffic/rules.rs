@@ -19,7 +19,7 @@ pub(super) struct Redirection {
     pub(super) inbound_port: u16,
     pub(super) outbound_port: u16,
     pub(super) dns_ip: Option<IpAddr>,
-    /// With a port, only the queries for `dns_ip` are redirected.
+    /// The port to redirect DNS queries to. If it is set, only the queries that are sent to `dns_ip` are redirected.
     pub(super) dns_port: Option<u16>,
     pub(super) excluded_inbound_ports: Vec<Ports>,
     pub(super) excluded_outbound_ports: Vec<Ports>,
@@ -104,7 +104,7 @@ pub(super) fn plan(redirection: &Redirection, family: Family, current: &str) -> 
     lines.extend(CHAINS.map(|chain| format!(":{chain} - [0:0]")));
     let jumps = current.lines().filter_map(jump_to_our_chains);
     lines.extend(jumps.map(|rule| format!("-D {rule}")));
-    // DNS comes first, so that queries over TCP do not go to the proxy.
+    // Put the DNS rules first, so that DNS queries over TCP are not redirected to the proxy.
     lines.extend(dns(redirection, family));
     lines.extend(outbound(redirection, family));
     lines.extend(inbound(redirection));

@@ -72,7 +72,7 @@ pub(crate) struct Settings {
     /// File of HCL or JSON with a block snapshot_agent; may be repeated. Flags take precedence
     #[arg(long)]
     config_file: Vec<PathBuf>,
-    /// Directory of such files, whose names end in .hcl or .json; may be repeated
+    /// Directory of configuration files, whose names end in .hcl or .json; may be repeated
     #[arg(long)]
     config_dir: Vec<PathBuf>,
     /// Time between two snapshots; 0 saves one and exits, without lock and service
@@ -218,7 +218,7 @@ impl Settings {
             &settings.aws_access_key_id,
         ];
         match settings.aws_s3_bucket.as_deref() {
-            // With an empty bucket name, the key prefix would be read as the bucket in URLs.
+            // Reject an empty bucket name, because the key prefix would then be taken for the bucket in URLs.
             Some("") => {
                 return Err(Failure::Usage(
                     "-aws-s3-bucket is empty: name a bucket".into(),

@@ -1,7 +1,7 @@
 //! The snapshots of a snapshot agent in a directory or a bucket.
 //!
-//! No failure may cause rotation to delete a good snapshot early. A snapshot is therefore counted and deleted only if it could be
-//! read and belongs to this cluster. Snapshots that restarts have added within one interval count as one.
+//! Rotation must never delete a good snapshot early, whatever fails. It therefore counts and deletes only snapshots that can be
+//! read and that belong to this cluster. If restarts have saved several snapshots within one interval, they count as one.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -26,7 +26,8 @@ pub(super) struct Storage {
     interval: Duration,
     /// The cluster ID of each snapshot that was read, by snapshot number; `None` if the snapshot is damaged.
     clusters: BTreeMap<u64, Option<Uuid>>,
-    /// The lock key and service name of the snapshot agents. Changes to these do not justify a new snapshot.
+    /// The lock key and the service name that the snapshot agents themselves use. Changes to that key or service do not trigger a
+    /// new snapshot.
     own: (String, String),
     /// The number in the name of the newest snapshot, and the digest of its contents.
     newest: Option<(u64, Vec<u8>)>,
@@ -38,7 +39,7 @@ pub(super) enum SaveError {
     /// Nothing was stored, so the save should be retried soon.
     #[error(transparent)]
     NotStored(Error),
-    /// The snapshot is stored, but cannot be read back. Early retries would only fill the storage.
+    /// The snapshot is stored, but cannot be read back. It is not retried early, because that would only fill the storage.
     #[error(transparent)]
     Unverified(Error),
     /// The snapshot is good, but the rotation has failed. `saved` describes the successful part.
@@ -111,7 +112,8 @@ impl Storage {
         let mut numbers = self.list().await.map_err(SaveError::NotStored)?;
         let last = numbers.last().copied();
 
-        // Skip the save only if the newest snapshot is still intact, so reread it unless it is already known to differ.
+        // The save may be skipped only if the newest snapshot has the same contents and is still intact. Reread that snapshot to
+        // check, unless its contents are already known to differ.
         let differs = |last: &u64| {
             self.newest
                 .as_ref()
@@ -130,8 +132,8 @@ impl Storage {
             None => {
                 // The new snapshot must get the highest number, even if another machine's clock is ahead.
                 let now = u64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(0);
-                // After a number that lies in the future, advance by a whole interval, so that each snapshot still counts for
-                // rotation.
+                // If the newest number is a time in the future, add a whole interval to it. Rotation would count snapshots that
+                // are closer together as one.
                 let step = u64::try_from(self.interval.as_nanos()).unwrap_or(0).max(1);
                 let number = last
                     .filter(|last| *last >= now)
@@ -283,8 +285,8 @@ impl Storage {
     }
 }
 
-/// The snapshots to delete: those older than the newest `retain` snapshots that are at least `interval` apart. `numbers` must be
-/// ascending. Empty if `retain` is 0.
+/// The snapshots to delete: all that are older than the newest `retain` snapshots. Snapshots that are less than `interval` apart
+/// count as one. `numbers` must be ascending. The result is empty if `retain` is 0.
 fn expired(numbers: &[u64], retain: usize, interval: Duration) -> &[u64] {
     let mut count = 0;
     let mut counted = None;

@@ -22,10 +22,11 @@ use agent_tls::{Https, Peer, Tls};
 
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Large enough for a whole handshake, so that neither side of an in-memory connection blocks on a write.
+/// Buffer size of an in-memory connection. It holds a whole handshake, so that neither side blocks on a write.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// First bytes on Consul's server port that select TLS: for agents, and for requests of `auto_encrypt`.
+/// The first byte of a connection to Consul's server port that selects TLS. There is one value for agents, and one for
+/// `auto_encrypt` requests.
 const RPC_TLS: u8 = 3;
 const RPC_TLS_INSECURE: u8 = 7;
 
@@ -63,8 +64,8 @@ pub(super) async fn check_rpc(
     if let Some(file) = &config.tls.rpc.cert_file
         && let Err(error) = limited(accept_own_certificate(config, tls)).await
     {
-        // The failure may be harmless: a single server makes no outgoing connections, and a client's certificate may come from a
-        // CA that only the servers trust.
+        // The failure is only a warning if it may be harmless: a single server makes no outgoing connections, and a client's
+        // certificate may come from a CA that only the servers trust.
         let is_certain = if config.server {
             !servers.is_empty()
         } else {
@@ -159,7 +160,8 @@ async fn accept_own_certificate(config: &Config, tls: &Tls) -> io::Result<()> {
     Ok(())
 }
 
-/// Succeeds if the listener presents a working certificate. With TLS 1.3, this happens before the listener verifies the client.
+/// Succeeds if the listener presents a working certificate. With TLS 1.3, the listener does so before it verifies the client's
+/// certificate.
 async fn serve_handshake(
     secure: fn(Box<dyn Listener>, Arc<Tls>, Threads) -> Https,
     tls: &Arc<Tls>,

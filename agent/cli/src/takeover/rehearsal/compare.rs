@@ -35,7 +35,7 @@ pub(super) struct Kind {
     pub(super) ignored: &'static [&'static str],
 }
 
-/// How an object differs. It names a field but never a value, which may be a secret.
+/// How an object differs. It may name a field, but never includes a value, because values may be secrets.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Difference {
     Missing,
@@ -104,11 +104,12 @@ fn difference(path: &str, consul: &Value, ours: Option<&Value>) -> Option<Differ
             });
             return differences.min();
         }
-        // Renaming or deleting a policy or role changes the links to it, but not the index of the object that holds the links.
+        // Compare links by ID only, and allow extra ones. Renaming or deleting a policy or role changes the links to it without
+        // raising the index of the object that holds them.
         (Value::Array(links), Value::Array(ours)) if matches!(path, "Policies" | "Roles") => links
             .iter()
             .all(|link| ours.iter().any(|own| own["ID"] == link["ID"])),
-        // The conversion appends the `Checks` of older clients.
+        // Allow extra node checks, because the conversion appends the `Checks` that older clients set.
         (Value::Array(checks), Value::Array(ours)) if path == "NodeChecks" => {
             checks.iter().all(|check| {
                 ours.iter()

@@ -29,8 +29,8 @@ const LISTED_BYTES_MAX: u64 = 8 << 20;
 /// Maximum number of objects of a kind that are read individually.
 const SAMPLE_MAX: usize = 1000;
 
-/// Maximum size of a snapshot that is compared, and the memory that the host needs as a multiple of that size. The comparison
-/// holds several copies of the state in addition to Consul's.
+/// Maximum size of a snapshot that is compared, and how many times that size the host must have in memory. The comparison holds
+/// several copies of the state in addition to Consul's own.
 const COMPARED_BYTES_MAX: u64 = 256 << 20;
 const MEMORY_FACTOR: u64 = 32;
 
@@ -135,7 +135,7 @@ pub(super) async fn check(consul: &Consul, findings: &mut Findings) -> Result<()
     let token = has_acls.then(|| env.random.uuid().to_string());
     let datacenter = text(&consul.about["Config"], "Datacenter");
     let scratch = match Scratch::start(encode(&store, now_ms), datacenter, token.as_deref()).await {
-        // The swap itself needs no temporary server.
+        // Only warn if the temporary server cannot start, because the swap itself does not need one.
         Err(Failure::Message(why)) => {
             warnings.push(format!("{skipped}. {why}"));
             return Ok(());
@@ -175,7 +175,8 @@ impl Comparison<'_> {
         self.queries().await;
         self.catalog().await;
 
-        // A secondary datacenter may forward the remaining queries to the primary, whose indexes are unrelated.
+        // Stop here in a secondary datacenter. It may forward the remaining queries to the primary, whose indexes cannot be
+        // compared with this snapshot's.
         if consul.primary.is_some() {
             return;
         }
@@ -203,14 +204,15 @@ impl Comparison<'_> {
         }
     }
 
-    /// Also renders each template, because Consul's templates have operators and conditions that this agent lacks.
+    /// Compares the prepared queries. Also renders each query template, because Consul's templates support operators and
+    /// conditions that this agent lacks.
     async fn queries(&mut self) {
         let mut failing = BTreeSet::new();
         for query in self.compare(&QUERIES, "/v1/query").await {
             if text(&query["Template"], "Type").is_empty() {
                 continue;
             }
-            // Append a suffix, because the catch-all template has an empty name.
+            // Append a suffix to the name, because the catch-all template has an empty name, which cannot be used in the path.
             let name = text(&query, "Name");
             let path = format!("/v1/query/{}~/explain", escape_path(name));
             let explained = self.ours.get(&path).await;
@@ -248,7 +250,8 @@ impl Comparison<'_> {
     async fn acls(&mut self) {
         self.compare(&ROLES, "/v1/acl/roles").await;
         self.compare(&RULES, "/v1/acl/binding-rules").await;
-        // These lists lack the configurations, the rules, and before Consul 1.11 the secrets.
+        // Also read these objects individually, because the lists omit auth method configurations, policy rules and, before
+        // Consul 1.11, token secrets.
         for (kind, plural, singular, id) in [
             (&METHODS, "auth-methods", "auth-method", "Name"),
             (&POLICIES, "policies", "policy", "ID"),

@@ -30,7 +30,7 @@ pub(super) fn of(config: &Config) -> Vec<Listener> {
         listener("http", "HTTPAddrs", config.http.clone()),
         listener("https", "HTTPSAddrs", config.https.clone()),
         listener("dns", "DNSAddrs", tcp(&config.dns.addresses)),
-        // Before Consul 1.14, this port also served TLS.
+        // Include the TLS addresses, because before Consul 1.14 `ports.grpc` also served TLS.
         listener(
             "grpc",
             "GRPCAddrs",
@@ -83,8 +83,8 @@ pub(super) fn compare(
             if addresses.iter().any(|own| covers(own, &address)) {
                 continue;
             }
-            // Consul often has these ports open although they are unused. gRPC clients stay connected, so an unused gRPC port can
-            // be detected.
+            // Consul often has its gRPC and WAN ports open without using them, so losing them is an error only if they are in
+            // use. gRPC clients stay connected, so a gRPC port without connections is unused.
             let is_needed = match *key {
                 "grpc" | "grpc_tls" => is_in_use(&address, connected_ports),
                 "serf_wan" => about["Stats"]["consul"]["known_datacenters"] != "1",

@@ -1,4 +1,5 @@
-//! The permissions of Consul's process, which the new agent inherits, and its connections. Source: proc(5).
+//! Reads the permissions and the TCP connections of Consul's process. The new agent will inherit those permissions. Source:
+//! proc(5).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,7 +17,8 @@ pub(super) struct Process {
     user: u32,
     /// The primary group, and then the supplementary ones.
     groups: Vec<u32>,
-    /// Includes the ambient capabilities that the service manager grants, even if a file capability has cleared them.
+    /// The inheritable capability set. It includes the ambient capabilities that the service manager grants, even if a file
+    /// capability has cleared the ambient set.
     inheritable_capabilities: u64,
     /// Local ports of the open TCP connections in the network namespace of the process.
     pub(super) connected_ports: BTreeSet<u16>,

@@ -12,7 +12,7 @@ use crate::connect::proxy_config::ProxyConfig;
 
 pub(super) const PROMETHEUS_KEY: &str = "envoy_prometheus_bind_addr";
 
-/// The cluster of the admin interface. Source: Consul.
+/// Name of the Envoy cluster that points to Envoy's own admin interface. Source: Consul.
 const ADMIN_CLUSTER: &str = "self_admin";
 
 /// Adds the listeners that are configured, and their clusters.

@@ -1,4 +1,4 @@
-//! Sinks and tags of Envoy's metrics. The names of the tags are Consul's, on which dashboards rely.
+//! Sinks and tags of Envoy's metrics. The tags have the same names as in Consul, because dashboards rely on them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::connect::proxy_config::{InvalidKey, Problem, ProxyConfig, invalid};
 /// The flush intervals that Envoy accepts.
 const FLUSH_INTERVALS: Range<Duration> = Duration::from_millis(1)..Duration::from_secs(300);
 
-/// Matches one label of a name.
+/// Regular expression for one label of a dot-separated name.
 const LABEL: &str = "[^.]+";
 
 /// The labels in the name of an upstream cluster, each with the pattern around it:
@@ -147,7 +147,8 @@ fn cluster_tags(prefix: &str, skipped: &str) -> Vec<(String, String)> {
     let mut tags = Vec::new();
     for (name, ..) in CLUSTER_LABELS {
         let cluster = match name {
-            // These positions hold the partition and datacenter only in the `internal` routing type.
+            // A cluster name has the partition and datacenter at these positions only if its routing type is `internal`, so
+            // require that type.
             "partition" | "datacenter" => {
                 format!(r"{}\.internal[^.]*\.{LABEL}", pattern(target, name))
             }
@@ -170,7 +171,7 @@ fn listener_tags() -> impl Iterator<Item = (String, String)> {
     })
 }
 
-/// The pattern of these labels, with a group around the one that is named `captured`.
+/// Builds the regular expression for these labels, with a capture group around the label named `captured`.
 fn pattern(labels: &[(&str, &str, &str)], captured: &str) -> String {
     let label_pattern = |(name, before, after): &(&str, &str, &str)| {
         if *name == captured {
