@@ -487,7 +487,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn every_flag_reaches_the_configuration() {
+    fn every_agent_flag_sets_its_configuration_value() {
         let given = config(
             "-server -bootstrap-expect 3 -node n -node-id 3e1ab0e5-2ed7-4d10-b2b6-d9cbb0a2ab31 -datacenter dc9 \
              -data-dir /d -bind 127.0.0.3 -advertise 127.0.0.4 -client 127.0.0.5 -http-port 1 -server-port 2 \
@@ -565,7 +565,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn files_keep_the_order_of_the_command_line() {
+    fn configuration_files_are_loaded_in_command_line_order() {
         let parsed =
             parse("-config-dir b -config-file a -config-dir=c -config-format hcl").expect("valid");
         assert_eq!(parsed.paths, ["b", "a", "c"].map(PathBuf::from));
@@ -615,7 +615,7 @@ pub(crate) mod tests {
         ui-dir default-intention-policy";
 
     #[test]
-    fn every_consul_flag_is_known() {
+    fn every_flag_of_consul_agent_is_recognized() {
         let command = definition();
         for flag in FLAGS.split_whitespace() {
             assert!(flags::find(&command, flag).is_some(), "-{flag}");

@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_file_wins_over_a_token_and_flags_over_the_environment() {
+    fn token_file_overrides_token_and_flags_override_the_environment() {
         let folder = tempfile::tempdir().expect("a directory");
         let file = |name: &str, content: &str| {
             let path = folder.path().join(name);

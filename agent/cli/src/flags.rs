@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn clap_parses_the_values() {
+    fn flag_values_are_converted_to_their_types_by_clap() {
         let line = "-server -node a -node b -config-file=1 -config-dir=2 x -y";
         let wanted = Sample {
             server: Some(true),

@@ -188,7 +188,7 @@ fn strip_default_scope(intention: &mut Value, io: &mut Io<'_>) {
                 intention[field] = name.into();
             }
             _ => io.warn(format!(
-                "Warning: only the namespace \"default\" exists, so all of {given:?} is taken as the name of a service"
+                "Warning: only the namespace \"default\" exists, so the whole of {given:?} is used as the service name"
             )),
         }
     }

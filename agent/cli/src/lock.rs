@@ -112,7 +112,7 @@ pub(super) enum AcquireError {
     #[error("timed out")]
     TimedOut,
     #[error(
-        "existing key does not match lock use: {0} belongs to a semaphore. Use the -n of its holders"
+        "existing key does not match lock use: {0} belongs to a semaphore. Pass the same -n as its holders"
     )]
     Semaphore(String),
     #[error("semaphore limit conflict (lock: {lock}, local: {local})")]

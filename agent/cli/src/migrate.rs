@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_select_mode_kinds_and_nodes() {
+    fn flags_select_the_mode_and_which_kinds_and_nodes_are_copied() {
         let flags = parsed("-from a --follow -catalog=all -only keys,tokens -prefix app/");
         assert!(flags.mode().is_ok_and(|mode| mode == Mode::Follow));
         let options = flags.options().expect("valid options");
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_combinations_are_refused() {
+    fn invalid_flag_combinations_are_refused() {
         let both = parsed("-from a -verify -follow").mode();
         assert!(complaint(both).contains("Only one of"));
         let catalog = parsed("-from a -catalog=none").options();

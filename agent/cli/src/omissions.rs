@@ -46,7 +46,7 @@ impl Omissions {
     /// Adds the keys that are not written, because they belong to a session.
     pub(super) fn add_locks(&mut self, keys: &[String]) {
         self.add_names(
-            "These are left out, because a session held or holds them",
+            "These keys are left out, because a session held or holds them",
             keys,
         );
     }

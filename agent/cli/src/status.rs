@@ -32,7 +32,7 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 const REPAIRS_MAX: usize = 3;
 
 /// The advice to print if the agent may have refused a valid token.
-const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent reaches none, run the command on such a server. If none is alive, use the token of acl.tokens.agent_recovery, which SIGHUP loads from the configuration.";
+const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent cannot reach such a server, run the command on one. If none is alive, use the token in acl.tokens.agent_recovery; the agent loads it from the configuration on SIGHUP.";
 
 /// Shows the leader, the quorum, the health of servers, services and nodes, and each problem with its remedy. Works
 /// without a leader. Needs operator:read. The exit code is 0 without problems, 1 if the agent cannot be queried, 2 for a
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn the_response_of_release_0_2_0_is_printed() {
+    fn status_from_an_agent_of_release_0_2_0_can_be_printed() {
         let response = r#"{"ClusterID": "", "Datacenter": "dc1", "Leader": "s1", "Voters": 1, "Quorum": 1,
             "FailureTolerance": 0, "Problems": [], "Certificates": [], "History": [],
             "Servers": [{"Name": "s1", "Address": "10.0.0.1:8300", "Status": "leader", "Healthy": true}]}"#;

@@ -235,7 +235,7 @@ fn leave_force_leave_and_reload_print_the_same_output_as_consul() {
 }
 
 #[test]
-fn info_prints_sorted_blocks() {
+fn info_prints_its_blocks_in_sorted_order() {
     let self_ = r#"{"Config":{"Datacenter":"dc1","NodeName":"a","Server":true},
         "Member":{"Name":"a","Addr":"127.0.0.1","Port":8301,"Status":1,"Tags":null},
         "Stats":{"raft":{"num_peers":"2","last_log_index":"9"},"agent":{}}}"#;
@@ -435,7 +435,7 @@ fn monitor_prints_logs_until_the_agent_closes_the_stream() {
 }
 
 #[test]
-fn agent_address_comes_from_the_flag_and_then_the_environment() {
+fn address_flag_takes_precedence_over_the_environment() {
     let unreachable = [("CONSUL_HTTP_ADDR", "127.0.0.1:1")];
     let ran = run_with("members", "", &unreachable, &[]);
     assert_eq!(
@@ -508,7 +508,7 @@ fn the_first_word_selects_the_command() {
 }
 
 #[test]
-fn completion_scripts_call_this_program() {
+fn completion_scripts_call_this_binary() {
     for (shell, wanted) in [
         ("bash", "\ncomplete -o default -C agent agent\n"),
         ("fish", "\ncomplete --command agent "),
@@ -626,7 +626,7 @@ const AUTOPILOT: &str = r#"{"CleanupDeadServers":true,"LastContactThreshold":"20
     "CreateIndex":4,"ModifyIndex":9}"#;
 
 #[test]
-fn operator_autopilot_shows_and_changes_the_configuration() {
+fn operator_autopilot_get_config_prints_and_set_config_changes_the_configuration() {
     let (out, sent) = good("operator autopilot get-config", &[(200, AUTOPILOT)]);
     assert_eq!(
         out,

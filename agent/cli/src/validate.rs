@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flags_of_an_agent_are_validated_with_its_files() {
+    fn agent_flags_are_validated_together_with_the_files() {
         let fine = report(r#"{"log_level": "debug"}"#, &["-http-port", "81", "-ui"]);
         let fine: serde_json::Value = serde_json::from_str(&fine).unwrap();
         assert_eq!(fine["Formats"]["raft_log"], "1");
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_certificates_are_an_error_only_with_a_report() {
+    fn missing_certificate_files_are_an_error_only_with_the_report_flag() {
         for files in [
             serde_json::json!({"ca_file": "/none/ca.pem", "verify_outgoing": true}),
             serde_json::json!({"ca_path": "/none/cas", "verify_outgoing": true}),

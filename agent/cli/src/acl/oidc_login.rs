@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_without_a_request_do_not_delay_the_login() {
+    async fn idle_connections_do_not_delay_the_login() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let idle = TcpStream::connect(address).await.unwrap();

@@ -157,7 +157,7 @@ mod tests {
     use agent_rpc::ProxyRejection;
 
     #[test]
-    fn reasons_are_printed_below_the_table_and_escaped() {
+    fn reasons_for_a_proxy_status_are_escaped_and_printed_below_the_table() {
         let at = |seconds: i64| Timestamp::from_second(1_000_000 + seconds).unwrap();
         let waiting = ProxyStatus {
             id: "edge".into(),

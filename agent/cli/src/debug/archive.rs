@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn archive_contains_the_directory_and_replaces_it() {
+    fn archive_holds_the_files_and_the_directory_is_then_deleted() {
         let home = tempfile::tempdir().unwrap();
         let folder = home.path().join("out");
         fs::create_dir_all(folder.join("a")).unwrap();

@@ -198,7 +198,7 @@ pub(crate) fn confirm(again: &str, io: &mut Io<'_>) -> Result<bool, Failure> {
     if !std::io::stdin().is_terminal() {
         writeln!(
             io.out,
-            "Nothing was written. To write this, run the command with {again}"
+            "Nothing was written. To apply these changes, run the command with {again}"
         )?;
         return Ok(false);
     }

@@ -99,7 +99,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     let has_gap = plan.index < plan.complete_since && (target.is_prefix || plan.count == 0);
     if has_gap {
         omissions.add(format!(
-            "The history lacks changes up to index {}: it was off, full or purged, or they have expired. More may have been deleted than is listed.",
+            "The history lacks changes up to index {}: the history was off, full or purged, or the changes have expired. More may have been deleted than is listed.",
             plan.complete_since
         ));
     }
@@ -108,7 +108,10 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     }
     write!(io.out, "{omissions}")?;
 
-    let partial = format!("Wrote {} changes, which may not be all.", plan.count);
+    let partial = format!(
+        "Wrote {} changes, but the restore may be incomplete.",
+        plan.count
+    );
     let finish = |io: &mut Io<'_>, success: String| omissions.finish(&success, &partial, io);
     if plan.count == 0 {
         return finish(io, format!("Nothing to undo.{hint}"));

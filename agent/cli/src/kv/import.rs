@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_is_joined_with_one_slash() {
+    fn prefix_and_key_are_joined_with_exactly_one_slash() {
         for (prefix, key, wanted) in [
             ("", "a/b", "a/b"),
             ("p", "a", "p/a"),

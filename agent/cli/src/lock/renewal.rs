@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_holder_gives_up_one_ttl_after_the_last_renewal() {
+    async fn lock_holder_gives_up_one_ttl_after_the_last_session_renewal() {
         assert_eq!(lapse(21..1000).await, Some(35));
         assert_eq!(lapse(21..31).await, None);
     }

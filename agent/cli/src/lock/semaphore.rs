@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn holders_without_a_session_do_not_count() {
+    fn holders_without_a_session_do_not_occupy_a_slot() {
         let value = r#"{"Limit":2,"Holders":{"a":true,"b":true}}"#;
         let pairs = [pair("p/.lock", value, None), pair("p/a", "", Some("a"))];
         let (holders, index) = semaphore().holders(&pairs).unwrap();

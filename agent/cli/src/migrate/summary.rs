@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_shows_counts_and_optionally_names() {
+    fn plan_summary_shows_counts_and_lists_object_names_on_request() {
         let counts = "Kind  To create  To change  To delete  Same  Only new  Left out\n\
                       keys  1001       0          0          3     1         7\n";
         let reasons = "Left out: keys 1, 2, 3, 4, 5 and 2 more: why\n";
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_every_count() {
+    fn json_summary_includes_every_count() {
         let value: Value = serde_json::from_str(&json(&tallies())).unwrap();
         assert_eq!(value["keys"]["Created"]["Count"], 1001);
         assert_eq!(value["keys"]["Locked"], 2);

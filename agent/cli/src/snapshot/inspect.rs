@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_ends_with_a_total() {
+    fn size_table_ends_with_a_total() {
         let contents = Contents {
             about: About::new(2, 26, 1_795_430_149_179, 3000),
             kinds: vec![("KVS".to_owned(), 3, 2048), ("Session".to_owned(), 1, 100)],
@@ -285,7 +285,7 @@ mod tests {
 ";
 
     #[test]
-    fn consul_snapshot_is_printed_as_by_consul() {
+    fn consul_snapshot_is_printed_in_consuls_own_format() {
         let file = include_bytes!("../../../../tests/consul-snapshots/without-acls.snap");
         let args = ["-kvdetails".to_owned()];
         let flags: Flags = crate::flags::parse(&args).expect("flags");

@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_snapshot_of_a_data_directory_is_decoded() {
+    async fn raft_snapshot_from_a_data_directory_can_be_decoded() {
         let directory = tempfile::tempdir().unwrap();
         let snapshots =
             snapshot::SnapshotStore::open(Arc::new(agent_env::RealDisk), directory.path());
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_cannot_be_restored_is_deleted() {
+    fn written_snapshot_that_fails_verification_leaves_no_file() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("new/x.snap");
         // An archive with a valid checksum, whose state cannot be decoded.

@@ -22,7 +22,8 @@ pub(super) async fn restore(
     let count = differences.len();
     write!(io.out, "{}", difference::print(&differences, count))?;
     write!(io.out, "{omissions}")?;
-    let partial = format!("Restored {count} keys from the snapshot, which may not be all.");
+    let partial =
+        format!("Restored {count} keys from the snapshot, but the restore may be incomplete.");
 
     if count == 0 {
         let same = if saved

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn report_fits_the_size_limit_with_any_texts() {
+    fn report_fits_the_size_limit_however_long_its_texts_are() {
         for character in CHARACTERS {
             let long = character.repeat(5000);
             let mut report = report();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn shortening_keeps_short_texts_and_both_ends_of_long_ones() {
+    fn shorten_keeps_short_texts_whole_and_cuts_the_middle_of_long_ones() {
         assert_eq!(shorten("ünder \"80\"", 80), "ünder \"80\"");
         let text = format!("Error saving: {}: AccessDenied", "\n".repeat(100));
         let short = shorten(&text, 80);

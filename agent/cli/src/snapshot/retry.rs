@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn outside_a_job_the_first_error_is_not_retried() {
+    async fn request_is_not_retried_outside_a_job() {
         let (result, tries) = send(false, &[unreachable().await]).await;
         assert!(matches!(result, Err(Error::Connect { .. })), "{result:?}");
         assert_eq!(tries, 1);

@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn error_body_in_a_200_response_to_a_copy_is_retried() {
+    async fn copy_is_retried_if_a_200_response_has_an_error_body() {
         let failed = "<?xml version=\"1.0\"?>\n<Error><Code>InternalError</Code></Error>";
         let copied = "<CopyObjectResult><ETag>x</ETag></CopyObjectResult>";
         let (s3, server) = scripted(&[(200, failed), (200, copied)]).await;

@@ -85,7 +85,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     for text in &flags.delete {
         if text == file {
             let text =
-                format!("-delete names {text}, which is the destination of the new snapshot");
+                format!("-delete cannot be {text}, which is the destination of the new snapshot");
             return Err(Failure::Usage(text));
         }
         // Use the short retry time for deletions even in a job, because the next job deletes any snapshots that remain.

@@ -169,7 +169,7 @@ async fn take_turn(
             Ok(unfinished_swap(host, step, &board).await?.is_some())
         }
         Verdict::Wait => Err(Failure::Message(format!(
-            "The new cluster may have writes, and none of these servers can copy all of them: {}. Only 'agent takeover back' copies, and only while no client runs Consul. A federated datacenter needs -ignore-datacenters. If the other servers have returned earlier, add -skip-checks",
+            "The new cluster may have writes, and none of these servers can copy all of those writes: {}. Only 'agent takeover back' copies, and only while no client runs Consul. A federated datacenter needs -ignore-datacenters. If the other servers have returned earlier, add -skip-checks",
             names(&returned)
         ))),
     }
@@ -182,7 +182,7 @@ async fn check_lost(host: &Host<'_>, step: &Step, returned: &[String]) -> Result
         let is_lost = matches!(seen, Seen::Unknown(_));
         ensure(is_lost || returned.contains(&server.name), || {
             format!(
-                "{} may have later writes, and has not returned",
+                "{} may have later writes, and has not returned to Consul",
                 server.name
             )
         })?;

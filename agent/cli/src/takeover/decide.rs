@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn verdicts_keep_committed_entries_and_any_majority_reaches_a_verdict() {
+    fn any_majority_of_reports_gives_a_verdict_that_loses_no_committed_entry() {
         for count in 1..=5_u32 {
             let ids: Vec<RaftId> = (0..count.into()).collect();
             let majority = ids.len() / 2 + 1;

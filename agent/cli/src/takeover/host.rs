@@ -407,7 +407,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_of_release_0_6_0_are_read_without_losing_fields() {
+    fn takeover_records_of_release_0_6_0_are_read_without_losing_fields() {
         for stored in [
             include_str!("../../../../tests/data-dirs/0.6.0/takeover/armed-client.json"),
             include_str!("../../../../tests/data-dirs/0.6.0/takeover/swapped-server.json"),

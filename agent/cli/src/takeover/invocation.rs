@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn own_path_is_the_symlink_that_resolves_to_this_binary() {
+    fn own_binary_path_is_the_symlink_and_not_its_target() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().canonicalize().unwrap();
         let target = directory.join("agent-1");

@@ -30,8 +30,8 @@ pub(super) async fn save(env: &Env, consul: &Consul, io: &mut Io<'_>) -> Command
         "correct that, and repeat this command. {CANCEL}"
     )))?;
     let proof = match fence {
-        Fence::NoQuorum => "Consul has no quorum, and accepts no more",
-        Fence::SameLog(_) => "If Consul accepts another, this agent will refuse to start",
+        Fence::NoQuorum => "Consul has no quorum, and accepts no more writes",
+        Fence::SameLog(_) => "If Consul accepts another write, this agent will refuse to start",
     };
     writeln!(
         io.out,

@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warns_of_settings_that_do_not_survive_a_restart() {
+    fn rehearsal_warns_about_settings_that_a_restart_would_lose() {
         let old = json!({"DebugConfig": {"StartJoinAddrsLAN": ["a"]}, "Stats": {"serf_lan": {"encrypted": "true"}}});
         for (flags, wanted) in [
             ("-hcl=acl{enabled=true}", Some("set-agent-token")),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn warns_of_enterprise_and_other_datacenters() {
+    fn rehearsal_warns_about_consul_enterprise_and_other_datacenters() {
         let about = |version: &str, datacenters: &str| json!({"Config": {"Version": version}, "Stats": {"consul": {"known_datacenters": datacenters}}});
         assert!(cluster_warnings(&about("1.16.4", "1"), None).is_empty());
         assert!(cluster_warnings(&about("1.16.4+ent", "1"), None)[0].contains("Enterprise"));

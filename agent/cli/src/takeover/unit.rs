@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn wrapped_commands_are_refused() {
+    fn exec_start_with_a_shell_or_wrapper_is_refused() {
         for command in ["/bin/sh -c 'consul agent'", "/start.sh", "+/a agent", ""] {
             assert_eq!(original_arguments(&format!("ExecStart={command}")), None);
         }
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn quoted_words_are_not_expanded() {
+    fn quoting_prevents_systemd_from_expanding_a_word() {
         assert_eq!(quote(r#"a "%H" $b\"#), r#""a \"%%H\" $$b\\""#);
     }
 }

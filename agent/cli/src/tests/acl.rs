@@ -106,7 +106,7 @@ fn ids_can_be_shortened_to_a_unique_prefix() {
 }
 
 #[test]
-fn policies_are_read_by_name_and_listed_by_name() {
+fn policy_read_accepts_a_name_and_policy_list_prints_names_as_headings() {
     let policy = r#"{"ID":"p1","Name":"team","Description":"d","Rules":"acl = \"read\"","Hash":"h","CreateIndex":1,"ModifyIndex":2}"#;
     let (out, sent) = good(
         "acl policy read -name=team",
@@ -169,7 +169,7 @@ fn a_binding_rule_binds_a_service_by_default() {
 }
 
 #[test]
-fn a_file_can_use_a_templated_policy_twice() {
+fn templated_policy_file_may_use_the_same_template_twice() {
     let file = r#"{"TemplatedPolicy": {"builtin/service": [{"Name": "a"}, {"Name": "b"}]}}"#;
     let line = "acl token create -templated-policy-file=-";
     let made = run_with(line, file, &[], &[(200, TOKEN)]);

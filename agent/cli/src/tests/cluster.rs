@@ -6,7 +6,7 @@ const USAGE: &str = r#"{"Usage":{"dc1":{"Nodes":2,"Services":3,"ServiceInstances
     "ConnectServiceInstances":{"connect-native":1,"connect-proxy":0}}}}"#;
 
 #[test]
-fn usage_is_printed_in_consuls_tables() {
+fn operator_usage_prints_the_same_tables_as_consul() {
     let (out, sent) = good("operator usage instances", &[(200, USAGE)]);
     assert_eq!(sent, ["GET /v1/operator/usage"]);
     assert_eq!(

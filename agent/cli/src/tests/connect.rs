@@ -28,7 +28,7 @@ fn expose_creates_the_entry_and_the_intention() {
 }
 
 #[test]
-fn expose_keeps_other_settings_and_an_intention_with_permissions() {
+fn expose_preserves_other_service_settings_and_an_existing_l7_intention() {
     let line = format!("{EXPOSE} -protocol http -host web.example");
     let restricted = r#"{"Permissions":[{"Action":"allow"}]}"#;
     let ran = ran(&line, &[(200, ENTRY), (200, "true"), (200, restricted)]);

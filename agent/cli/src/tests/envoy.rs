@@ -36,7 +36,7 @@ fn golden(name: &str, text: &str) {
 }
 
 #[test]
-fn sidecar_and_grpc_port_are_found_through_the_agent() {
+fn sidecar_id_and_grpc_port_are_discovered_from_the_agent() {
     let answers = [
         answer(json!({"xDS": {"Ports": {"Plaintext": 8502, "TLS": -1}}})),
         answer(json!({"web-1": {"ID": "web-1"}, "web-proxy": sidecar(Value::Null)})),
@@ -82,7 +82,7 @@ fn every_bootstrap_key_and_flag_has_an_effect() {
 }
 
 #[test]
-fn tags_are_extracted_from_the_names_of_clusters_and_listeners() {
+fn stats_tags_are_extracted_from_cluster_and_listener_names() {
     let config = json!({"envoy_stats_tags": ["Canary", "local_cluster=a=\"b\""]});
     let bootstrap = bootstrap(&format!("{GRPC} -omit-deprecated-tags"), sidecar(config));
     let tags = bootstrap["stats_config"]["stats_tags"].as_array().unwrap();
@@ -110,7 +110,7 @@ fn tags_are_extracted_from_the_names_of_clusters_and_listeners() {
 }
 
 #[test]
-fn tls_to_the_agent_needs_a_ca_and_copies_no_private_key() {
+fn tls_to_the_agent_needs_a_ca_and_the_bootstrap_omits_private_keys() {
     let directory = tempfile::tempdir().unwrap();
     let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
     let path = directory.path().join("ca.pem");
@@ -140,7 +140,7 @@ fn tls_to_the_agent_needs_a_ca_and_copies_no_private_key() {
 }
 
 #[test]
-fn bootstrap_template_substitutes_fields_as_text_and_rejects_other_actions() {
+fn bootstrap_template_supports_only_field_substitution() {
     let with = |template: &str| {
         let mut proxy = sidecar(json!({"envoy_bootstrap_json_tpl": template}));
         proxy["Proxy"]["DestinationServiceName"] = json!("a\",\"b");
@@ -265,7 +265,7 @@ fn invalid_flags_are_rejected_before_anything_is_registered() {
 }
 
 #[test]
-fn missing_sidecar_grpc_port_or_token_is_explained() {
+fn errors_explain_a_missing_sidecar_grpc_port_or_token() {
     let line = format!("connect envoy -bootstrap {GRPC} -sidecar-for web-1");
     assert!(bad(&line, &[(200, "{}")]).starts_with("No sidecar proxy registered for web-1"));
     let two = json!({"a": sidecar(Value::Null), "b": sidecar(Value::Null)});

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn wrong_flag_points_to_the_help_of_the_subcommand() {
+fn error_for_an_unknown_flag_points_to_the_help_of_the_subcommand() {
     for (line, command) in [
         ("kv get -zz a", "kv get"),
         ("kv get", "kv get"),
@@ -181,7 +181,7 @@ fn errors_for_invalid_environment_variables_identify_the_variable() {
 }
 
 #[test]
-fn line_end_after_an_id_a_token_or_a_key_is_ignored() {
+fn trailing_newline_after_an_id_token_or_key_is_ignored() {
     let id = "a1b2c3d4-0000-4000-8000-000000000001";
     for (line, sent, body) in [
         (
@@ -209,7 +209,7 @@ fn line_end_after_an_id_a_token_or_a_key_is_ignored() {
 }
 
 #[test]
-fn login_makes_an_existing_sink_private() {
+fn login_restricts_an_existing_token_sink_file_to_its_owner() {
     use std::os::unix::fs::PermissionsExt as _;
     let folder = tempfile::tempdir().expect("a folder");
     let bearer = folder.path().join("bearer");
@@ -286,7 +286,7 @@ fn flags_have_the_same_meaning_as_in_consul() {
 }
 
 #[test]
-fn deny_never_creates_an_intention_that_allows() {
+fn intention_create_with_deny_refuses_a_file_whose_action_is_allow() {
     for (action, wanted) in [("allow", ""), ("deny", "Created: a => b (deny)\n")] {
         let file = format!(r#"{{"sourcename":"a","destinationname":"b","action":"{action}"}}"#);
         let ran = run_with("intention create -deny -file -", &file, &[], &[(200, "{}")]);
@@ -313,7 +313,7 @@ fn check_defined_outside_a_service_causes_a_warning() {
 }
 
 #[test]
-fn a_given_separator_also_applies_with_recurse() {
+fn kv_get_keys_uses_an_explicit_separator_even_with_recurse() {
     let ran = ran("kv get -keys -recurse -separator=x a", &[(200, "[]")]);
     assert_eq!(ran.sent, ["GET /v1/kv/a?keys&separator=x"]);
 }

@@ -8,7 +8,7 @@ const INTENTION: &str =
     r#"{"ID":"x","SourceName":"web","DestinationName":"db","Action":"allow","Precedence":9}"#;
 
 #[test]
-fn config_entries_are_written_read_listed_and_removed() {
+fn config_commands_write_read_list_and_delete_entries() {
     let hcl = "Kind = \"service-defaults\"\nname = \"web\"\nprotocol = \"http\"";
     let written = run_with("config write -", hcl, &[], &[(200, "true")]);
     assert_eq!(written.out, "Config entry written: service-defaults/web\n");
@@ -68,7 +68,7 @@ fn config_entries_are_written_read_listed_and_removed() {
 }
 
 #[test]
-fn intentions_are_created_matched_checked_and_deleted() {
+fn intention_commands_create_match_check_and_delete_intentions() {
     let made = ran(
         "intention create -deny -meta a=b web db",
         &[(200, r#"{"ID":"x"}"#)],
@@ -187,7 +187,7 @@ fn rtt_is_estimated_from_network_coordinates() {
 }
 
 #[test]
-fn the_certificate_authority_is_shown_and_changed() {
+fn connect_ca_commands_print_and_change_the_ca_configuration() {
     let config = r#"{"Provider":"consul","Config":{"LeafCertTTL":"72h"},"State":null,"ForceWithoutCrossSigning":false,"CreateIndex":5,"ModifyIndex":5}"#;
     let (out, sent) = good("connect ca get-config", &[(200, config)]);
     assert_eq!(sent, ["GET /v1/connect/ca/configuration"]);

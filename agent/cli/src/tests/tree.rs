@@ -168,7 +168,7 @@ fn every_form_of_help_request_works_under_both_program_names() {
 }
 
 #[test]
-fn help_flag_stays_an_argument_where_earlier_releases_treated_it_as_one() {
+fn h_flag_is_not_a_help_request_as_a_value_or_as_another_programs_argument() {
     for line in [
         "kv put key -h",
         "kv get -- -h",

@@ -72,7 +72,7 @@ fn given((flag, has_value): &(String, bool), digit: u8) -> String {
 }
 
 #[test]
-fn every_flag_has_an_effect_or_a_warning_and_help_lists_only_effective_flags() {
+fn subcommands_use_the_flags_in_their_help_and_report_the_other_flags_of_their_group() {
     let of_all_commands = flags_of("catalog datacenters");
     for (group, needed) in GROUPS {
         let commands = commands_of(group);
@@ -241,7 +241,7 @@ const NOT_SCRIPTED: &str = "agent,clone,config undo,connect ca set-config,connec
     operator usage state,snapshot,takeover,tls,troubleshoot,validate";
 
 #[test]
-fn every_command_with_flags_is_in_a_table() {
+fn every_command_with_its_own_flags_is_listed_in_the_flag_test_tables() {
     let of_all_commands = flags_of("info");
     let mut commands: Vec<String> = verbs();
     while let Some(command) = commands.pop() {
@@ -257,7 +257,7 @@ fn every_command_with_flags_is_in_a_table() {
 }
 
 #[test]
-fn every_flag_of_the_other_commands_has_an_effect_or_a_warning() {
+fn every_flag_of_a_standalone_command_has_an_effect_or_causes_a_warning() {
     let of_all_commands = flags_of("info");
     for &(command, needed, arguments, answer) in COMMANDS {
         let run = |flag: &str| {
@@ -312,7 +312,7 @@ fn every_flag_of_the_other_commands_has_an_effect_or_a_warning() {
 }
 
 #[test]
-fn unscripted_commands_warn_about_ignored_flags() {
+fn commands_outside_the_flag_test_tables_warn_about_ignored_flags() {
     for line in [
         "connect ca set-config -stale",
         "connect envoy -envoy-version=1",

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_flag_is_the_same_as_an_absent_flag() {
+    fn flag_with_an_empty_value_is_treated_as_absent() {
         let of = |line: &str| {
             let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
             authority(&flags::parse(&args).expect("valid flags"), "consul").ok()

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_names_are_left_out() {
+    fn empty_flag_values_add_no_names_to_the_certificate() {
         let given = crate::flags::parse(
             &[
                 "--node=",

@@ -148,7 +148,7 @@ pub(super) fn intention(
         ),
         Ok(Decision::ByRequest) => (
             Outcome::Uncertain,
-            "has permissions, which decide on each HTTP request, and deny TCP".to_owned(),
+            "has permissions: they are evaluated for each HTTP request, and deny TCP".to_owned(),
             format!(
                 "agent config read -kind service-intentions -name {}",
                 quote(to)
@@ -349,12 +349,12 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
         )
     } else if *endpoints == 0 {
         let remedy = format!(
-            "Register an instance of {service} with a sidecar, or link it to a terminating gateway. If there is one, check the Filter of a subset, which the Meta or tags of such a gateway must match, too, and 'agent connect proxy-status' for a missing permission."
+            "Register an instance of {service} with a sidecar, or link it to a terminating gateway. If there is an instance, check the Filter of the subset; the Meta or tags of a terminating gateway must match it too. Also check 'agent connect proxy-status' for a missing permission."
         );
         Check::failed(stage, format!("{target} has no endpoints"), remedy)
     } else if *healthy == 0 && cluster.ejected > 0 {
         let remedy = format!(
-            "Requests to them have failed, so Envoy avoids them for a while. Repair the instances of {service}."
+            "Requests to these endpoints have failed, so Envoy avoids them for a while. Repair the instances of {service}."
         );
         Check::failed(stage, found, remedy)
     } else if *healthy == 0 {
@@ -368,7 +368,7 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
             cluster.failed_connections
         );
         let remedy = format!(
-            "If that number grows, check that the sidecars of {service} run, that no firewall blocks their ports, and that the service is registered in this letter case."
+            "If that number grows, check that the sidecars of {service} run, that no firewall blocks their ports, and that the service is registered with the same upper and lower case."
         );
         Check::new(stage, Outcome::Uncertain, found, remedy)
     } else {
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_follow_address_ranges_and_failovers() {
+    fn upstream_is_traced_through_address_ranges_and_failover_clusters() {
         let mut envoy = envoy();
         for ip in ["240.0.0.1", "10.1.2.3"] {
             assert_eq!(end(&envoy, ip, 0), ("", vec!["backup".to_owned()]));

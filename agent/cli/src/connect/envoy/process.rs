@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_patch_of_a_supported_version_is_accepted() {
+    fn every_patch_release_of_a_supported_envoy_version_is_accepted() {
         let check = |version: &str| {
             let printed = format!("\n/opt/1.2.3/envoy  version: b2d8/{version}/Clean/RELEASE\n");
             check_printed_version(&printed)

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn only_non_empty_fields_count_as_omitted() {
+    fn missing_field_is_a_difference_only_if_consuls_value_is_not_empty() {
         let consul = json!({"Empty": {"Mode": ""}, "Limit": "60s", "New": 1});
         let found = difference("Proxy", &consul, Some(&json!({"Limit": "1m0s"})));
         assert_eq!(found, Some(Difference::Omitted("Proxy.New".to_owned())));

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_listener_is_an_error_unless_it_is_unused_grpc() {
+    fn missing_listener_is_an_error_unless_it_is_an_unused_grpc_port() {
         assert_eq!(count("dns", "127.0.0.1:80", 1), (0, 0));
         assert_eq!(count("dns", "0.0.0.0:80", 1), (0, 0));
         assert_eq!(count("dns", "127.0.0.2:80", 1), (1, 0));

@@ -83,7 +83,7 @@ impl Process {
             port < first_unprivileged && !self.is_privileged(file_capabilities(binary));
         is_refused.then(|| {
             format!(
-                "The new agent may not listen on port {port}: run 'setcap cap_net_bind_service=+ep {}'.",
+                "The new agent would not be allowed to listen on port {port}: run 'setcap cap_net_bind_service=+ep {}'.",
                 binary.display()
             )
         })
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_groups_and_only_established_connections() {
+    fn parser_returns_the_groups_and_the_ports_of_established_connections() {
         assert_eq!(process(5, "0").groups, [7, 8, 9]);
         assert_eq!(process(5, "0").connected_ports, BTreeSet::from([8502]));
     }
