@@ -9,11 +9,12 @@ use super::{Error, Node, Server};
 use agent_acl::{Access, Resource};
 use agent_rpc::{ServerActivity, call};
 
-/// Timeout of a request to one server. The overview waits for the answers, and asks again after two seconds.
+/// Timeout of a request to one server. It is short because the overview page waits for all answers, and polls every two seconds.
 pub(crate) const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Node {
-    /// The totals of this server or, with `all_servers`, of every responding server in the datacenter. Works without a leader.
+    /// Returns the request and commit totals of this server or, with `all_servers`, of every responding server in the datacenter.
+    /// Works without a leader.
     ///
     /// # Errors
     /// Without `operator:read`, or if no server of 0.7.0 or later responds.

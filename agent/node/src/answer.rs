@@ -24,8 +24,8 @@ pub(crate) struct ReplyContext {
     pub(crate) watcher: Option<Watcher>,
 }
 
-/// Matches the requests that only the leader answers, and that other datacenters may also send. This is a pattern so that the
-/// match over all requests stays exhaustive.
+/// Expands to a pattern for the requests that only the leader answers, and that other datacenters may also send. It is a macro
+/// rather than a function so that the compiler can check that the match over all requests is exhaustive.
 macro_rules! for_the_leader {
     () => {
         Request::RemovePeer(_)
@@ -63,7 +63,8 @@ macro_rules! never_forwarded {
     };
 }
 
-/// Matches the requests that wrap no command or other request, and that run as the anonymous token unless they carry a token.
+/// Expands to a pattern for the requests that contain neither a command nor another request. They run with the anonymous token's
+/// permissions unless they are wrapped with a token.
 macro_rules! plain_request {
     () => {
         for_the_leader!()
@@ -119,8 +120,8 @@ impl Node {
         node.answer_caller(request, deadline, context).await
     }
 
-    /// Answers with the permissions of this handle's caller. Each future is boxed separately; otherwise all would be as large as
-    /// the largest.
+    /// Answers a request with the permissions of this handle's caller. The future of each request kind is boxed separately;
+    /// otherwise every request would use as much memory as the largest future.
     fn answer_caller<'a>(
         &'a self,
         request: Request,
@@ -244,7 +245,7 @@ impl Node {
         }
     }
 
-    /// Builds the answer to a read, once there is memory for it.
+    /// Builds the answer to a read. A large answer first waits for a share of the server's reply memory.
     async fn answer_read(
         &self,
         server: &Server,
@@ -255,7 +256,7 @@ impl Node {
         let found = found?;
         let reserve = |rows| Box::pin(server.reply_memory.reserve(rows, &context.share));
 
-        // Boxed, so that it takes no memory while the query waits.
+        // The futures are boxed, so that they take no memory while a blocking query waits.
         if let Some(watcher) = &context.watcher
             && query.has_patches()
             && let Some(reply) =
@@ -270,15 +271,15 @@ impl Node {
         }
 
         if found.is_large(query) {
-            // Counting keys takes time, too.
+            // Move to the thread pool before counting the rows, because counting keys is also slow.
             agent_env::move_to_pool().await;
             reserve(found.rows(query)).await;
         }
         Ok(read_answer(found.reply(query).await))
     }
 
-    /// Answers [`Request::InDatacenter`]. It is forwarded to the leader or the other datacenter if necessary, unlike
-    /// other requests, whose senders find the leader themselves.
+    /// Answers [`Request::InDatacenter`], and forwards it to the leader or to the other datacenter if necessary. Other requests
+    /// are never forwarded, because their senders find the leader themselves.
     async fn answer_in(
         &self,
         server: &Server,
@@ -328,7 +329,8 @@ impl Node {
             Request::Traffic { .. } => node.traffic(true).await.map(Box::new).map(Answer::Traffic),
             Request::Activity { .. } => node.activity(true).await.map(Answer::Activity),
             Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
-            // Fetch the snapshot before taking a slot, so that an unresponsive remote datacenter cannot block local backups.
+            // Fetch the snapshot before taking one of the slots for held snapshots. Otherwise an unresponsive remote datacenter
+            // could occupy the slots and block local backups.
             Request::Save { stale } => match node.route().save(stale).await {
                 Ok(saved) => server.hold_snapshot(std::future::ready(Ok(saved))).await,
                 Err(error) => Err(error),
@@ -397,8 +399,9 @@ fn at_once<'a>(answer: Result<Answer, Error>) -> BoxFuture<'a, Response> {
     ready(Response(answer)).boxed()
 }
 
-/// Rejects a command for this datacenter that cannot be decoded, such as one from a newer client: once in the Raft log, it would
-/// stop every server. Also rejects a config entry change that replication would overwrite.
+/// Rejects a command for this datacenter that cannot be decoded, such as one from a newer client. If such a command reached the
+/// Raft log, every server would stop. Also rejects a config entry change that replication from the primary datacenter would
+/// overwrite.
 fn check_command(request: &Request, config: &Config) -> Result<(), Error> {
     match request {
         Request::InDatacenter {

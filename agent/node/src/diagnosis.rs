@@ -1,6 +1,6 @@
 //! Diagnoses the problems of a cluster, each with remedy steps that fit the observed state. This module is pure.
 //!
-//! `docs/operate/status.md` lists the problems, and `tests/processes/diagnosis.rs` follows each remedy.
+//! `docs/operate/status.md` lists the problems, and `tests/processes/diagnosis.rs` tests each remedy by carrying it out.
 
 mod alarms;
 mod consequences;
@@ -59,13 +59,13 @@ pub fn problems(
     );
 
     match &observed.health {
-        // Any other explanation would be a guess.
+        // A stalled disk or a stuck task already explains the missing leader, and any further explanation would be a guess.
         None if local::explains_missing_leader(observed) => {}
         None if observed.awaited_leader.is_some() => {
             found.extend(takeover::waits_for_data(observed))
         }
         None => found.push(outage::problem(observed, servers)),
-        // These remedies need a leader, or would stop another server.
+        // Report these problems only while there is a leader, because their remedies need one or would stop another server.
         Some(health) => {
             found.extend(non_voters::problems(observed, servers, unix_ms));
             found.extend(servers::problems(observed, health, servers, unix_ms));
@@ -100,7 +100,7 @@ pub fn problems(
     found
 }
 
-/// The problem that explains why a server has no leader, for its log.
+/// Returns the problem that explains why a server has no leader. The server writes it to its log.
 pub(crate) fn missing_leader(observed: &ClusterObservations, unix_ms: u64) -> Option<Problem> {
     let kinds = [Kind::NoLeader, Kind::QuorumLost, Kind::DiskStalled];
     let mut found = problems(observed, &observed::servers(observed), unix_ms).into_iter();
@@ -135,7 +135,7 @@ fn shortage(node: &str, why: &ShortageError) -> Problem {
     )
 }
 
-/// A problem if the certificate is due for renewal.
+/// Returns a problem if the certificate has expired or is due for renewal.
 fn expiring(
     kind: Kind,
     name: &str,
@@ -162,7 +162,7 @@ fn expiring_certificates(observed: &ClusterObservations, unix_ms: u64) -> Vec<Pr
     let node = &observed.node;
     let files = observed.certificates.iter().filter_map(|file| {
         let path = file.path.display();
-        // Clients refuse an expired certificate, and so does `agent reload`.
+        // API clients, including `agent reload`, refuse an expired certificate, so offer SIGHUP as an alternative.
         let load = if seconds(unix_ms) > file.validity.ends {
             "Load them. If the API has only HTTPS, send SIGHUP to the agent instead:"
         } else {
@@ -259,7 +259,8 @@ fn expiring_intermediate(
     expiring(Kind::MeshRootExpiry, name, validity, unix_ms, steps)
 }
 
-/// A step that makes the agent on `node` leave. `-node` protects any other agent that the shell's address may point to.
+/// Builds a remedy step that makes the agent on `node` leave. The `-node` flag keeps the command from stopping a different agent
+/// if the user's shell points to one.
 fn leave(text: String, node: &str) -> Step {
     Step::agent(text, "leave", &[&format!("-node={node}")]).on(node)
 }
@@ -273,7 +274,7 @@ fn force_leave(node: &str) -> Step {
     }
 }
 
-/// Critical services and nodes. They are warnings, because the cluster itself works.
+/// Reports critical services and nodes. These problems are only warnings, because the cluster itself works.
 fn failing_checks(catalog: &CatalogHealth) -> Vec<Problem> {
     let kinds = [
         (Kind::CriticalNodes, catalog.nodes, "nodes", "node check"),

@@ -1,4 +1,5 @@
-//! A running node: starts and stops its tasks, and is the handle that the HTTP API, DNS and the command line use.
+//! A running node. This crate starts and stops the node's tasks, and provides the handle that the HTTP API, DNS and the command
+//! line use.
 
 #![cfg_attr(
     test,
@@ -289,7 +290,7 @@ impl Node {
         self.inner.resolver.policy.is_inherited()
     }
 
-    /// Whether this client inherits from its servers the policy of denying connections without a matching intention.
+    /// Whether this client denies connections without a matching intention because it inherits that policy from its servers.
     pub fn inherits_intention_policy(&self) -> bool {
         self.inner.resolver.policy.denies_connections()
     }
@@ -316,7 +317,8 @@ impl Node {
         self.inner.resolver.permissions(self.route())
     }
 
-    /// As [`Node::permissions`], with the rules that the token has in this handle's datacenter, and this agent's default policy.
+    /// As [`Node::permissions`], but uses the rules that the token has in this handle's datacenter. The default policy is still
+    /// this agent's.
     ///
     /// # Errors
     /// As [`Node::permissions`], and if that datacenter is unreachable.
@@ -347,7 +349,7 @@ impl Node {
         Ok(self.permissions().await?.need(resource, name, access)?)
     }
 
-    /// The initial management token that a leader with this configuration creates. `None` on a client, and for a datacenter
+    /// Builds the initial management token that this server would create as the leader. `None` on a client, and for a datacenter
     /// that gets its tokens from elsewhere.
     pub fn initial_token(&self) -> Option<AclToken> {
         if self.scope.remote_datacenter.is_some() {
@@ -380,7 +382,8 @@ impl Node {
         self.route().read(query, options)
     }
 
-    /// As [`Node::read`], but the caller builds the answer. With `cache`, a read that would be forwarded uses the agent cache.
+    /// As [`Node::read`], but returns a [`Found`], from which the caller builds the answer. With `cache`, a read that would be
+    /// forwarded uses the agent cache.
     pub fn find<'a>(
         &'a self,
         query: &'a Query,

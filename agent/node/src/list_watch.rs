@@ -15,7 +15,8 @@ pub(crate) use lists::{WatchedLists, Watcher};
 use serde::Serialize;
 use uuid::Uuid;
 
-/// Hashes the parts of a query to a fixed-size key, because the caller controls their size.
+/// Hashes the parts of a query to a fixed-size cache key. The parts are not used directly, because a caller could make them
+/// arbitrarily large.
 fn hash(parts: &impl Serialize) -> Uuid {
     let mut bytes = Vec::new();
     agent_state::encoding::append(parts, &mut bytes);

@@ -28,13 +28,13 @@ use agent_rpc::{Mark, Request, Response};
 use agent_tls::{Peer, Tls};
 use agent_types::ReportedErrors;
 
-/// Maximum number of open connections from clients without a certificate, which are unauthenticated, and the time limit of each.
-/// Clients over the limit retry after a random pause.
+/// Maximum number of open connections from clients without a certificate. These connections are unauthenticated, so the next
+/// constant also limits their duration. Clients over the limit retry after a random pause.
 const CERTIFICATE_CONNECTIONS_MAX: usize = 256;
 const CERTIFICATE_CONNECTION_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Maximum delay before a connection that no longer meets the TLS settings is replaced. Each delay is random, so that a server
-/// does not perform thousands of handshakes at once. Together with [`REPLACED_TIME_MAX`], less than a minute.
+/// does not perform thousands of handshakes at once. This delay and [`REPLACED_TIME_MAX`] add up to less than a minute.
 const REPLACEMENT_DELAY_MAX: Duration = Duration::from_secs(15);
 
 /// Counters of dropped connections, by reason.
@@ -162,7 +162,7 @@ impl Handler for Calls {
 
         let answered = match request {
             Ok(_) if !is_admitted => Response(Err(crate::Error::RateExceeded)),
-            // The sender retries on a new connection, whose handshake includes the cluster ID.
+            // Refuse the request. The sender retries on a new connection, whose handshake verifies the cluster ID.
             Ok(request) if self.is_unchecked() && request.needs_cluster() => {
                 Response(Err(crate::Error::NoLeader))
             }
@@ -179,7 +179,8 @@ impl Handler for Calls {
                 None => return Ok(None),
             },
             Err(error) if error.is_other_version() => return Err(error),
-            // The request was added in a later version. The sender falls back to an older request.
+            // The request cannot be decoded because a later version added it. After the refusal, the sender falls back to an
+            // older request.
             Err(error) => Response(Err(crate::Error::Refused(error.to_string()))),
         };
 
@@ -214,7 +215,8 @@ fn unpack(call: IncomingCall) -> Result<(Bytes, Instant), transport::Error> {
     Ok((call.body, call.deadline))
 }
 
-/// Encodes the response to a read, or a refusal if it does not fit into a frame: that would end the connection.
+/// Encodes the response to a read. A response that does not fit into a frame is replaced by a refusal, because an oversized frame
+/// would end the connection.
 fn encode_read(response: Response) -> Bytes {
     let bytes = response.encode();
     if bytes.len() + size_of::<u64>() <= MAX_FRAME {
@@ -235,7 +237,7 @@ impl Calls {
         self.named.is_none() && self.node.own_cluster().is_some()
     }
 
-    /// Waits until [`Self::is_unchecked`].
+    /// Waits until [`Self::is_unchecked`] becomes true.
     async fn until_unchecked(self: Arc<Self>) {
         if let (None, Some(server)) = (self.named, &self.node.inner.server) {
             let mut cluster = server.consensus.identity().watch_cluster();
@@ -256,8 +258,8 @@ impl Calls {
         self.within_limits(request, deadline, answer)
     }
 
-    /// Runs `answer` unless a rate or concurrency limit refuses the request. `None` after the deadline, when the sender has given
-    /// up.
+    /// Runs `answer` unless a rate or concurrency limit refuses the request. Returns `None` if the deadline passes, because the
+    /// sender has then given up.
     async fn within_limits<F: Future<Output = Response>>(
         &self,
         request: Request,
@@ -379,8 +381,8 @@ async fn connection(
         Ok(Some((connection, purpose, peer)))
     };
 
-    // Box the handshake, like the server-only futures below. Otherwise they would enlarge the task of each of thousands of
-    // clients.
+    // Box the handshake, like the server-only futures below. Otherwise these futures would enlarge the task of every connection,
+    // and a server has thousands of client connections.
     let handshake = Box::pin(slot.run(handshake));
     let accepted = tokio::time::timeout(handshake_timeout, handshake)
         .await
@@ -455,7 +457,8 @@ async fn connection(
     }
 }
 
-/// Returns the connection, unless it is a probe from `agent takeover`. Only a server that has replaced Consul checks for probes.
+/// Returns the connection, unless it is a probe from `agent takeover`. Only a server that has replaced a Consul server checks for
+/// probes.
 async fn unless_takeover_probe(stream: BoxStream, node: &Node) -> Option<BoxStream> {
     let Some(server) = node.server().filter(|server| server.has_replaced_consul) else {
         return Some(stream);
@@ -495,7 +498,7 @@ fn refusal(tls: &Tls, peer: Peer, purpose: Purpose) -> Option<&'static str> {
 /// Tracks changes to the TLS settings since a connection was accepted.
 struct TlsChanges {
     changes: watch::Receiver<u64>,
-    /// The CA removal counter at that time, to detect whether a CA has been removed since.
+    /// The value of the CA removal counter when the connection was accepted. Used to detect whether a CA has been removed since.
     removals: u64,
 }
 
@@ -506,7 +509,7 @@ impl TlsChanges {
         Self { changes, removals }
     }
 
-    /// Waits until the connection must be replaced, because a new one like it would be refused.
+    /// Waits until the connection must be replaced, because the current TLS settings would no longer accept it.
     async fn until_outdated(mut self, calls: Arc<Calls>, peer: Peer, purpose: Purpose) {
         while self.changes.changed().await.is_ok() {
             let has_removed = *self.changes.borrow_and_update() != self.removals;
@@ -527,14 +530,15 @@ impl TlsChanges {
     }
 }
 
-/// Serves a connection from the leader, and closes it some time after it becomes outdated. The leader then reconnects.
+/// Serves a connection from the leader. If the TLS settings no longer accept it, closes it after a delay, and the leader
+/// reconnects.
 async fn unless_replaced(
     serving: impl Future<Output = Result<(), transport::Error>>,
     outdated: impl Future<Output = ()>,
 ) -> Result<(), transport::Error> {
     let replaced = async {
         outdated.await;
-        // The leader's settings may change a little later than those of this server.
+        // Wait before closing, because the leader's TLS settings may be reloaded a little later than this server's.
         tokio::time::sleep(REPLACED_TIME_MAX).await;
     };
     tokio::select! {

@@ -50,7 +50,7 @@ impl Node {
     /// If its services, checks or certificates are invalid. The old ones stay in use.
     pub fn reload(&self, config: &Config) -> Result<(), ReloadError> {
         let tls = self.inner.tls.prepare(&config.tls)?;
-        // Skip the check on a single server, which makes no outgoing connections.
+        // A single server makes no outgoing connections, so it skips this check of the new TLS settings.
         if !self.is_server()
             || self.membership().servers().len() > 1
             || self.membership().wan_members().len() > 1
@@ -80,7 +80,7 @@ impl Node {
         Ok(())
     }
 
-    /// The secret of the token that has registered a proxy with this agent, if the caller may act as that proxy.
+    /// Returns the secret of the token with which a proxy was registered on this agent, if the caller may act as that proxy.
     pub fn registration_secret(&self, permissions: &Permissions, id: &str) -> Option<String> {
         if !self.view(permissions.clone()).owns_proxy(id) {
             return None;
@@ -89,7 +89,7 @@ impl Node {
         Some(self.tokens().for_catalog(&token).secret().to_owned())
     }
 
-    /// The rows that cannot be synced, without the names that the caller may not read.
+    /// Reports the services and checks that cannot be synced to the catalog. Hides the names that the caller may not read.
     pub(super) fn visible_sync_report(&self, permissions: &Permissions) -> SyncReport {
         let mut report = self.local().sync_report();
         for unsynced in &mut report.rows {
@@ -161,7 +161,7 @@ impl Servers for Node {
         command: Command,
     ) -> BoxFuture<'_, Result<Outcome, Error>> {
         let mut own = self.with_caller(self.tokens().for_catalog(name));
-        // Skip the local rate limits unless services are registered: only the leader limits health updates.
+        // Apply this agent's rate limits only to service registrations. Health updates are limited only by the leader.
         if !matches!(&command, Command::Register(rows) if !rows.services.is_empty()) {
             own = own.without_rate_limits();
         }
@@ -216,7 +216,8 @@ impl Servers for Node {
                     let led = server
                         .consensus
                         .wait_until(|status| status.leader.is_some().then_some(()));
-                    // This must be the same condition as `led`. Otherwise callers would loop without ever yielding.
+                    // This must test the same condition as `led`. Otherwise `led` could complete immediately on every call, and
+                    // callers would loop without yielding.
                     if server.consensus.status().leader.is_some() {
                         return joined.await;
                     }

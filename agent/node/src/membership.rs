@@ -29,7 +29,7 @@ use agent_raft::transport::Versions;
 use agent_types::alarm::Alarm;
 use agent_types::coordinate::Coordinate;
 
-/// Pause per member after a task has scanned the whole member list: 5 s for 20,000 members.
+/// After scanning the whole member list, a task pauses this long for each member, which makes 5 s for 20,000 members.
 const PAUSE_PER_MEMBER: std::time::Duration = std::time::Duration::from_micros(250);
 
 /// This agent's gossip pools, and their view of the other agents.
@@ -128,7 +128,7 @@ impl Membership {
             .collect()
     }
 
-    /// The addresses from [`Self::alive_servers`] of servers in the WAN pool, or all of them if there are none.
+    /// As [`Self::alive_servers`], but only the servers that are in the WAN pool. If none is, returns all live servers.
     pub(crate) fn wan_servers(&self) -> Vec<SocketAddr> {
         let servers = self.servers();
         let with_wan = servers
@@ -153,7 +153,8 @@ impl Membership {
             .collect()
     }
 
-    /// Identifies the current process of this agent and of each live server.
+    /// Returns the node ID, gossip generation and last restore of this agent and of each live server. The result changes when one
+    /// of them restarts.
     pub(crate) fn alive_periods(&self) -> BTreeSet<MemberPeriod> {
         let members = self.servers();
         let servers = members.iter().filter(|m| server_addr(m).is_some());
@@ -173,7 +174,7 @@ impl Membership {
         self.lan.coordinate()
     }
 
-    /// The alarm, if other members have refused this node for having a duplicate identity.
+    /// Returns an alarm if other members have refused this node for having a duplicate identity.
     fn refusal_as_copy(&self) -> Option<Alarm> {
         let own = self.local_member();
         let mut conflicts = self.lan.conflicts().into_iter();

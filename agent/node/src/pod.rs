@@ -1,4 +1,4 @@
-//! Finds the ConsulCluster in whose pod the agent runs.
+//! Finds the ConsulCluster that owns the pod in which the agent runs.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ pub fn of_pod(variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     of_pod_in("server", variable)
 }
 
-/// `NAMESPACE/NAME` of the ConsulCluster in whose pod this process runs, as a server or a client.
+/// `NAMESPACE/NAME` of the ConsulCluster that owns the pod of this process, which may be a server or a client.
 pub(crate) fn of_process() -> Option<String> {
     let variable = |name: &str| std::env::var(name).ok();
     of_pod(&variable)
@@ -31,15 +31,16 @@ fn of_pod_in(role: &str, variable: &dyn Fn(&str) -> Option<String>) -> Option<St
     Some(format!("{namespace}/{name}"))
 }
 
-/// Pods of a DaemonSet have a random suffix and no entry in the hosts file. Their first search domain is
-/// `NAMESPACE.svc.DOMAIN`.
+/// Finds the ConsulCluster of a DaemonSet pod. Such a pod has a random name suffix and no entry in the hosts file, so the
+/// namespace comes from its first DNS search domain, `NAMESPACE.svc.DOMAIN`.
 fn of_daemon_set(pod: &str, resolv_conf: &str) -> Option<String> {
     let name = pod.rsplit_once('-')?.0.strip_suffix("-client-agent")?;
     let namespace = namespace(resolv_conf, "")?;
     Some(format!("{namespace}/{name}"))
 }
 
-/// The kubelet lists the pod of a StatefulSet in its hosts file as `POD.SERVICE.NAMESPACE.svc.DOMAIN`.
+/// Finds the namespace of a StatefulSet pod in its hosts file, where the kubelet lists the pod as
+/// `POD.SERVICE.NAMESPACE.svc.DOMAIN`.
 fn namespace(hosts: &str, pod_and_service: &str) -> Option<String> {
     hosts.split_whitespace().find_map(|host| {
         let (namespace, _domain) = host.strip_prefix(pod_and_service)?.split_once(".svc")?;

@@ -36,10 +36,10 @@ pub enum InvalidQuery {
     /// The template's regular expression is invalid.
     #[error("Bad Regexp: {0}")]
     Regexp(regex_lite::Error),
-    /// This text of a template has a `${` without a `}`.
+    /// The given template string has a `${` without a `}`.
     #[error("Bad format '{0}': a variable has no closing brace")]
     UnclosedVariable(String),
-    /// A text of a template uses a variable that does not exist.
+    /// A template string uses a variable that does not exist.
     #[error("Bad format '{text}': unknown variable {variable:?}")]
     UnknownVariable {
         /// The whole text.
@@ -180,8 +180,8 @@ impl Names<'_> {
     }
 }
 
-/// The datacenters to search, in this order, if the local one has no instance: the nearest `nearest_n`, then the named
-/// ones that are known. `others` are all remote datacenters, the nearest first.
+/// Returns the datacenters to search, in order, if the local datacenter has no instance. The `nearest_n` nearest ones come first,
+/// followed by those that the query names, if they are known. `others` are all remote datacenters, the nearest first.
 fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
     let nearest = usize::try_from(settings.nearest_n).unwrap_or(usize::MAX);
     let mut chosen: Vec<String> = others.iter().take(nearest).cloned().collect();
@@ -193,8 +193,8 @@ fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
     chosen
 }
 
-/// The query for all instances from which a prepared query chooses: of its service, or of the service's mesh endpoints
-/// if the query or the request asks for them.
+/// Builds the health query that returns the candidate instances of a prepared query. These are the service's own instances, or
+/// its mesh endpoints if the prepared query or the request asks for them.
 pub(crate) fn health_query(query: &PreparedQuery, connect: bool) -> Query {
     let service = query.service.service.clone();
     let tags = Vec::new();

@@ -28,7 +28,7 @@ use agent_state::{CheckStatus, Query};
 pub use streams::OpenStream;
 pub(crate) use streams::Streams;
 
-/// How often a client with proxies checks for changes to report, and how often it reports without a change.
+/// How often a client with proxies checks for changes to report. The next constant is how often it reports without a change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -93,7 +93,7 @@ impl Proxies {
         }
     }
 
-    /// Changes the table of the streams that this agent serves.
+    /// Applies `change` to the table of xDS streams that this agent serves.
     pub fn change_streams(&self, change: impl FnOnce(&mut Streams)) {
         change(&mut self.streams.lock());
         self.changed.notify_one();
@@ -135,7 +135,7 @@ impl Proxies {
         let count = |predicate: &dyn Fn(&ProxyStatus) -> bool| {
             own.iter().filter(|proxy| predicate(proxy)).count() as f64
         };
-        // Count only local registrations: an agentless proxy may have moved to another server.
+        // Count only proxies that are registered on this node, because an agentless proxy may have reconnected to another server.
         let is_disconnected = |proxy: &ProxyStatus| proxy.has_lost_stream() && proxy.node == *name;
         let is_agentless = |proxy: &ProxyStatus| proxy.state.is_connected() && proxy.node != *name;
         let in_state = |state: ProxyState| count(&|proxy| proxy.state == state);
@@ -197,7 +197,7 @@ impl Proxies {
         proxies
     }
 
-    /// The catalog, joined with this server's streams and the reports that it has.
+    /// Lists the proxies in the catalog, each with its status from this server's own streams or from the clients' reports.
     async fn known_proxies(&self, route: Route<'_>, server: &Server) -> Result<ProxyList, Error> {
         // A server that has not loaded the state would wrongly report no proxies (safety rule 15).
         if server.consensus.state_age().is_none() {
@@ -258,7 +258,8 @@ impl Proxies {
         loop {
             let current = (self.own_proxies(), self.membership.alive_periods());
             if current.0.is_empty() {
-                // Servers list only proxies that are in the catalog, so the last report need not be withdrawn.
+                // This agent has no proxies left. It need not send an empty report, because servers list only proxies that are in
+                // the catalog.
                 reported = None;
                 tokio::select! {
                     () = self.changed.notified() => {}

@@ -1,4 +1,5 @@
-//! The newest user events that are addressed to this agent, for `/v1/event/list`, and the filters that address them.
+//! Stores the newest user events that are addressed to this agent, for `/v1/event/list`. Also has the filters that select an
+//! event's recipients.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -116,7 +117,8 @@ pub fn check(event: &UserEvent) -> Result<(), InvalidEvent> {
     if name + inner > SIZE_MAX {
         return Err(InvalidEvent::TooLarge);
     }
-    // A type byte, then a map with the logical clock (at its largest), the name, Consul's payload, and a flag.
+    // Serf's encoding has a type byte, then a map with the Lamport time (assumed to be of maximum size), the name, Consul's
+    // payload, and a flag.
     if 1 + 1 + 6 + 9 + 5 + text_size(name) + 8 + text_size(inner) + 4 > SIZE_MAX {
         return Err(InvalidEvent::TooLargeEncoded);
     }

@@ -27,7 +27,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Pause after a failure, plus a random time of up to the same length.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Pause after the first failure, and between checks whether a new primary was restored or accepted.
+/// Pause after the first failure. Also the interval between checks whether a rebuilt primary has been restored or accepted.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The identity of a config entry: its kind and its case-folded name.
@@ -62,7 +62,8 @@ fn steps(primary: &[Arc<ConfigEntry>], own: &[Arc<ConfigEntry>]) -> Vec<ConfigEn
     deletions.chain(updates).collect()
 }
 
-/// Drops the deletions that `read` does not confirm. An entry that is missing from a filtered list may only be hidden.
+/// Reads each entry that is about to be deleted from the primary, and keeps the deletion only if the entry is really absent
+/// there. An entry that is missing from a list may only be hidden by ACLs.
 async fn confirm_deletions<F: Future<Output = Result<Answer, Error>>>(
     steps: Vec<ConfigEntryCommand>,
     mut read: impl FnMut(Query) -> F,
@@ -130,7 +131,7 @@ struct Position {
     index: u64,
     /// When the next step is due even without a change in the primary, in milliseconds since the Unix epoch.
     until_ms: u64,
-    /// Why part of the data was not replicated. Further changes are still replicated without a pause.
+    /// Why part of the data was not replicated. Unlike a failure, this does not delay the replication of further changes.
     omission: Option<ReplicationProblem>,
 }
 

@@ -109,7 +109,7 @@ impl Node {
     /// [`Error::Denied`] if the token was not created by a login.
     pub async fn logout(&self) -> Result<(), Error> {
         self.route().call(call::Logout).await?;
-        // Otherwise a client would accept the cached token until the cache entry expires.
+        // Remove the token from the cache. Otherwise a client agent would accept it until the cache entry expires.
         self.inner.resolver.forget(&self.secret());
         Ok(())
     }
@@ -174,11 +174,11 @@ impl Node {
         self.route().with(&scope).call(call).await
     }
 
-    /// Returns the certificate of a service, and whether it came from the cache. Waits up to `wait` for one with an
-    /// index above `min_index`, and then returns the old one.
+    /// Returns the certificate of a service, and whether it came from the cache. Waits up to `wait` for a certificate with an
+    /// index above `min_index`. If none arrives, returns the current certificate.
     ///
     /// # Errors
-    /// Without `service:write`, or if no valid certificate is cached and the leader signs none.
+    /// If the caller lacks `service:write`, or if no valid certificate is cached and the leader does not sign a new one.
     pub async fn leaf(
         &self,
         permissions: &Permissions,

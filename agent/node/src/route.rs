@@ -62,7 +62,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LEADER_POLL_PER_AGENT: Duration = Duration::from_micros(100);
 
-/// Time per agent in [`Router::spread_time`]. Limits all agents together to 2,000 requests a second.
+/// How much each agent adds to [`Router::spread_time`]. This value limits all agents together to 2,000 requests a second.
 const SPREAD_TIME_PER_AGENT: Duration = Duration::from_micros(500);
 
 /// Interval at which anti-entropy checks for a leader change during a request.
@@ -87,8 +87,8 @@ pub(crate) struct Router {
     /// Shared blocking queries and the agent cache.
     forwarded: ForwardedReads,
     copies: Copies,
-    /// How often the watches on each other datacenter have moved to the next server. Indexed by a hash of its name,
-    /// because callers may name any number of datacenters.
+    /// For each remote datacenter, the number of times that its watches have moved on to the next server. The array is indexed by
+    /// a hash of the datacenter's name, so that its size is fixed: callers may name any number of datacenters.
     remote_watch_moves: [AtomicUsize; 32],
 }
 
@@ -130,7 +130,8 @@ impl Router {
 
     /// Repeats `attempt` while there is no leader, until `rpc_hold_timeout` or the request's deadline.
     ///
-    /// The hold timeout starts at the first failure, because a blocking query may have waited long before it.
+    /// The hold timeout starts at the first failure rather than at the call, because a blocking query may wait a long time before
+    /// it fails.
     pub(super) async fn retry_while_leaderless<T, F>(
         &self,
         mut deadline: Instant,
@@ -172,8 +173,8 @@ impl Router {
             tokio::time::sleep_until((Instant::now() + interval / 2 + jitter).min(deadline));
         match &self.server {
             Some(server) => {
-                // Wake up only for a new leader. Attempts also change the status, so two waiting requests would otherwise wake
-                // each other forever.
+                // Wake up only for a new leader, not for every change of the Raft status. Attempts also change the status, so two
+                // waiting requests would otherwise wake each other forever.
                 let now = server.consensus.status();
                 let new_leader = |status: &raft::Status| {
                     let has_leader = status.leader.is_some();
@@ -199,7 +200,8 @@ impl Router {
         }
     }
 
-    /// The number of agents that may send the same request at the same moment. 0 on a server, because servers are few.
+    /// The number of agents that may send the same request at the same moment. Returns 0 on a server, because there are too few
+    /// servers to matter.
     fn competing_agents(&self) -> u32 {
         if self.config.server {
             0
@@ -208,7 +210,8 @@ impl Router {
         }
     }
 
-    /// The period over which clients spread their requests, when a slow server would make all of them send one at once.
+    /// The period over which clients spread out their requests. Without it, a slow server would make all clients send a request
+    /// at the same moment.
     fn spread_time(&self) -> Duration {
         SPREAD_TIME_PER_AGENT * self.competing_agents()
     }
@@ -274,7 +277,7 @@ impl Router {
 
 /// Sends requests through the router, with one target datacenter and token.
 ///
-/// It holds only references, so that a request changes no reference count.
+/// It holds only references, so that a request does not have to update any reference count.
 #[derive(Clone, Copy)]
 pub struct Route<'a> {
     pub(crate) router: &'a Arc<Router>,
@@ -347,7 +350,7 @@ impl<'a> Route<'a> {
                 return call::Propose::result(answer);
             }
             self.fetch_primary_token_for(bytes).await;
-            // Capture references, because the future holds three copies of the closure's captures.
+            // Capture references to keep the future small: it holds three copies of the closure's captures.
             let route = &self;
             let until = &deadline;
             let answer = self
@@ -505,8 +508,8 @@ impl<'a> Route<'a> {
         answered.unwrap_or(Response(Err(Error::NoLeader)))
     }
 
-    /// As [`Self::ask`], but returns `None` if the request can be sent to another server: this one has not seen it, or
-    /// it is safe to repeat.
+    /// As [`Self::ask`], but returns `None` if the attempt failed and another server may be tried. That is the case if this
+    /// server has not received the request, or if the request is safe to repeat.
     async fn try_ask(
         &self,
         server: SocketAddr,
@@ -587,7 +590,8 @@ impl<'a> Route<'a> {
     pub(crate) fn with_caller_token(self, request: &Request) -> Option<Request> {
         match (&self.scope.caller, request) {
             (Caller::Agent, _) | (_, Request::WithToken { .. }) => None,
-            // An unwrapped request is anonymous, except that a Raft configuration request would get the agent's own permissions.
+            // A request without a token needs no wrapper, because servers treat it as anonymous. The exception is a Raft
+            // configuration request, which would get the agent's own permissions.
             (Caller::Token(secret), _)
                 if secret.is_empty()
                     && !self.router.config.acl.enabled

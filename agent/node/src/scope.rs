@@ -120,9 +120,9 @@ impl Node {
         self
     }
 
-    /// A handle that is also exempt from the servers' limits. Use it for reads that deliver failures and denials, and whose
-    /// number the agent controls: an application's flood with the same token must not keep a deny intention from reaching a
-    /// proxy.
+    /// A handle that is exempt from the rate limits of both this agent and the servers. Use it only for reads whose number the
+    /// agent controls, and that deliver health failures and deny intentions. An application that floods the servers with the same
+    /// token must not keep a deny intention from reaching a proxy.
     pub fn unlimited(mut self) -> Self {
         self.scope.limited_by = LimitedBy::Nobody;
         self

@@ -29,13 +29,13 @@ pub(crate) struct Server {
     pub(super) shared: Arc<SharedStore>,
     /// The quota and history settings of the last configuration.
     pub(super) state_limits: arc_swap::ArcSwap<agent_config::StateLimits>,
-    /// Session TTLs, while this server leads.
+    /// The timers of session TTLs. Used only while this server is the leader.
     pub(super) timers: Arc<SessionTimers>,
     /// Network coordinates that the leader has not written yet.
     pub(super) coordinates: Arc<PendingCoordinates>,
-    /// Health of the servers, while this server leads.
+    /// Health of the servers. Tracked only while this server is the leader.
     pub(super) stability: Arc<parking_lot::Mutex<Stability>>,
-    /// Limit of certificate signing requests, while this server leads.
+    /// Rate limit of certificate signing requests. Used only while this server is the leader.
     pub(super) csr_limit: agent_ca::CsrLimit,
     pub(super) phase: watch::Receiver<Phase>,
     /// Number of requests of other nodes that are in progress.
@@ -48,7 +48,7 @@ pub(crate) struct Server {
     pub(super) held_snapshots: route::snapshot::HeldSnapshots,
     /// ACL checks; `None` if ACLs are disabled.
     pub(super) authorizer: Option<security::access::Authorizer>,
-    /// The locks of writes in flight; `None` if ACLs are disabled.
+    /// The row locks of writes in flight; `None` if ACLs are disabled.
     pub(super) row_locks: Option<Arc<agent_leader::RowLocks>>,
     /// The leader's ACL token maintenance.
     pub(super) acl_duty: Arc<AclDuty>,

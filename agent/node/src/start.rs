@@ -144,7 +144,7 @@ pub fn start(
     ))
 }
 
-/// Starts a client whose LAN pool `gossip` provides, for benchmarks.
+/// Starts a client whose LAN pool is created by `gossip`. Used by benchmarks.
 pub async fn start_with_gossip(
     env: Env,
     config: Config,
@@ -170,7 +170,7 @@ pub(super) async fn start_speaking(
     start_with(own_versions, env, config, raft_runtime, join).await
 }
 
-/// Starts a node in the gossip pools that `join` starts.
+/// Starts a node. The `join` function starts its gossip pools.
 async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossip::StartError>>>(
     own_versions: VersionRange,
     env: Env,
@@ -472,7 +472,8 @@ impl Node {
     }
 }
 
-/// Starts gossip, the WAN pool before the LAN pool: servers that see this one in the LAN pool join it to the WAN pool.
+/// Starts gossip. The WAN pool starts before the LAN pool, because servers that see this server in the LAN pool immediately join
+/// it to the WAN pool.
 async fn start_gossip(
     env: Env,
     config: Arc<Config>,

@@ -13,7 +13,7 @@ use agent_acl::{Access, Permissions, Resource};
 use agent_gossip::Status;
 use agent_rpc::{TrafficReport, TrafficRow, call};
 
-/// Timeout of a request to one server, which may be flooded.
+/// Timeout of a request to one server, which may be slow because it is flooded with requests.
 pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
 const HIDDEN: &str = "(hidden by ACLs)";

@@ -55,7 +55,8 @@ fn service(service: &mut Arc<Service>) {
     }
 }
 
-/// The address with the tag `wan`, or else with the WAN tag of the same family, if it differs from `own`.
+/// Returns the address with the tag `wan`, or else the WAN address of the same IP family as `own`. `None` if there is none, or if
+/// it equals `own`.
 fn wan_address<'a>(own: &str, tagged: impl Fn(&str) -> Option<&'a String>) -> Option<String> {
     let family = if own.contains(':') {
         "wan_ipv6"

@@ -22,7 +22,7 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
             Severity::Warning
         };
         let steps = match cause {
-            // Without a leader on either side, this server may have the only good history.
+            // If neither history has a leader, this server may have the only good one, so do not advise discarding its data.
             Cause::DataOf(_)
                 if observed.health.is_none() && !observed.statuses.iter().any(|s| s.has_leader) =>
             {
@@ -85,7 +85,7 @@ fn refused_join(
             Step::manual(format!(
                 "{node} has probably formed a cluster of its own by mistake. Remove `bootstrap` from its flags and configuration."
             )),
-            // The stray cluster has different ACL tokens, or none.
+            // With ACLs, the stray cluster has different tokens or none, so advise the offline form of `set-aside`.
             if *has_acls || observed.has_acls {
 Step::manual(format!(
                     "Writes that exist only on that server are lost. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
@@ -100,7 +100,7 @@ set_aside("Writes that exist only on that server are lost.", node)
         ))),
         None => steps.push(give_up("Decide which cluster to give up.")),
     }
-    // After an agent has abandoned its cluster, it has no server that could resolve a token.
+    // An agent that has abandoned its cluster has no server to resolve tokens, so with ACLs it would refuse `agent join`.
     let join = if observed.has_acls {
         format!(
             "Join the two. If {} has given up its cluster, it accepts no token: restart it with `retry_join = [\"{address}\"]`. Otherwise:",

@@ -1,6 +1,6 @@
-//! Marks the problems that an absent server fully explains, so that one cause gives one message.
+//! Marks the problems that are only consequences of an absent server, so that users see one message for one cause.
 //!
-//! The marked problems stay in the list, because programs match their kinds.
+//! The marked problems stay in the list, because programs may look for them by their kind.
 
 use crate::ClusterObservations;
 use agent_gossip::Status;
@@ -19,7 +19,7 @@ const CAUSES: [Kind; 4] = [
 
 /// Appends the failure tolerance warning to the most serious single-server problem, and marks it as caused by that problem.
 pub(super) fn merge_tolerance(of_servers: &mut [Problem], tolerance: &mut Problem) {
-    // Failing writes are reported in a separate message.
+    // A critical problem means that writes fail, which keeps its own message.
     if tolerance.severity == Severity::Critical {
         return;
     }
@@ -30,8 +30,8 @@ pub(super) fn merge_tolerance(of_servers: &mut [Problem], tolerance: &mut Proble
     }
 }
 
-/// Marks critical nodes and services as consequences if their only cause is the failed `serfHealth` check of servers that `found`
-/// already reports.
+/// Marks the problems about critical nodes and services as consequences, if the only cause is the failed `serfHealth` check of
+/// servers that are already reported in `found`.
 pub(super) fn mark_checks(
     found: &mut [Problem],
     observed: &ClusterObservations,

@@ -25,7 +25,7 @@ pub(super) fn damaged_server(name: &str) -> Problem {
     )
 }
 
-/// The problem of damaged files that this running server has not repaired.
+/// Returns a problem if this running server has damaged files that it has not repaired.
 pub(super) fn own_files(observed: &ClusterObservations) -> Option<Problem> {
     let node = &observed.node;
     let (what, remedy) = match &observed.files {

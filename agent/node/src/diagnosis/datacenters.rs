@@ -1,4 +1,4 @@
-//! Datacenters that this server cannot reach, and data that is not replicated from the primary one.
+//! Reports datacenters that this server cannot reach, and failures to replicate from the primary datacenter.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,7 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
     })
 }
 
-/// The replication problem, unless the primary is already reported as unreachable.
+/// Returns a problem if replication fails, unless the primary datacenter is already reported as unreachable.
 pub(super) fn not_replicated(
     observed: &ClusterObservations,
     servers: &[ServerHealth],
@@ -61,7 +61,8 @@ pub(super) fn not_replicated(
     (!steps.is_empty()).then(|| problem(sentences.join(" "), steps))
 }
 
-/// The remedy when the primary is a new cluster. `node` is the server on which to run the command; empty for this agent.
+/// The remedy steps for a primary datacenter that was rebuilt as a new cluster. `node` is the server on which to run the command;
+/// empty for this agent.
 fn new_primary_steps(address: SocketAddr, node: &str) -> Vec<Step> {
     vec![
         Step::manual("Restore a snapshot of the former primary there. This datacenter then follows it by itself."),

@@ -24,8 +24,9 @@ pub(super) fn failed(observed: &ClusterObservations, servers: &[ServerHealth]) -
         _ => format!("{} members have failed: {}.", names.len(), list(&names)),
     };
 
-    // A recovery may have excluded these servers, and with their old data they could form a second cluster. No peer needs that
-    // data, so discarding it is also safe for a server that was removed for another reason.
+    // Find the failed servers that have Raft data. A recovery may have excluded them, and if they restarted with their old data,
+    // they could form a second cluster. No peer needs that data, so discarding it is also safe for a server that was removed for
+    // another reason.
     let with_data = failed.filter(|member| member.tags.contains_key(CLUSTER));
     let with_data: Vec<&str> = with_data.map(|member| member.name.as_str()).collect();
     let mut steps = Vec::new();
@@ -57,14 +58,15 @@ pub(super) fn failed(observed: &ClusterObservations, servers: &[ServerHealth]) -
     ))
 }
 
-/// The problem of all live clients whose `acl.enabled` or `acl.default_policy` differs from that of the servers.
+/// Returns one problem that lists all live clients whose `acl.enabled` or `acl.default_policy` differs from that of the servers.
 pub(super) fn acl_mismatch(observed: &ClusterObservations) -> Option<Problem> {
     let wanted = Announced::by_servers(&observed.members)?;
     let differs = |own| match (own, wanted) {
         (Announced::Enabled(own), Announced::Enabled(wanted)) => {
             own.zip(wanted).is_some_and(|(own, wanted)| own != wanted)
         }
-        // Such a client forwards tokens, and with the servers' allow policy its API would be open too.
+        // A client without ACLs is harmless here: it forwards tokens, and the servers' allow policy would leave its API open
+        // anyway.
         (Announced::Disabled, Announced::Enabled(Some(DefaultPolicy::Allow))) => false,
         (own, wanted) => own != wanted,
     };

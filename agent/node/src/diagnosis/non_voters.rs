@@ -1,4 +1,5 @@
-//! Live servers that are not being promoted to voters. All are reported, whatever the cause, which only selects the remedy.
+//! Reports live servers that are not being promoted to voters. Every such server is reported; the cause only determines the
+//! remedy.
 
 use std::time::Duration;
 
@@ -32,7 +33,8 @@ pub(super) fn problems(
     found
 }
 
-/// The problem of a server that gossip does not admit. Before a bootstrap, it also explains the missing leader.
+/// Reports a server that cannot join the gossip pool because its name is in use. Before the bootstrap, this also explains why
+/// there is no leader.
 pub(super) fn name_in_use(server: &Member) -> Problem {
     let name = &server.name;
     let address = server.addr;
@@ -63,7 +65,8 @@ fn shared_raft_id(holders: &[&Member]) -> (String, Vec<Step>) {
         list(&names)
     );
 
-    // The Raft configuration may name any of the holders, even one that never had the data.
+    // Advise a new ID for the servers without data. The Raft configuration cannot decide this: it may name any server with this
+    // Raft ID, even one that never had the data.
     let empty = holders
         .iter()
         .filter(|holder| !holder.tags.contains_key(CLUSTER));

@@ -17,7 +17,7 @@ use agent_leader::bootstrap::{Reason, first_voters};
 use agent_leader::peers::server_addr;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step, Survivor};
 
-/// The problem of an agent that knows no leader.
+/// Explains why this agent knows no leader, and gives the remedy.
 pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) -> Problem {
     let voters = Voters::count(observed, servers);
     if voters.total == 0 {
@@ -86,7 +86,8 @@ pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) 
     Problem::new(Kind::NoLeader, Severity::Critical, what, steps)
 }
 
-/// The description and the remedy if servers may be running outside this agent's gossip pool, as after a leave.
+/// Returns the description and the remedy for an agent that has not joined servers that may still be running, for example after
+/// it has left the gossip pool.
 fn not_joined(observed: &ClusterObservations) -> (String, Vec<Step>) {
     let node = &observed.node;
     let names: Vec<_> = observed
@@ -128,7 +129,8 @@ fn not_joined(observed: &ClusterObservations) -> (String, Vec<Step>) {
     (what, steps)
 }
 
-/// The `agent join` argument for a server: its gossip address if known, otherwise its IP, which implies the default port.
+/// The `agent join` argument for a server: its gossip address if that is known. Otherwise only its IP address, so that the
+/// default port is used.
 fn join_address(observed: &ClusterObservations, id: Uuid, server_address: SocketAddr) -> String {
     let listed = member(observed, id).map(|member| member.addr);
     match listed.or_else(|| observed.remembered_addresses.get(&id).copied()) {
@@ -189,7 +191,7 @@ fn bring_back(observed: &ClusterObservations, missing: &[&ServerHealth]) -> Vec<
         list(&names.collect::<Vec<_>>())
     };
 
-    // Gossip reconnects only to members that have failed.
+    // Gossip reconnects by itself only to failed members, so the other missing servers need `agent join`.
     let unlisted = down
         .iter()
         .filter(|server| server.member_status != "failed");
@@ -267,7 +269,7 @@ fn recovery(
     ]
 }
 
-/// The problem of an agent that knows no Raft configuration.
+/// Explains the missing leader on an agent that knows no Raft configuration.
 fn no_servers(observed: &ClusterObservations) -> Problem {
     let servers = observed.members.iter().filter(|m| server_addr(m).is_some());
     let (alive, down): (Vec<&Member>, Vec<&Member>) = servers

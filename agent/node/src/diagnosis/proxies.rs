@@ -7,8 +7,8 @@ use agent_state::entries::gateways::{API, TERMINATING};
 use agent_state::topology::CONNECT_PROXY;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// The proxy problems, all warnings because the cluster itself works. Each problem shows the remedy for its first proxy. `agent`
-/// is the name of this agent.
+/// Returns the problems of proxies. All are warnings, because the cluster itself works. A problem may cover several proxies, and
+/// shows the remedy for the first of them. `agent` is the name of this agent.
 pub(super) fn problems(proxies: &[ProxyStatus], agent: &str) -> impl Iterator<Item = Problem> {
     let matching = |predicate: fn(&ProxyStatus) -> bool| -> Vec<&ProxyStatus> {
         proxies.iter().filter(|proxy| predicate(proxy)).collect()
@@ -116,8 +116,8 @@ fn unauthorized(proxies: &[&ProxyStatus]) -> Option<Problem> {
     ))
 }
 
-/// A step that creates a token with all permissions that this kind of proxy needs. With fewer, the proxy would lose its listeners
-/// when it restarts.
+/// Builds a remedy step that creates a token with all permissions that this kind of proxy needs. With fewer permissions, the
+/// proxy would lose its listeners when it restarts.
 fn create_token(proxy: &ProxyStatus) -> Step {
     let ProxyStatus { id, service, .. } = proxy;
     let text = format!("If {id} has no token with service:write on {service}, create one");
@@ -138,8 +138,8 @@ fn create_token(proxy: &ProxyStatus) -> Step {
     }
 }
 
-/// Builds one problem for `proxies`. The two predicates are the singular and the plural form. `detail` describes the first proxy,
-/// and may be empty.
+/// Builds one problem for `proxies`. The description uses one of two verb phrases: the singular for one proxy, the plural for
+/// several. `detail` describes the first proxy, and may be empty.
 fn problem(
     kind: Kind,
     proxies: &[&ProxyStatus],

@@ -1,4 +1,4 @@
-//! Whether a cluster without a leader has lost its quorum, and which server a recovery continues with.
+//! Decides whether a cluster without a leader has lost its quorum, and on which server to recover it.
 //!
 //! Recovering while other servers have a leader, or could elect one, forms a second cluster. So no recovery is offered if there
 //! is any doubt (safety rule 27).
@@ -17,7 +17,7 @@ use agent_types::alarm::AlarmKind;
 use agent_types::diagnosis::Survivor;
 use agent_types::repair::DAMAGED_TAG;
 
-/// How many voters of one set take part in elections.
+/// The number of live voters, and of all voters, in one voter set of the Raft configuration.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Voters {
     pub(super) alive: usize,
@@ -25,7 +25,8 @@ pub(super) struct Voters {
 }
 
 impl Voters {
-    /// Counts the voters. A joint configuration needs a majority in both sets, so a set without a quorum is returned first.
+    /// Counts the voters. A joint configuration needs a majority in both voter sets, so if one set lacks a quorum, that set's
+    /// count is returned.
     pub(super) fn count(observed: &ClusterObservations, servers: &[ServerHealth]) -> Self {
         let count = |voters: &Vec<Uuid>| {
             let is_alive = |id: &&Uuid| {
@@ -80,7 +81,7 @@ pub(super) fn has_diverged(observed: &ClusterObservations) -> bool {
     alarms.any(|(alarm, _)| alarm.kind == AlarmKind::DivergedHistory)
 }
 
-/// Whether every remaining voter lacks committed entries, so that none can be elected even by a majority.
+/// Whether every remaining voter lacks committed entries. In that case none of them can be elected, even if a majority is alive.
 pub(super) fn is_stuck(observed: &ClusterObservations, servers: &[ServerHealth]) -> bool {
     let Some(Obstacle::Behind(committed)) = observed.obstacle else {
         return false;
@@ -91,11 +92,11 @@ pub(super) fn is_stuck(observed: &ClusterObservations, servers: &[ServerHealth])
         && logs.all(|log| log.last_term < committed.term || log.last_index < committed.index)
 }
 
-/// Whether no leader can be elected without further servers or a recovery.
+/// Whether the quorum is lost: no leader can be elected unless more servers return or the cluster is recovered.
 pub(super) fn is_lost(observed: &ClusterObservations, servers: &[ServerHealth]) -> bool {
     let has_leader =
         observed.health.is_some() || observed.statuses.iter().any(|status| status.has_leader);
-    // In these cases, this agent cannot tell how the other servers are doing.
+    // In these cases, this agent cannot judge the state of the other servers, so it must not conclude that the quorum is lost.
     let is_cut_off = matches!(
         observed.obstacle,
         Some(Obstacle::Blocked(_) | Obstacle::Superseded(_))
@@ -118,9 +119,9 @@ pub(super) fn silent(observed: &ClusterObservations) -> Vec<&str> {
     silent.map(|member| member.name.as_str()).collect()
 }
 
-/// The remaining server with the highest last term, then index. By Raft's rules it has every entry that any of the others knows
-/// to be committed. Ties are broken by name, so that every agent recommends the same server and two administrators do not recover
-/// different ones.
+/// Chooses the server to recover on: the remaining server whose last log entry has the highest term, and then the highest index.
+/// By Raft's rules, that server has every entry that any remaining server knows to be committed. Ties are broken by name, so that
+/// every agent recommends the same server and two administrators do not recover different ones.
 pub fn survivor(observed: &ClusterObservations, servers: &[ServerHealth]) -> Option<Survivor> {
     // The operator performs its own recovery.
     if observed.owner.is_some() || !is_lost(observed, servers) || !silent(observed).is_empty() {

@@ -11,7 +11,7 @@ use agent_state::{HistoryEvent, RunStage};
 use agent_types::diagnosis::{Kind, Problem, Severity};
 use agent_types::restart::{STOPPED_TAG, is_in_time, is_tag_in_time};
 
-/// Time after its return in which a server that is not healthy yet still counts as restarting.
+/// How long after its restart a server may be unhealthy and still be reported as restarting.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The names of the servers that are restarting. `servers` are those of the Raft configuration.
@@ -25,7 +25,8 @@ pub fn restarting<'a>(
         .filter(|server| is_restarting(observed, server, unix_ms))
         .map(|server| server.name.as_str());
 
-    // The bootstrap server may also have left permanently. Expect it back only if the number of voters is even.
+    // A server with `-bootstrap` leaves in order to restart without the flag, but it may also have left permanently. Expect it
+    // back only if the number of remaining voters is even.
     let voters = servers.iter().filter(|server| server.voter).count();
     if voters % 2 == 1 {
         return peers.collect();
@@ -64,7 +65,7 @@ fn is_restarting(observed: &ClusterObservations, server: &ServerHealth, unix_ms:
         return is_tag_in_time(stopped, unix_ms);
     }
 
-    // Fall back to the history, because the tag disappears with the process and is never set in the WAN pool.
+    // Fall back to the server history, because the stopped tag disappears with the process and is never set in the WAN pool.
     let mut latest = observed
         .history
         .iter()

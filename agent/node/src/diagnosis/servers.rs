@@ -10,7 +10,7 @@ use agent_gossip::Status;
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// Maximum age of a response to the leader that shows a server is running. Shorter than gossip's failure detection time.
+/// A server counts as running if it has responded to the leader within this time. Shorter than gossip's failure detection time.
 const RESPONSE_AGE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) fn problems(
@@ -88,7 +88,8 @@ fn unhealthy_server(
         "Start the agent on {name} ({}) again, or repair the network to it.",
         address.ip()
     ));
-    // The leader may notice a failure first, and `force-leave` has no effect before this agent has noticed it too.
+    // Treat a server as failed only once this agent's gossip agrees. The leader may notice the failure earlier, but until then
+    // `force-leave` has no effect on this agent.
     let is_alive_here =
         member(observed, server.id).is_some_and(|member| member.status == Status::Alive);
     let status = match server.member_status.as_str() {
@@ -173,7 +174,8 @@ impl Cluster<'_> {
         self.voters() + rejoining.count() > 2
     }
 
-    /// A step to precede any remedy that stops a server, if stopping one is not safe now.
+    /// Returns a step that tells the user to repair or wait for other servers, if stopping a server is not safe now. It must
+    /// precede any remedy that stops a server.
     fn repair_first(&self) -> Option<Step> {
         let (leaving, broken): (Vec<_>, Vec<_>) = self
             .broken()
@@ -233,7 +235,8 @@ impl Cluster<'_> {
 
     fn even_voters(&self) -> Option<Problem> {
         let voters = self.voters();
-        // Two voters tolerate no failure anyway, and an unhealthy server may be about to leave.
+        // Do not warn about two voters, which tolerate no failure anyway, or while a server is unhealthy, because it may be about
+        // to leave.
         let has_learner = voters < self.servers.len();
         if has_learner || voters <= 2 || voters % 2 == 1 || self.repair_first().is_some() {
             return None;

@@ -1,4 +1,4 @@
-//! A takeover from Consul that is not complete.
+//! Reports a takeover from Consul that is not complete.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use crate::ClusterObservations;
 use agent_data_dir::takeover::{CANCEL, awaited};
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
-/// The problem of a server that replaced a Consul follower, and has no data yet.
+/// Returns a problem if this server has replaced a Consul follower, and has no data yet.
 pub(super) fn waits_for_data(observed: &ClusterObservations) -> Option<Problem> {
     let node = &observed.node;
     let leader = observed.awaited_leader.as_ref()?;
@@ -47,7 +47,7 @@ pub(super) fn missing_agents(observed: &ClusterObservations) -> Option<Problem> 
     (!names.is_empty()).then(|| Problem::new(Kind::Takeover, Severity::Warning, what, steps))
 }
 
-/// The problem of all hosts that run Consul and try to join, such as those that start from an old image.
+/// Returns one problem for all hosts that still run Consul and try to join, such as hosts that start from an old machine image.
 pub(super) fn consul_agents(observed: &ClusterObservations) -> Option<Problem> {
     if observed.consul_agents.is_empty() {
         return None;

@@ -23,7 +23,8 @@ use agent_types::remote_exec::{ACK, EXIT, JOB, OUTPUT, Spec};
 const OUTPUT_ENTRY_BYTES: usize = 4 << 10;
 /// Time for which output is buffered before it is written. Consul's value.
 const OUTPUT_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a failed write is retried, and the pause between attempts. A session that is not renewed expires after the same time.
+/// How long a failed write is retried, which equals the time after which an unrenewed session expires. The next constant is the
+/// pause between attempts.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -87,7 +88,8 @@ async fn run_job(route: Route<'_>, event: &UserEvent) -> Result<(), JobError> {
     job.write(EXIT, Bytes::from(code.to_string())).await
 }
 
-/// Reads the job. Its key must be locked by the job's session, which proves that the sender may write it.
+/// Reads the job from the KV store. The job's key must be locked by the job's session, which proves that the event's sender may
+/// write that key.
 async fn read_job(
     route: Route<'_>,
     payload: &EventPayload,
@@ -136,8 +138,8 @@ struct JobRun<'a> {
 }
 
 impl JobRun<'_> {
-    /// Writes a key under this node's prefix. Errors are retried, because a failed write kills the command, and a leader election
-    /// must not cause that.
+    /// Writes a key under this node's prefix. Errors are retried, because the command is killed if the write fails, and a mere
+    /// leader election must not kill it.
     async fn write(&self, name: &str, value: Bytes) -> Result<(), JobError> {
         let key = format!("{}/{name}", self.folder);
         let command = StateCommand::Kv(KvCommand {
@@ -172,9 +174,11 @@ impl JobRun<'_> {
             }
         };
 
-        // If the session ends first, the caller no longer reads the output, and dropping the guard kills the process group.
+        // If the session ends before the command does, nobody reads the output any more. Dropping this guard then kills the
+        // process group.
         let group = ProcessGroup::led_by(child.id());
-        // Half of the caller's timeout, so that one lost write does not look like the end of the job.
+        // Send heartbeats at half of the caller's timeout, so that the caller does not mistake one lost write for the end of the
+        // job.
         let heartbeat = (spec.wait / 2).max(OUTPUT_INTERVAL);
         let mut buffered = Vec::new();
         let mut due = Instant::now() + heartbeat;
@@ -190,7 +194,8 @@ impl JobRun<'_> {
                         due = Instant::now() + OUTPUT_INTERVAL;
                     }
                 }
-                // A command that has redirected its output needs heartbeats, too.
+                // Keep looping after the output pipe has closed, because a command that has redirected its output still needs
+                // heartbeats.
                 status = child.wait(), if !is_output_open => break status,
                 () = sleep_until(due) => {
                     // An empty entry shows the caller that the command is still running.

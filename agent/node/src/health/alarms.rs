@@ -33,7 +33,7 @@ pub enum Cause {
 }
 
 impl Health {
-    /// The current alarms with their causes, the most severe first. At most one of each kind for a node.
+    /// The current alarms with their causes, the most severe first. Each node has at most one alarm of each kind.
     pub(crate) fn alarms_with_causes(&self) -> Vec<(Alarm, Cause)> {
         let joins = self.membership.lan.conflicts();
         let cause = |alarm: &Alarm| match (alarm.kind, &self.server) {
@@ -93,7 +93,7 @@ impl Health {
                 format!("A second process with the identity of server {name}"),
             )
         } else if is_former {
-            // A healthy server may have that name by now.
+            // Add a suffix to the name, because a healthy server may be using the same name by now.
             (
                 format!("{name} (no member)"),
                 format!("Server {name}, with data that no member runs with now,"),
@@ -182,8 +182,8 @@ impl Health {
         }
     }
 
-    /// Logs an agent of another cluster. On a server, the lines start with the well-known phrases that users and tools search
-    /// for.
+    /// Logs an alarm about an agent of another cluster. On a server, the log lines start with well-known phrases, because users
+    /// and tools search for them.
     fn log_foreign(&self, alarm: &Alarm) {
         let mut conflicts = self.membership.lan.conflicts().into_iter();
         let found =

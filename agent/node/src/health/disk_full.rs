@@ -1,6 +1,6 @@
 //! Disk-full handling: a server without room for more log entries transfers leadership and reports the condition.
 //!
-//! The Raft crate handles the rest: it refuses proposals and entries of the leader, and does not start elections.
+//! The Raft crate handles the rest: with a full disk, it refuses proposals and entries from the leader, and starts no elections.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,15 +76,15 @@ async fn transfer_leadership_away(server: &Server) -> std::convert::Infallible {
     }
 }
 
-/// The first candidate with free disk space. Checked before the transfer starts, because during a transfer the leader rejects
-/// writes and gives up its lease.
+/// Returns the first candidate for leadership that has free disk space. The space is checked before the transfer starts, because
+/// during a transfer the leader rejects writes and gives up its lease.
 async fn first_with_room(server: &Server, status: &Status) -> Option<RaftId> {
     for id in status.successors() {
         let Some(address) = server.consensus.address(id, status) else {
             continue;
         };
         let asked = Request::HasRoom.send(&server.rpc_pool, address, ASK_TIMEOUT);
-        // An older server does not know this request; it may have room.
+        // An older server refuses this request because it does not know it. Assume that such a server has free space.
         if let Ok(Response(Ok(_) | Err(Error::Refused(_)))) = asked.await {
             return Some(id);
         }

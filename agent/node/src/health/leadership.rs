@@ -1,5 +1,5 @@
-//! Monitors leadership: finds out why this server cannot take part in an election, and transfers leadership when most voters
-//! cannot connect to the leader, or its disk stalls.
+//! Monitors leadership. Finds out why this server cannot take part in an election. Also transfers leadership away if most voters
+//! cannot connect to the leader, or if the leader's disk stalls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The reason why a server cannot take part in an election. The diagnosis provides the remedies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
-    /// These servers cannot connect to this one. They may well have a leader.
+    /// The named servers cannot connect to this server. They may have a leader nevertheless.
     Blocked(Vec<String>),
     /// The named server went through a recovery that excluded this server.
     Superseded(String),
@@ -52,7 +52,7 @@ fn obstacle(
     ineligible: Option<Ineligible>,
     blocked: &BTreeSet<RaftId>,
 ) -> Option<Obstacle> {
-    // This comes first, because a blocked server also falls behind.
+    // Check for blocked connections first: they also make a server fall behind, so they are the root cause.
     if !blocked.is_empty() {
         let names = blocked.iter().map(|id| describe(*id, status, members));
         return Some(Obstacle::Blocked(names.collect()));
@@ -75,7 +75,7 @@ fn describe(id: RaftId, status: &Status, members: &[Arc<Member>]) -> String {
     }
 }
 
-/// Sentences that name the voters which gossip does not list as alive.
+/// Returns sentences for the log about the voters that gossip does not list as alive.
 fn missing_voters(status: &Status, members: &[Arc<Member>]) -> Vec<String> {
     let mut down = Vec::new();
     let mut unknown = Vec::new();
@@ -99,8 +99,8 @@ fn missing_voters(status: &Status, members: &[Arc<Member>]) -> Vec<String> {
         .collect()
 }
 
-/// Whether a majority of the voters cannot connect to this server. They cannot request its vote, so they must form a quorum
-/// without it.
+/// Whether a majority of the voters cannot connect to this server. A majority is required because those voters cannot request
+/// this server's vote, and so must be able to elect a leader without it.
 fn is_unreachable(status: &Status, blocked: &BTreeSet<RaftId>) -> bool {
     blocked.intersection(&status.voters).count() > status.voters.len() / 2
 }
@@ -120,7 +120,7 @@ impl Server {
         )
     }
 
-    /// Sentences that say why this server has no leader, as far as it knows without asking other servers.
+    /// Returns sentences that explain why this server has no leader. Uses only local knowledge, and asks no other server.
     pub(crate) fn explain_missing_leader(&self) -> Vec<String> {
         if self.consensus.has_active_leader() {
             return Vec::new();
@@ -163,7 +163,7 @@ async fn hand_over_if_unfit(server: &Server) {
         Ok(to) => {
             tracing::warn!(target: "consul", "transferred leadership, {why}: to={}", status.name_of(to));
         }
-        // Debug level, because this fails at every check while the disks of all servers are stalled.
+        // Log at debug level, because the transfer fails at every check while the disks of all servers are stalled.
         Err(error) => {
             tracing::debug!(target: "consul", "failed to transfer leadership, {why}: {error}")
         }

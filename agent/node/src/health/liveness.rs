@@ -29,7 +29,8 @@ impl Health {
         self.stuck.store(what.map(Arc::new));
     }
 
-    /// A future that ends when the task has responded, and at once if this agent has no such task.
+    /// Returns a future that completes when the task has responded to a probe. It completes immediately if this agent has no such
+    /// task.
     pub fn probe(self: &Arc<Self>, task: VitalTask) -> BoxFuture<'static, ()> {
         let health = self.clone();
         let probe = async move {

@@ -36,11 +36,11 @@ pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// An agent's observations of the cluster. A field is empty if no server provided it.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterObservations {
-    /// Name of this agent; empty if it describes another datacenter.
+    /// Name of this agent; empty if the observations are about another datacenter.
     pub node: String,
     /// Process ID of the agent that `node` names.
     pub process_id: u32,
-    /// Datacenter of this agent; empty if it describes another one.
+    /// Datacenter of this agent; empty if the observations are about another datacenter.
     pub datacenter: String,
     /// `NAMESPACE/NAME` of the ConsulCluster that this agent is a pod of.
     pub owner: Option<String>,
@@ -48,18 +48,19 @@ pub struct ClusterObservations {
     pub primary: Option<String>,
     /// Whether this agent has ACLs enabled.
     pub has_acls: bool,
-    /// Without a leader, the status reported by each server that responds.
+    /// The status reported by each server that responds. Collected only if there is no leader.
     pub statuses: Vec<ServerStatus>,
-    /// Without a leader, the servers that are not in this agent's gossip pool, although they may be running: a server with
-    /// data answers at the address, or its port accepts connections.
+    /// The servers that may be running although they are not in this agent's gossip pool: either a server with data answers at
+    /// the address, or the port accepts connections. Collected only if there is no leader.
     pub unjoined: Vec<KnownAddress>,
-    /// Without a leader, the last known gossip addresses of servers, by node ID.
+    /// The last known gossip addresses of servers, by node ID. Collected only if there is no leader.
     pub remembered_addresses: BTreeMap<Uuid, SocketAddr>,
-    /// Without a leader, the node IDs of the outgoing and the incoming voters, if this server has a joint configuration.
+    /// The node IDs of the outgoing and the incoming voters, if this server has a joint configuration. Collected only if there is
+    /// no leader.
     pub joint_voters: Option<[Vec<Uuid>; 2]>,
     /// The health of the catalog, from any server.
     pub catalog: Option<CatalogHealth>,
-    /// The critical checks that the caller may read, if absent servers may explain all critical nodes.
+    /// The critical checks that the caller may read. Collected only if there are no more critical nodes than failed servers.
     pub critical_checks: Vec<Arc<Check>>,
     /// The proxies and gateways, from any server.
     pub proxies: Vec<ProxyStatus>,
@@ -77,9 +78,9 @@ pub struct ClusterObservations {
     pub refused_servers: Vec<Arc<Member>>,
     /// The gossip members of the datacenter.
     pub members: Vec<Arc<Member>>,
-    /// The nodes that were taken over from Consul, and that their agents have not updated since.
+    /// The nodes that were imported from Consul in a takeover, and that their agents have not updated since.
     pub awaited: Vec<Arc<agent_state::Node>>,
-    /// Name of Consul's leader, while this server waits for its data.
+    /// Name of Consul's leader, while this server waits for that leader's data in a takeover.
     pub awaited_leader: Option<String>,
     /// The addresses from which Consul agents try to join this agent.
     pub consul_agents: Vec<std::net::IpAddr>,
@@ -121,7 +122,7 @@ impl Node {
     /// Collects what this agent knows about the cluster. Does not wait for a leader.
     ///
     /// # Errors
-    /// If the caller may not read it, or no server of another datacenter can be reached.
+    /// If the caller lacks the permission, or the request is for another datacenter and none of its servers can be reached.
     pub async fn observe_cluster(
         &self,
         permissions: &Permissions,
@@ -211,7 +212,8 @@ impl Node {
         Ok(observations)
     }
 
-    /// All critical checks, if so few nodes are critical that they may all be failed servers. Otherwise empty.
+    /// Returns all critical checks, if there are no more critical nodes than failed servers, so that those servers may be the
+    /// only cause. Otherwise returns an empty list.
     async fn critical_checks(&self, observed: &ClusterObservations) -> Vec<Arc<Check>> {
         let absent = observed
             .members
@@ -264,7 +266,8 @@ impl Node {
         observations.alarms = self.own_health().alarms_with_causes();
     }
 
-    /// Hides the names that need `node:read`. For the servers that make up the cluster, `operator:read` is enough.
+    /// Hides the names of members for which the caller lacks `node:read`. To see the names of the cluster's servers,
+    /// `operator:read` is enough.
     async fn redact_members(
         &self,
         observations: &mut ClusterObservations,
@@ -316,7 +319,7 @@ impl Node {
         members
     }
 
-    /// Health of the servers, if there is a leader now. [`Node::health`] would wait for one.
+    /// Returns the health of the servers if there is a leader now. Unlike [`Node::health`], this does not wait for a leader.
     async fn current_health(&self) -> Result<Option<ClusterHealth>, Error> {
         let health = async {
             match self.route().leader_address().await? {
@@ -345,7 +348,7 @@ impl Node {
         ReplicationProblems::new()
     }
 
-    /// The Raft configuration, which needs no leader.
+    /// Reads the Raft configuration. Works without a leader.
     async fn known_configuration(&self) -> Vec<RaftServer> {
         match timeout(ASK_TIMEOUT, self.route().raft_configuration(true)).await {
             Ok(Ok((servers, _))) => servers,
@@ -353,7 +356,7 @@ impl Node {
         }
     }
 
-    /// Answers a query from this server's local state, however stale, or else with a stale read on any server.
+    /// Answers a query from this server's local state, however stale it is. Falls back to a stale read on any server.
     async fn look_up(&self, query: Query) -> Option<Answer> {
         if let (Some(server), None) = (&self.inner.server, &self.scope.remote_datacenter) {
             let found = server.found(&self.scope.caller, &query, Duration::ZERO);

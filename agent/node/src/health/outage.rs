@@ -47,7 +47,8 @@ async fn report_until_there_is_a_leader(node: &Node, server: &Arc<Server>) {
         let observed = node.observe_outage(server).await;
         let now = Instant::now();
         diagnose_at = now + DIAGNOSIS_INTERVAL;
-        // The leader may never contact this server, because it is no longer a peer.
+        // Also cancel the recovery if only other servers have a leader. That leader may never contact this server, which may no
+        // longer be a peer.
         if observed.statuses.iter().any(|status| status.has_leader) {
             withdraw_recovery(server).await;
         }
@@ -55,7 +56,8 @@ async fn report_until_there_is_a_leader(node: &Node, server: &Arc<Server>) {
         let Some(problem) = missing_leader(&observed, server.env.clock.unix_ms()) else {
             continue;
         };
-        // Verify the files now: a recovery restarts this server, and they may then be the last copy of the data.
+        // Verify the Raft files before the user runs a recovery. A recovery restarts this server, and its files may then be the
+        // last copy of the data.
         if problem.kind == Kind::QuorumLost && !has_verified_files {
             has_verified_files = true;
             server.consensus.begin_to_verify_files();

@@ -51,7 +51,7 @@ fn server_not_ready(server: &Server) -> Option<String> {
     }
 
     let status = server.consensus.status();
-    // Check for a stalled sync first, because it causes the conditions below.
+    // Check for a stalled disk sync first, because it is the root cause of the conditions below.
     if let Some(stall) = status.stall.filter(|stall| stall.stage == Stage::Sync) {
         return Some(stall.stage.to_string());
     }
@@ -86,7 +86,8 @@ fn server_not_ready(server: &Server) -> Option<String> {
     )
 }
 
-/// The not-ready reason if the applied index lags too far behind the commit index. Entries not yet received count too.
+/// Returns the reason for not being ready if the applied index lags too far behind the commit index. The lag includes committed
+/// entries that this server has not received yet.
 fn behind(committed: u64, applied: u64) -> Option<String> {
     let pending = committed.saturating_sub(applied);
     (pending > PENDING_MAX).then(|| format!("{pending} committed entries are {NOT_APPLIED}"))

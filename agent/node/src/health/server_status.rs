@@ -61,7 +61,7 @@ impl KnownAddress {
 }
 
 impl Node {
-    /// The status of a server of this handle's datacenter: this server if possible.
+    /// Returns the status of one server in this handle's datacenter, preferably of this server.
     pub(crate) async fn server_status(&self, catalog: bool) -> Result<ServerStatus, Error> {
         let route = self.route();
         let Some(server) = route.local_server() else {
@@ -151,7 +151,8 @@ impl Node {
         let is_absent = match response {
             Ok(Ok(status)) => return Reply::Status(status),
             Ok(Err(_)) => false,
-            // The kernel of a hung machine still accepts connections, so after a timeout, rely on gossip if it lists the server.
+            // A hung machine's kernel still accepts connections, so a timeout does not show that the server runs. If gossip lists
+            // the server, rely on its gossip status instead.
             Err(error) if error.is_timeout() => listed.iter().any(|member| member.id == server.id),
             Err(error) => error.is_other_cluster(),
         };

@@ -1,12 +1,13 @@
 //! Compares the state of all servers at one log index, periodically and on request.
 //!
-//! The leader asks every server for a hash. Without concurrent writes, all servers are at the same index. Otherwise the leader
-//! proposes a `Noop`, at whose index every server keeps a checkpoint of its state for a few seconds. Hashes are computed on the
-//! blocking pool, while writes continue.
+//! The leader asks every server for a hash of its state. If no writes are in progress, all servers are already at the same index.
+//! Otherwise the leader proposes a `Noop`, and every server keeps a checkpoint of its state at that entry's index for a few
+//! seconds. Hashes are computed on the blocking pool, while writes continue.
 //!
 //! Every server keeps a copy of the findings, so that an alarm outlasts a change of leader and a restart.
 //!
-//! Findings are kept only in memory. Corruption that the majority shares, such as from a leader's snapshot, is not detected.
+//! Findings are kept only in memory. The check cannot detect corruption that a majority of the servers share, for example after
+//! they installed a leader's corrupt snapshot.
 
 mod follow;
 mod hash;
@@ -36,7 +37,7 @@ use agent_types::alarm::Alarm;
 /// If no entry is applied for this long, the comparison is first tried without proposing a `Noop`.
 const QUIET_TIME: Duration = Duration::from_millis(50);
 
-/// Maximum time that a server waits to apply the requested index.
+/// Maximum time that a server waits until it has applied the index at which a hash is requested.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum time since the last contact for a server to count as reachable.
@@ -234,7 +235,8 @@ impl Server {
         hashed.await.map_err(|_| Error::ShuttingDown)
     }
 
-    /// Sends a request that is answered with findings, and adds them. Returns whether it was answered.
+    /// Sends a request to another server, and merges the findings in its response into this server's. Returns whether the server
+    /// responded.
     async fn exchange_findings(&self, id: RaftId, request: impl Call<Output = Findings>) -> bool {
         match self.ask_peer(id, request, FINDINGS_TIMEOUT).await {
             Ok(news) => {

@@ -104,7 +104,8 @@ impl Limiter {
                 Ok(stamped) if server.leads() => {
                     Operation::of_write(&stamped.command, &server.shared.load())
                 }
-                // A follower's state may be stale, and it only redirects the sender to the leader, so classify without the state.
+                // On a follower, classify the command without the state: that state may be stale, and the follower only redirects
+                // the sender to the leader.
                 Ok(stamped) => Operation::of_command(&stamped.command)
                     .or_bad_news(stamped.command.may_be_bad_news()),
                 Err(_) => Operation::of_request(request),
@@ -144,7 +145,8 @@ impl Limiter {
         self.rates.count_client(accessor, address)
     }
 
-    /// Samples a request to this agent's HTTP API. The sample records `secret`, or the default token if it is empty.
+    /// Samples a request to this agent's HTTP API. The sample records the token `secret`; if `secret` is empty, it records the
+    /// default token.
     pub fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>> {
         let mut sample = self.traffic.sample(now)?;
         if self.policy.get().is_some() {

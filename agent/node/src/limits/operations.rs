@@ -17,20 +17,22 @@ pub(crate) enum Kind {
     Addition,
     /// Any other write.
     Write,
-    /// A session renewal. It writes nothing, and a flood of other requests must not make the session lose its locks.
+    /// A session renewal. It has its own class because it writes nothing, and a flood of other requests must not make a session
+    /// lose its locks.
     Renewal,
-    /// See [`Store::is_recovery`]. A flood of other writes must not keep an instance out of service.
+    /// A write that improves an instance's health or changes its address: see [`Store::is_recovery`]. It has its own class so
+    /// that a flood of other writes cannot keep an instance out of service.
     Recovery,
     /// A failure report: see [`Store::worsens_health`].
     BadNews,
-    /// Requests that the cluster needs to work, or that show its state.
+    /// A request that no limit applies to, because the cluster needs it to work, or because it shows the cluster's state.
     Exempt,
 }
 
 /// The protections that apply to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Rules {
-    /// Whether the request's new rows must fit into the reserve when the quota is full.
+    /// Whether the quota applies: when it is full, the request is admitted only if its new rows fit into the reserve.
     pub(crate) needs_room: bool,
     /// Whether the per-token and per-address limits apply.
     pub(crate) has_client_limit: bool,
@@ -75,8 +77,8 @@ const fn exempt(name: &'static str) -> Operation {
     Operation { name, kind }
 }
 
-/// Commands that only the cluster itself proposes. The leader does not count its own proposals, so this limits only other
-/// senders.
+/// The operation for commands that normally only the cluster itself proposes. The leader's own proposals are not counted, so the
+/// rate limit affects only other senders.
 const INTERNAL: Operation = write("Internal.Apply");
 
 impl Operation {
@@ -112,7 +114,7 @@ impl Operation {
         }
     }
 
-    /// Classifies a command by what it would do to this state.
+    /// Classifies a command by the effect that it would have on `store`.
     pub(crate) fn of_write(command: &Command, store: &Store) -> Self {
         let mut operation = Self::of_command(command);
         if store.is_recovery(command) {
@@ -131,7 +133,7 @@ impl Operation {
         Self { kind, ..self }
     }
 
-    /// Classifies a request of another node by its content; wrappers do not matter.
+    /// Classifies a request from another node. A wrapped request is classified like the request inside it.
     pub(crate) fn of_request(request: &Request) -> Self {
         match request {
             Request::WithToken { request, .. }
@@ -177,7 +179,7 @@ impl Operation {
             },
             Request::Logout => write("ACL.Logout"),
             Request::ReplicationStatus => exempt("ACL.ReplicationStatus"),
-            // One such request serves many reads, which were counted on arrival.
+            // Exempt, because a ReadIndex request serves many reads that the follower has already counted.
             Request::ReadIndex { .. } => exempt("Internal.ReadIndex"),
             // Requests of servers that form a cluster.
             Request::Promise(_) | Request::Release(_) | Request::Confirm(_) => {
@@ -201,14 +203,16 @@ impl Operation {
             Command::Prepared(_) => addition("PreparedQuery.Apply"),
             Command::SetCoordinates(_) => write("Coordinate.Update"),
             Command::Entry(step) | Command::CheckedEntry(step) => match step {
-                // Otherwise an entry that refuses all writes could never be removed.
+                // Changes of the `rate-limit` entry are exempt. Otherwise an entry that refuses all writes could never be changed
+                // or removed.
                 ConfigEntryCommand::Set { entry, .. } if entry.kind == rate_limit::KIND => {
                     exempt("ConfigEntry.Apply")
                 }
                 ConfigEntryCommand::Delete { kind, .. } if kind == rate_limit::KIND => {
                     exempt("ConfigEntry.Delete")
                 }
-                // Not an addition, so that a deny intention can be written even when the quota is full.
+                // Intentions count as plain writes rather than additions, so that a deny intention can be written even when the
+                // quota is full.
                 ConfigEntryCommand::Set { entry, .. } if entry.kind == intentions::KIND => {
                     write("ConfigEntry.Apply")
                 }

@@ -39,13 +39,13 @@ const LARGEST_AGE_MAX: Duration = Duration::from_secs(2);
 /// Assumed maximum ratio of a catalog row's memory to the size of its command.
 const EXPANSION: u64 = 10;
 
-/// Derives the ID of a new cluster from a random UUID. UUID version 8 marks a cluster that enforces the quota by default. Earlier
-/// releases formed clusters with version 4, and also accept version 8.
+/// Derives the ID of a new cluster from a random UUID. The ID is a version 8 UUID, which marks a cluster that enforces the quota
+/// by default. Earlier releases create version 4 IDs, but also accept version 8.
 pub(crate) fn new_cluster_id(random: Uuid) -> Uuid {
     uuid::Builder::from_custom_bytes(random.into_bytes()).into_uuid()
 }
 
-/// The quota in bytes, and whether it is enforced. `memory` is that of the smallest server.
+/// Returns the quota in bytes, and whether it is enforced. `memory` is the memory of the server that has the least.
 fn choose(
     setting: Option<Quota>,
     cluster: Option<Uuid>,
@@ -66,9 +66,9 @@ fn choose(
 /// The leader's view of the state size and the quota.
 #[derive(Default)]
 pub(crate) struct StateQuota {
-    /// The size of the incrementally counted tables at which the quota is full; 0 if the quota is not enforced.
+    /// The quota is full when the incrementally counted tables reach this size in bytes; 0 if the quota is not enforced.
     counted_bytes_max: AtomicU64,
-    /// Bytes of commands for the other tables that may still be proposed before those tables are measured again.
+    /// How many more bytes of non-KV commands may be proposed before the next measurement of the state is due.
     unmeasured_bytes_left: AtomicU64,
     /// Notified when a new measurement is due, and when the settings change.
     pub(crate) due: Notify,
@@ -80,9 +80,10 @@ pub(crate) struct StateQuota {
 
 #[derive(Default)]
 struct Measured {
-    /// Usage of the measured tables. Excludes the counted tables, and the largest prefixes and services.
+    /// The result of the last measurement. It excludes the incrementally counted tables, and the lists of the largest prefixes
+    /// and services.
     usage: StateUsage,
-    /// Earlier indexes of the state, the oldest first.
+    /// The state's index at earlier times, oldest first. Used to report recent growth.
     indexes: VecDeque<(Instant, u64)>,
 }
 
@@ -235,7 +236,7 @@ impl Server {
         Ok(usage)
     }
 
-    /// The error of a write that the quota refuses.
+    /// Builds the error for a write that is refused because the quota is full.
     pub(crate) async fn quota_refusal(&self, caller: &Caller) -> Error {
         self.detailed_usage(caller).await.map_or_else(|error| error, |usage| {
             Error::quota_exceeded(&format!(

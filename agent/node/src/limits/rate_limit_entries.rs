@@ -8,7 +8,7 @@ use agent_state::entries::rate_limit::{KIND, NAME, RateLimit, client_rates};
 use agent_state::entries::source_limit::{self, source_limits};
 use agent_state::{Answer, ConfigEntry, Query};
 
-/// Keeps this server's rate limits equal to the config entries.
+/// Updates this server's rate limits whenever the config entries change.
 pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<Limiter>) {
     // Changes of entries of any kind wake this query.
     let query = Query::Entries {
@@ -33,7 +33,7 @@ pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<
         }
         let by_source = match (&limit, store.query(&query)) {
             (None, Answer::Entries(found)) => source_limits(&found),
-            // The limits of `rate-limit` replace all others.
+            // A `rate-limit` entry with `Priority` overrides the `control-plane-request-limit` entries.
             _ => Vec::new(),
         };
         drop(store);

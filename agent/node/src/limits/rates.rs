@@ -1,6 +1,6 @@
-//! Rate limits: of requests that this server answers (`limits.request_limits`, or the `rate-limit` config entry), and of
-//! requests that this agent sends to servers (`limits.rpc_rate`). Both are off by default, and then cost one pointer check
-//! per request.
+//! Rate limits for two kinds of requests: those that this server answers (`limits.request_limits`, or the `rate-limit` config
+//! entry), and those that this agent sends to servers (`limits.rpc_rate`). Both limits are off by default, and then cost one
+//! pointer check per request.
 //!
 //! Raft and gossip are never limited: they have their own connections and code.
 
@@ -112,7 +112,7 @@ struct Exceeded {
     /// Name of the limit.
     limit: &'static str,
     mode: RequestMode,
-    /// `None` for clients of this agent's API.
+    /// The address of the agent that sent the request; `None` for a request to this agent's own API.
     from: Option<SocketAddr>,
 }
 
@@ -120,7 +120,7 @@ struct Exceeded {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Within,
-    /// Over the limit with this name.
+    /// The request exceeds the limit with this name.
     Over(&'static str),
 }
 
@@ -162,8 +162,8 @@ impl Rates {
         }
     }
 
-    /// Applies the limits of a new configuration. An unchanged limit keeps its state, so that a reload does not reset
-    /// it.
+    /// Applies the limits of a new configuration. A limit that has not changed keeps its token bucket, so that a reload does not
+    /// refill it.
     pub(crate) fn reload(&self, config: &Config) {
         self.set_limits(config.server, config.rates);
     }

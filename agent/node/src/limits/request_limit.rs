@@ -32,7 +32,8 @@ impl Limit {
     fn take(&self, amount: usize) -> bool {
         // Relaxed: only the sum matters, no other memory depends on it.
         let before = self.used.fetch_add(amount, Ordering::Relaxed);
-        // A single request may exceed the limit, or it could never be accepted.
+        // Always admit a request if no other is in progress. Otherwise a request that is larger than the limit could never be
+        // accepted.
         let fits = before == 0 || before.saturating_add(amount) <= self.max;
         if !fits {
             self.give_back(amount);

@@ -1,9 +1,9 @@
-//! The reserve that admits small writes at a full quota. Pure: callers pass the time and the state.
+//! A reserve of space that lets small writes through when the state quota is full. Pure: callers pass the time and the state.
 //!
-//! The application that leaks data is unknown, so all are treated alike. Each admitted row is charged to several accounts: a
-//! global one, one for its token, and one for each of its [`RowGroup`]s. A row is admitted while the *sum* of its accounts fits
-//! into the reserve. A leak that always hits the same five accounts therefore stops at a fifth of the reserve, and a row that
-//! avoids even one of these accounts still fits.
+//! The leader does not know which application is filling the state, so it treats all of them alike. Each admitted row is charged
+//! to several accounts: a global one, one for its token, and one for each of its [`RowGroup`]s. A row is admitted while the *sum*
+//! of its accounts fits into the reserve. So an application whose rows are always charged to the same five accounts is stopped
+//! after using a fifth of the reserve. A row that avoids even one of these accounts still fits.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -26,7 +26,8 @@ const ROW_BYTES_MAX: u64 = 64 << 10;
 /// Minimum charge for a row, which covers the memory of its [`Charge`].
 const ROW_BYTES_MIN: u64 = 256;
 
-/// Time after which deleted rows are refunded again before a write is refused. A refund scans all charges.
+/// Minimum interval between refunds. Before a write is refused, the charges of deleted rows are refunded, which requires a scan
+/// of all charges.
 const REFUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The rows that this server admitted above the quota while it was the leader.
@@ -39,7 +40,8 @@ pub(super) struct Reserve {
     charges_since_refund: usize,
 }
 
-/// Held until a write completes, so that its rows are not refunded as deleted in the meantime.
+/// A guard that is held until a write completes. Without it, rows that are not written yet would look deleted, and their charges
+/// would be refunded.
 #[derive(Default)]
 pub(crate) struct PendingWrite(Vec<Arc<()>>);
 
@@ -84,7 +86,7 @@ impl Reserve {
 
         let mut pending = PendingWrite::default();
         for (growth, mut charge) in rows.iter().zip(wanted) {
-            // A lock that is deleted and created again is charged only once.
+            // Replace an earlier charge for the same row, so that a lock that is deleted and created again is charged only once.
             if let Some(old) = self.remove(&growth.row) {
                 charge.bytes = charge.bytes.max(old.bytes);
                 charge.writes = old.writes;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::limits::{Bucket, Operation, ServerRate};
 use agent_state::entries::source_limit::SourceLimit;
 
-/// Minimum number of buckets at which full (idle) buckets are removed.
+/// Idle buckets, which have refilled completely, are removed only once there are at least this many buckets.
 const BUCKETS_MIN: usize = 1024;
 
 /// The limits, and a token bucket for each source address.
@@ -37,7 +37,8 @@ impl SourceRates {
         }
     }
 
-    /// Counts a request. Returns `None` if it is within all limits, otherwise whether an exceeded limit is enforced.
+    /// Counts a request. Returns `None` if it is within all limits, `Some(true)` if it exceeds an enforced limit, and
+    /// `Some(false)` if it exceeds only permissive limits.
     pub(crate) fn exceeded(
         &self,
         source: IpAddr,

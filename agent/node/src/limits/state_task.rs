@@ -12,11 +12,12 @@ use agent_raft::RaftId;
 use agent_rpc::{ServerLimits, call};
 use agent_state::{Command, Feature, RevisionCommand, RevisionSettings};
 
-/// Interval between rounds, and the shorter interval while a change of the history settings waits for other servers.
+/// Interval between rounds of this task. The shorter `WAITING_INTERVAL` applies while a change of the history settings waits for
+/// other servers.
 const INTERVAL: Duration = Duration::from_secs(10);
 const WAITING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Minimum pause after a round, as a multiple of the duration of its measurement.
+/// After each round, the task pauses at least this many times as long as measuring the state took.
 const PAUSE_FACTOR: u32 = 20;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,7 +35,7 @@ type Others = BTreeMap<RaftId, ServerLimits>;
 impl Server {
     /// Answers [`Request::ServerLimits`].
     pub(crate) fn server_limits(&self) -> ServerLimits {
-        // A simulated server must not depend on the machine.
+        // In a simulation, do not read the host's memory size, because results must not depend on the machine.
         let is_real = self.env.disk.wants_threads();
         ServerLimits {
             memory_bytes: is_real.then(agent_env::memory_limit).flatten(),

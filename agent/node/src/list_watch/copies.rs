@@ -63,7 +63,8 @@ impl Copies {
         request.send_as(pool, server, time_left(), mark).await
     }
 
-    /// Brings a copy up to date, and keeps it if there is memory. None if the patches do not fit.
+    /// Updates a copy of a list from a server's reply, and caches it if there is enough memory. `None` if the patches do not
+    /// apply to the copy.
     async fn update(
         &self,
         key: Uuid,
@@ -74,7 +75,8 @@ impl Copies {
             agent_env::move_to_pool().await;
         }
 
-        // Release the old copy's memory first. Its rows are then moved rather than cloned, unless another request shares it.
+        // Remove the old copy from the cache first. Its rows can then be moved rather than cloned, unless another request still
+        // uses it.
         self.0.remove(key);
         let old = copy.map(|copy| copy.answer.clone());
         let answer = match reply.update {

@@ -1,4 +1,4 @@
-//! Values that are kept for as long as watchers use them, within a limit on memory.
+//! A memory-bounded cache that keeps each value for as long as watchers use it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
 
-/// A value is dropped after it has been unused for one to two times this duration. Applications pause between requests, for
-/// example while they reload a proxy.
+/// A value is dropped after it has been unused for one to two times this duration. The delay is needed because applications pause
+/// between requests, for example while they reload a proxy.
 const UNUSED_TIME: Duration = Duration::from_secs(30);
 
 /// Memory for all values together.
@@ -74,14 +74,14 @@ impl<V: Send + Sync + 'static> Kept<V> {
         Some(slot.value)
     }
 
-    /// Reserves memory for a value, which must hold the permit. `None` if there is not enough.
+    /// Reserves memory for a value. The caller must store the permit in the value. `None` if there is not enough memory.
     pub(super) fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(bytes).ok()?;
         self.memory.clone().try_acquire_many_owned(bytes).ok()
     }
 }
 
-/// Drops unused values until there are none.
+/// Periodically drops unused values, and ends when the cache is empty.
 async fn sweep<V>(slots: Weak<Mutex<Slots<V>>>) {
     loop {
         tokio::time::sleep(UNUSED_TIME).await;

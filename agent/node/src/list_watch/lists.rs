@@ -36,7 +36,8 @@ pub(crate) struct Watcher {
 
 /// The answers to one query for callers with the same permissions.
 struct List {
-    /// The first watcher that finds a new version builds it, while the others wait for this lock.
+    /// The cached versions of the list. The first watcher that sees a change builds the new version, while the others wait for
+    /// this lock.
     content: Mutex<Option<Content>>,
     indexes: IndexCache,
 }
@@ -192,8 +193,8 @@ impl Server {
     }
 }
 
-/// The cache key of a list. Watchers with the same key may read the same rows. A reply that another server has filtered is keyed
-/// by the caller's token, because the permissions that it applied are unknown.
+/// The cache key of a list. Watchers with the same key may read the same rows. If another server has already filtered the reply,
+/// the key contains the caller's token, because this server does not know which permissions were applied.
 fn key_of(scope: &Scope, query: &Query, found: &Found) -> Uuid {
     match found.source() {
         Source::State(_, permissions) => hash(&(query, "state", permissions.digest_for(query))),

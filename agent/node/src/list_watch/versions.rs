@@ -7,14 +7,14 @@ use crate::route::found::decoded_bytes;
 use agent_rpc::ListUpdate;
 use agent_state::{Answer, Patch};
 
-/// Maximum number of patches. At ten changes a second, a watcher may pause for 25 seconds.
+/// Maximum number of patches that are kept. At ten changes a second, a watcher may pause for 25 seconds and still get patches.
 const PATCHES_MAX: usize = 256;
 
 pub(super) struct Versions {
     newest: Arc<Answer>,
     /// The number of the newest version.
     number: u64,
-    /// Oldest first. Together, they are no larger than the list.
+    /// The patches, oldest first. Together, they have no more rows than the list.
     patches: VecDeque<Arc<Patch>>,
     patch_rows: usize,
     patch_bytes: usize,
@@ -35,12 +35,12 @@ impl Versions {
         self.number
     }
 
-    /// Estimated memory of the patches. Their rows may no longer be shared with the state.
+    /// Estimated memory of the patches. Their rows count in full, because the state may no longer share them.
     pub(super) fn patch_bytes(&self) -> usize {
         self.patch_bytes
     }
 
-    /// Makes `answer` the newest version. It may be the same as an earlier one.
+    /// Makes `answer` the newest version. Does nothing if `answer` equals the current version.
     pub(super) fn push(&mut self, answer: Answer) {
         let number = self.number.wrapping_add(1);
         let Some(patch) = Patch::between(&self.newest, &answer) else {

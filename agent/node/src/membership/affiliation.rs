@@ -96,8 +96,8 @@ pub(crate) async fn publish_cluster(server: Arc<Server>) {
     }
 }
 
-/// The cluster ID expected of the server at `address`: this agent's own, unless the WAN pool lists a server of another datacenter
-/// at that address.
+/// The cluster ID that the server at `address` is expected to have. This is the agent's own cluster ID, unless the WAN pool lists
+/// a server of another datacenter at that address.
 pub(super) fn expected_cluster(
     lan: &Gossip,
     wan: Option<&Gossip>,

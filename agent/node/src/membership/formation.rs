@@ -21,13 +21,14 @@ use agent_raft::transport::{self, Pool};
 use agent_raft::{Consensus, PeerNode, RaftId};
 use agent_rpc::{Promise, Request, Response};
 
-/// Timeout of a promise request.
+/// Timeout of a request that asks another server to promise to take part in the new cluster.
 const PROMISE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a promise request waits for this server's initial join to finish. Shorter than [`PROMISE_TIMEOUT`].
 const JOIN_WAIT: Duration = Duration::from_secs(1);
 
-/// Interval at which the decision is repeated without a gossip change, because a promise may be refused only temporarily.
+/// Interval at which the bootstrap decision is repeated even if gossip reports no change. Needed because another server may
+/// refuse its promise only temporarily.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Interval at which the reason for waiting is logged again.
@@ -63,7 +64,7 @@ enum FormationError {
     NoPromise { name: String, error: PromiseError },
 }
 
-/// Why another server gave no promise.
+/// Why another server did not promise to take part in the new cluster.
 #[derive(Debug, thiserror::Error)]
 enum PromiseError {
     #[error(transparent)]
@@ -101,14 +102,14 @@ impl Formation {
         }
     }
 
-    /// Decides and acts once; returns true if this server belongs to a cluster.
+    /// Runs one round of the bootstrap decision, and acts on the result. Returns true if this server belongs to a cluster.
     async fn step(&self, throttle: &mut LogThrottle<String>) -> Result<bool, FormationError> {
         let identity = self.consensus.identity();
         let initialized = self.consensus.is_initialized().await?;
         let has_state = initialized || identity.cluster().is_some();
 
         if initialized && let Some((cluster, _)) = identity.promise() {
-            // The server stopped after the cluster was formed and before its id was stored.
+            // The server stopped after it formed the cluster but before it stored the cluster ID, so adopt the promised ID now.
             identity
                 .in_background(move |identity| identity.adopt(cluster))
                 .await?;
@@ -203,8 +204,8 @@ impl Formation {
             .own_promise()
             .unwrap_or_else(|| new_cluster_id(self.env.random.uuid()));
         let identity = self.consensus.identity();
-        // The promise is stored before Raft is initialized, so that after a crash in between the cluster gets the same
-        // id.
+        // Store the promise, which contains the cluster ID, before Raft is initialized. After a crash between the two steps, the
+        // cluster then gets the same ID.
         let own = self.node_id;
         identity
             .in_background(move |identity| identity.promise_to(cluster, own))
@@ -301,15 +302,17 @@ impl Formation {
         let Response(answer) = request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT).await?;
         answer?;
 
-        // A server's Raft ID is fixed only once it has promised. Gossip may still show its ID from before a restart.
+        // Verify the Raft ID directly, because gossip may still show an ID from before a restart. The ID can no longer change
+        // once the server has promised.
         if !self.consensus.responds_as(id, addr).await {
             return Err(PromiseError::OtherRaftId(id));
         }
         Ok(())
     }
 
-    /// Releases this server's promise if the initiator no longer holds it, because the initiator never formed that cluster or
-    /// lost its `raft/` directory. This server has never voted in that cluster, so releasing is safe.
+    /// Asks the initiator whether this server's promise still applies, and releases the promise if not. That happens if the
+    /// initiator never formed the cluster, or lost its `raft/` directory. This server has never voted in that cluster, so
+    /// releasing is safe.
     async fn confirm_promise(&self) -> Result<(), FormationError> {
         let identity = self.consensus.identity();
         let Some((cluster, initiator)) = identity.promise().filter(|(_, of)| *of != self.node_id)
@@ -379,7 +382,8 @@ impl Server {
             let _ = tokio::time::timeout(JOIN_WAIT, attempted).await;
         }
 
-        // Read the flag before the members, so that the members include everything that the join found.
+        // Read `join_attempted` before the member list. If the flag is set, the list then includes every member that the join
+        // found.
         let everybody_was_asked = *join_attempted.borrow();
         let has_state = self.consensus.is_initialized().await?;
         let situation = Situation {

@@ -99,8 +99,8 @@ impl Membership {
             let before = nodes.len();
             let mut failure = None;
             for mut joined in results {
-                // Follow a restored cluster only after all addresses were tried, because any of them may lead to this client's
-                // own cluster.
+                // A client may switch to a restored cluster only after all addresses were tried, because any of them may lead to
+                // the client's original cluster.
                 if !has_failed_search {
                     joined = gossip.follow_restore(joined).await;
                 }
@@ -124,7 +124,7 @@ impl Membership {
         }
     }
 
-    /// The first attempt of `retry_join`, which is logged.
+    /// Runs and logs the first round of `retry_join`.
     async fn first_join_round(&self, pool: Pool, addresses: &[String]) -> Answers {
         if addresses.is_empty() {
             return Answers::default();
@@ -134,9 +134,9 @@ impl Membership {
         self.join_all(pool, addresses).await
     }
 
-    /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one responds. Sets
-    /// `join_attempted` when every address has been tried; on a server that could form a cluster alone, all provider lookups must
-    /// also have succeeded. On an error, the agent must exit.
+    /// Contacts the known members and the `retry_join` addresses once, and then repeats `retry_join` until a node responds. Sets
+    /// `join_attempted` when every address has been tried. On a server that could form a cluster alone, that also requires all
+    /// discovery provider lookups to have succeeded. On an error, the agent must exit.
     pub(crate) async fn join_at_start(
         &self,
         has_cluster: impl Fn() -> bool,
@@ -147,7 +147,8 @@ impl Membership {
             self.first_join_round(Pool::Lan, &config.retry_join)
         );
         log_rejoined(remembered);
-        // A duplicate that kept running would replace the original at the original's next restart.
+        // Exit if the pool has refused this agent as a duplicate. If it kept running, it would replace the original agent at the
+        // original's next restart.
         if let Some(refusal) = self.refusal_as_copy()
             && !self.has_other_members(Pool::Lan)
         {
@@ -187,7 +188,8 @@ impl Membership {
         };
         log_rejoined(wan.gossip.rejoin().await);
         let config = &self.config.wan;
-        // The primary may have been rebuilt. These rounds check for that before joining, but do not support a limit on attempts.
+        // The primary may have been rebuilt, so use the join rounds that check for that first. They cannot be used with
+        // `retry_max`, because they support no limit on attempts.
         if config.retry_max == 0 && self.remembers_primary().await {
             self.join_outsiders(Pool::Wan, &config.retry_join).await;
             self.join_wan_again().await;
@@ -204,9 +206,9 @@ impl Membership {
         Ok(())
     }
 
-    /// Repeats until another node answers; `answers` is the result of the first attempt. The list often contains this
-    /// node's own address, and the others may start later. `report` gets the result of each further attempt. An error
-    /// is the reason why the agent must exit.
+    /// Repeats the join until another node answers. An answer from this node itself is not enough: the list often contains its
+    /// own address, and the other nodes may start later. `answers` is the result of the first attempt, and `report` gets the
+    /// result of each further attempt. An error is the reason why the agent must exit.
     pub(crate) async fn retry_join(
         &self,
         pool: Pool,
@@ -247,7 +249,7 @@ impl Membership {
                     tracing::warn!(target: "agent", "({pool}) join failed, will retry: retry_interval={interval:?}");
                 }
             }
-            // No jitter with `retry_max`, because the configuration relies on the total duration of the attempts.
+            // Add no jitter if `retry_max` is set, because users rely on the total duration of the configured attempts.
             let pause = match max_attempts {
                 0 => self.join_pause(interval),
                 _ => interval,

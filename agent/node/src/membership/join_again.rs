@@ -1,6 +1,6 @@
 //! Keeps retrying the join addresses after startup. Gossip contacts a missing member only at its old address, and refuses a
-//! different node there. So servers that were rebuilt, or were down when the first join succeeded, can be found only through the
-//! join addresses.
+//! different node at that address. So only the join addresses can lead to servers that were rebuilt, or that were down when the
+//! first join succeeded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ enum Round {
     /// As `Addresses`, but also queries the discovery providers. Their APIs have quotas, so this is used only when a server seems
     /// to be missing.
     Providers,
-    /// Joins as at the start, and logs every failure.
+    /// For an isolated agent: joins all addresses as at startup, and logs every failure.
     Alone,
 }
 

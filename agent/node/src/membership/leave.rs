@@ -28,8 +28,8 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const LINGER_TIME: Duration = Duration::from_secs(30);
 
 impl Node {
-    /// Keeps the process running for a while after it leaves. If it exited, a supervisor would restart it, and it would rejoin
-    /// before the supervisor is told to remove it.
+    /// Keeps the process running for a while after the node has left. If the process exited at once, its supervisor would restart
+    /// it, and the node would rejoin before the supervisor is told to remove it.
     pub fn linger_after_leave(&self) {
         self.inner.lingers.store(true, Ordering::Relaxed);
     }
@@ -70,7 +70,7 @@ impl Node {
             match &self.inner.server {
                 Some(server) => {
                     tracing::info!(target: "consul", "server starting leave");
-                    // Both can run at once: while leadership is transferred, this server is still in both pools.
+                    // The two steps can run concurrently, because this server stays in both pools while it transfers leadership.
                     tokio::join!(self.leave_wan(), server.transfer_leadership());
                     self.membership().lan.announce_leaving().await;
                     server.wait_until_removed().await;
@@ -87,9 +87,9 @@ impl Node {
         })
     }
 
-    /// Stops without leaving, for a restart: the voters stay the same. A leader transfers leadership first. Otherwise
-    /// the others would notice its absence only after an election timeout, which is most of the time without a leader
-    /// during a restart.
+    /// Stops for a restart, without leaving the cluster, so the set of voters stays the same. A leader transfers leadership
+    /// first. Otherwise the other servers would notice its absence only after an election timeout, which would account for most
+    /// of the leaderless time during a restart.
     pub async fn stop(&self) {
         if let Some(server) = &self.inner.server {
             let has_led = server.consensus.status().is_leader();
@@ -120,8 +120,8 @@ impl Node {
 }
 
 impl Server {
-    /// Waits until the writes that this server accepted as the leader have completed. That is the case once it has applied an
-    /// entry of the next leader, which the other servers then also know.
+    /// Waits until the writes that this server accepted as the leader have completed. They are complete once this server has
+    /// applied an entry from the next leader. By then, the other servers also know that leader.
     async fn finish_writes(&self) {
         let mut awaited = None;
         let is_applied = |status: &agent_raft::Status| {
@@ -136,8 +136,8 @@ impl Server {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 
-    /// Transfers leadership to another voter, preferring the most up-to-date one. Skips leaving voters: they would transfer it
-    /// back, and neither server would be removed.
+    /// Transfers leadership to another voter, preferring the most up-to-date one. Skips voters that are also leaving, because
+    /// they would transfer leadership back, and neither server would be removed.
     async fn transfer_leadership(&self) {
         let deadline = Instant::now() + LEAVE_TIMEOUT;
         while Instant::now() < deadline {

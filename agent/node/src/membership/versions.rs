@@ -33,7 +33,8 @@ struct Incompatible<'a> {
     versions: VersionRange,
 }
 
-/// The incompatible agents among those that exchange requests with this one: clients call only servers.
+/// Finds the agents that this agent must exchange requests with, but that share no protocol version with it. Other clients do not
+/// matter to a client, which calls only servers.
 fn incompatible(
     own: VersionRange,
     is_server: bool,

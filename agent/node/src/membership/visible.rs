@@ -69,7 +69,8 @@ impl Members {
         skipped_by_keyring(&lan.chain(wan).collect::<Vec<_>>())
     }
 
-    /// The versions of all members, for annotating nodes that a caller has read. Members of the LAN pool come last.
+    /// Returns the versions of all members, which are added to nodes that the caller has already read. Members of the LAN pool
+    /// come last.
     pub fn versions(&self) -> impl Iterator<Item = AgentVersions<'_>> {
         self.wan
             .iter()
@@ -87,7 +88,7 @@ impl Members {
     }
 }
 
-/// The member, with [`HIDDEN_NAME`] unless the caller may read its node.
+/// Returns the member, with its name replaced by [`HIDDEN_NAME`] if the caller may not read its node.
 pub(crate) fn redacted(member: &Arc<Member>, node: &str, permissions: &Permissions) -> Arc<Member> {
     if permissions.may(Resource::Node, node, Access::Read) {
         return member.clone();

@@ -31,7 +31,7 @@ pub(crate) use routing_table::{RoutingTable, WAN_JOIN_PORT, wan_name};
 /// Interval of attempts to join servers to the WAN pool when no member has changed. Consul's value.
 const FLOOD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Tag of the servers of a secondary datacenter: the name of the primary one.
+/// Gossip tag in which the servers of a secondary datacenter announce the name of the primary datacenter.
 pub(crate) const PRIMARY_DATACENTER: &str = "primary_dc";
 
 /// Consul's error messages for agents outside of the WAN pool.
@@ -129,8 +129,8 @@ impl Membership {
             .map_or_else(|_| Vec::new(), |wan| wan.gossip.members())
     }
 
-    /// The primary datacenter. On a client, the servers' setting takes precedence; `None` before its join, and with
-    /// servers of 0.4.0, which do not announce it.
+    /// The name of the primary datacenter. On a client, the setting that the servers announce takes precedence. A client gets
+    /// `None` before it has joined, and from servers of 0.4.0, which do not announce the setting.
     pub fn announced_primary(&self) -> Option<String> {
         let configured = || self.config.primary_datacenter.clone();
         if self.config.server {
@@ -172,7 +172,7 @@ impl Membership {
         found.map_err(|_| Error::NoSuchMember(name.to_owned()))
     }
 
-    /// This datacenter with its servers' LAN coordinates, for servers without a WAN pool.
+    /// Describes the local datacenter, using its servers' LAN coordinates. Used by servers that have no WAN pool.
     pub(crate) fn single_datacenter(&self, store: &Store) -> Datacenter {
         let coordinates = match store.query(&Query::Coordinates) {
             agent_state::Answer::Coordinates(rows) => rows,
@@ -201,7 +201,7 @@ impl Membership {
         self.wan.as_ref().map_or(1, |wan| wan.routing_table().len())
     }
 
-    /// Joins the servers of this datacenter to the WAN pool when one appears that is not in it (Consul's flood join).
+    /// Whenever a server of this datacenter is missing from the WAN pool, joins it to that pool (Consul's flood join).
     pub(crate) async fn flood_join(self: Arc<Self>) {
         let Some(wan) = &self.wan else {
             return;

@@ -17,15 +17,15 @@ pub enum Authority<'a> {
     Token(&'a str),
 }
 
-/// The argument that [`Node::as_agent`](crate::Node::as_agent) requires.
+/// Proof that the holder may call [`Node::as_agent`](crate::Node::as_agent).
 ///
 /// Only [`execute`] creates one, to read the hidden token of a query that the caller may execute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AgentGrant(());
 
 impl<'a> Authority<'a> {
-    /// The permissions with which a query searches. Falls back to the caller's if the token is hidden, as it is on a client
-    /// agent.
+    /// The permissions with which a prepared query searches for instances. If the query's token is hidden, as it is on a client
+    /// agent, the caller's permissions are used instead.
     fn of(query: &'a PreparedQuery) -> Self {
         match query.token.as_str() {
             "" | HIDDEN_SECRET => Self::Caller,
@@ -219,7 +219,8 @@ fn has_hidden_token(query: &PreparedQuery) -> bool {
 struct Search<'a, E> {
     request: &'a PreparedSearch,
     query: &'a PreparedQuery,
-    /// The error of the server-side search with the query's token, kept if ACLs then hid instances from the caller.
+    /// The error from asking a server to search with the query's token. Set only if the fallback search with the caller's token
+    /// was filtered by ACLs.
     refusal: Option<E>,
 }
 

@@ -24,7 +24,8 @@ pub fn owner(answer: &Answer) -> Option<String> {
     Some(nodes.first()?.node.clone())
 }
 
-/// The instances' nodes whose distance from `from` is known, nearest first. `from` itself comes first, even without a coordinate.
+/// Returns the nodes of the instances, nearest to `from` first. Omits nodes whose distance is unknown. `from` itself comes first,
+/// even without a coordinate.
 pub(crate) fn ranking(
     from: &str,
     coordinates: &Answer,

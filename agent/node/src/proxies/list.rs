@@ -13,7 +13,8 @@ const NO_STREAM: &str = "its checks pass, but it has had no stream since its age
 const HIDDEN: &str =
     "hidden: needs service:write on this service, or read access to all services and nodes";
 
-/// The status of a proxy without a known stream. A running proxy got its configuration from an earlier agent process.
+/// The status of a proxy without a known stream. If the proxy is running, it must have got its configuration from an earlier
+/// agent process, so it counts as disconnected.
 pub(super) fn without_stream(is_running: bool) -> ProxyStatus {
     let (state, reason) = if is_running {
         (ProxyState::Disconnected, NO_STREAM)

@@ -17,7 +17,8 @@ const UNACKNOWLEDGED: &str = "Envoy has not yet acknowledged its current configu
 /// Time after which a refused proxy counts as disconnected. Envoy tries again within 30 s.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(120);
 
-/// Limits on the number and name size of remembered ended streams, because any caller can open a stream under any name.
+/// Limits on how many ended streams are remembered, and on the length of their names. Needed because any caller can open a stream
+/// under any name.
 const ENDED_MAX: usize = 8192;
 const NAME_BYTES_MAX: usize = 512;
 

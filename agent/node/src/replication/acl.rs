@@ -22,7 +22,7 @@ pub(super) async fn copy_acl(
     last_index: u64,
 ) -> Result<Position, ReplicationProblem> {
     if !server.config.copies_tokens() {
-        // A new leader may not have applied its own tokens yet.
+        // Catch up first, because a newly elected leader may not have applied all committed token writes yet.
         server.up_to_date(Instant::now() + WAIT_MAX).await?;
         if !server.resolves_in_primary() {
             tokio::time::sleep(WAIT_MAX).await;
@@ -85,7 +85,7 @@ async fn replicate_acl(
             .read(Query::Acl(query), ReadOptions::default())
             .await
     };
-    // Tokens are read first: the roles and policies that they refer to were written before them.
+    // Read tokens first. The roles and policies that a token refers to were written before it, so the later reads include them.
     let (tokens, tokens_index) = if copies_tokens {
         tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?
     } else {
@@ -104,7 +104,7 @@ async fn replicate_acl(
 
     verified.confirm(primary, server).await?;
     if !(copies_tokens || server.resolves_in_primary()) {
-        // A snapshot with tokens was restored meanwhile.
+        // Start over, because a snapshot with tokens was restored locally during the reads.
         return Ok((Position::default(), (0, 0, 0)));
     }
 

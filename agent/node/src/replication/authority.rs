@@ -13,7 +13,7 @@ use agent_raft::run_blocking;
 use agent_rpc::{ReplicationProblem, call};
 use agent_state::{CaCommand, CaRoots, Command, Outcome, Query};
 
-/// Maximum number of attempts per change. An attempt fails if another CA change is applied first.
+/// Maximum number of attempts to apply one CA change. An attempt fails if another CA change is applied first.
 const ATTEMPTS_MAX: usize = 5;
 
 /// Timeout of one step.

@@ -19,15 +19,16 @@ use agent_state::{
     GLOBAL_READ_ONLY, PrimaryLineage, Query, Store, TokenFilter, entries,
 };
 
-/// Maximum number of clusters in a lineage. Each rebuild of the primary adds one.
+/// Maximum number of cluster IDs in the primary's lineage. Each rebuild of the primary adds one.
 const CLUSTERS_MAX: usize = 16;
 
 /// The cluster ID of a primary that is verified as safe to replicate from.
 pub(super) struct VerifiedPrimary(Uuid);
 
 impl VerifiedPrimary {
-    /// Verifies the primary's current cluster, and records it. Call this before reading the data, because the primary may be
-    /// restored after the reads.
+    /// Verifies that the primary's current cluster is safe to replicate from, and records it. Call this before reading the
+    /// primary's data: a later check could approve a primary that was still empty during the reads, and was restored only
+    /// afterwards.
     pub(super) async fn new(route: Route<'_>, server: &Server) -> Result<Self, ReplicationProblem> {
         let (mut found, member) = route.identify_primary().await?;
         let deadline = Instant::now() + WAIT_MAX;
@@ -35,7 +36,8 @@ impl VerifiedPrimary {
         let store = Store::clone(&server.shared.load());
         let verified = Self(found.clusters[0]);
 
-        // Ignore a former primary's record of itself if its data has since been restored from another cluster's snapshot.
+        // If this datacenter was the primary, the stored record names this datacenter itself. Ignore such a record if the data
+        // has since been restored from another cluster's snapshot.
         let record = store.primary().filter(|known| {
             known.datacenter != server.config.datacenter
                 || server.consensus.restored_from().is_none()
@@ -48,10 +50,11 @@ impl VerifiedPrimary {
                 false
             }
             Some(_) => true,
-            // Data of 0.4.0 and restored snapshots have no record.
+            // Data from 0.4.0 and restored snapshots have no record of the primary, so compare the data itself.
             None => match has_other_data(route, server, &store).await? {
                 Some(is_other) => is_other,
-                // Record nothing, so that the data is compared as soon as the token can read it.
+                // The replication token cannot read the primary's data. Record nothing, so that the comparison is repeated once
+                // it can.
                 None => return Ok(verified),
             },
         };
@@ -70,7 +73,8 @@ impl VerifiedPrimary {
         Ok(verified)
     }
 
-    /// Checks that this server still leads, and that no other cluster has answered the reads since the verification.
+    /// Checks that this server is still the leader, and that the primary is still the verified cluster, so that the reads came
+    /// from that cluster.
     pub(super) async fn confirm(self, route: Route<'_>, server: &Server) -> Result<(), Error> {
         if route.primary_cluster().await? == self.0 && server.leads() {
             Ok(())
@@ -168,7 +172,8 @@ fn add_clusters(lineage: &mut PrimaryLineage, older: impl Iterator<Item = Uuid>)
     }
 }
 
-/// Whether the replicated data is from another cluster than the primary's current one; `None` if the token cannot read it.
+/// Whether the locally replicated data came from a cluster other than the current primary; `None` if the replication token cannot
+/// read the primary's data.
 async fn has_other_data(
     route: Route<'_>,
     server: &Server,
@@ -245,12 +250,13 @@ async fn has_other_entries(route: Route<'_>, store: &Store) -> Result<bool, Erro
         kind: String::new(),
     };
     let mut own = entry_keys(store.query(&query));
-    // The entries of a former primary, recognized by its own CA or ACLs, are not replicated data.
+    // A datacenter with its own CA or ACLs is a former primary, so its config entries were not replicated.
     let has_own_ca = !store.ca_roots().is_empty() && !has_intermediate(store);
     if own.is_empty() || has_own_ca || store.acl().bootstrapped() != 0 {
         return Ok(false);
     }
-    // A fixed name is the same in every cluster, and a rebuilt primary may have such an entry from its configuration.
+    // Ignore entries with a fixed name, such as `global`. The name is the same in every cluster, and a rebuilt primary may have
+    // created such an entry from its configuration.
     let is_named = |(kind, _): &(String, String)| !entries::has_fixed_name(kind);
     if own.iter().any(is_named) {
         own.retain(is_named);

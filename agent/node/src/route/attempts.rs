@@ -18,7 +18,8 @@ use super::silence::{Liveness, Subscription};
 use crate::{Route, Router};
 use agent_rpc::{Request, Response};
 
-/// Period over which the blocking queries of clients leave a server that is silent but not down.
+/// If a server is silent but not confirmed to be down, the clients move their blocking queries away from it at random times
+/// within this period.
 const BLOCKING_SPREAD_TIME: Duration = Duration::from_secs(10);
 
 /// The open attempts of one request.
@@ -37,7 +38,8 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Asks a server, and returns its response or that of an earlier, silent one. `None` if the next server may be asked.
+    /// Sends the request to `server`, and returns the first response, which may be a late one from an earlier, silent server.
+    /// Returns `None` if the caller should try the next server.
     pub(super) async fn ask(
         &mut self,
         server: SocketAddr,

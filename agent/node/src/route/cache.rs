@@ -86,7 +86,8 @@ impl Cache {
         }
     }
 
-    /// Removes the entry of `state` if `is_due` accepts the time of its last read. The refresh task ends with the last reader.
+    /// Removes the entry that `state` belongs to, if `is_due` returns true for the time of its last read. The entry's refresh
+    /// task ends when its last reader is gone.
     fn forget_entry(
         &self,
         key: &Key,
@@ -246,7 +247,7 @@ impl Route<'_> {
         }
     }
 
-    /// Fetches the next result of an entry. An up-to-date entry uses a blocking query on a server that has a leader.
+    /// Fetches the next result of an entry. If the entry is up to date, sends a blocking query to a server that has a leader.
     async fn read_for_entry(
         &self,
         query: &Query,

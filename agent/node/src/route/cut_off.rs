@@ -18,7 +18,8 @@ pub(super) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
 /// Interval of the check for a leader. One task checks for all blocking queries, so that they need no timers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// When this server last kept up with a leader; `None` while it does. While it is set, every check wakes the receivers.
+/// The time since which this server has not kept up with a leader; `None` while it keeps up. While the time is set, every
+/// periodic check wakes the receivers.
 #[derive(Default)]
 pub(crate) struct LeaderlessSince(watch::Sender<Option<Instant>>);
 
@@ -38,7 +39,7 @@ pub(crate) async fn watch_leader_contact(server: Arc<Server>) {
 }
 
 impl Server {
-    /// Runs a read until this server has been without a leader for longer than `limit`.
+    /// Runs a read, and aborts it if this server has been without a leader for longer than `limit`.
     ///
     /// # Errors
     /// [`Error::NoLeader`] when the limit is exceeded. The requesting agent then tries another server.
@@ -60,7 +61,8 @@ impl Server {
         }))
     }
 
-    /// Whether the state is recent. Heartbeats are not enough: a follower with a stalled disk receives them too.
+    /// Whether this server's state is recent. Receiving heartbeats does not prove that, because a follower with a stalled disk
+    /// receives them too.
     fn keeps_up_with_leader(&self) -> bool {
         let age = self.consensus.state_age();
         self.consensus.has_active_leader() && age.is_some_and(|age| age <= LEADERLESS_TIME_MAX)
@@ -80,7 +82,7 @@ impl Server {
     }
 }
 
-/// For how long a server may be without a leader while a read waits there; `None` for no limit.
+/// How long a read may keep waiting on a server that has no leader; `None` for no limit.
 pub(crate) fn leaderless_time_max(options: &ReadOptions) -> Option<Duration> {
     match options.consistency {
         _ if options.min_index == 0 => None,

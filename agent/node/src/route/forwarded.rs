@@ -1,4 +1,4 @@
-//! Reads that another agent answers: all reads of a client, and those of a server in another datacenter.
+//! Reads that another agent answers: all reads on a client, and a server's reads for another datacenter.
 //!
 //! Identical blocking queries share one request, so that any number of watchers costs the servers as much as one.
 
@@ -20,11 +20,11 @@ use crate::{Caller, Consistency, Error, Found, ReadOptions, Reply, Route, Router
 use agent_rpc::Request;
 use agent_state::Query;
 
-/// A blocking query may end early or late by its wait time divided by this number, like Consul's jitter.
+/// A shared blocking query may end early or late by up to its wait time divided by this number. Consul's jitter is similar.
 const TOLERANCE_FRACTION: u32 = 16;
 
-/// Maximum number of concurrent whole-catalog reads on a client, and how long further ones wait. Each reply is one frame, which
-/// takes memory on both sides, and delays session renewals on the same connection.
+/// Maximum number of concurrent whole-catalog reads on a client. The next constant is how long further reads wait. The limit
+/// exists because each reply is one frame, which takes memory on both sides, and delays session renewals on the same connection.
 const WHOLE_CATALOG_READS_MAX: usize = 2;
 const WHOLE_CATALOG_WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -32,7 +32,7 @@ type PendingRead = BoxFuture<'static, Result<Arc<Reply>, Error>>;
 
 /// The shared blocking queries and the cache of an agent.
 pub(crate) struct ForwardedReads {
-    /// The latest request for each blocking query, with the time at which it ends without a change.
+    /// The latest request in flight for each blocking query, with the time at which it will time out.
     in_flight: Mutex<BTreeMap<Key, (Instant, WeakShared<PendingRead>)>>,
     pub(crate) cache: Cache,
     pub(super) last_found: LastFound,
@@ -55,7 +55,7 @@ impl Default for ForwardedReads {
 pub(super) struct Key(Option<Arc<str>>, Caller, Bytes);
 
 impl Key {
-    /// The size of the key, which the caller controls.
+    /// The size of the key in bytes. It depends on the caller's query and token, and so may be large.
     pub(super) fn bytes(&self) -> usize {
         let Self(datacenter, caller, read) = self;
         let secret = match caller {
@@ -126,8 +126,8 @@ impl Route<'_> {
         reply.map(Arc::new)
     }
 
-    /// Sends a read to the servers. A blocking query shares the request of an identical one, unless it is `consistent`:
-    /// the reply to that request may have left the server before this read began.
+    /// Sends a read to the servers. Identical blocking queries share one request. `consistent` queries never do, because the
+    /// shared request's reply may have left the server before this read began.
     pub(super) fn read_forwarded<'r>(
         &'r self,
         query: &'r Query,
@@ -172,7 +172,7 @@ impl Route<'_> {
                 Some(unchanged) => timeout_at(until, request).await.unwrap_or(Ok(unchanged))?,
             };
             let now = Instant::now();
-            // Servers count whole milliseconds.
+            // Allow a small tolerance, because servers measure the wait time in whole milliseconds.
             let has_timed_out =
                 reply.index == options.min_index && now + Duration::from_millis(2) >= ends;
             if !has_timed_out || now + tolerance >= until {
@@ -182,7 +182,8 @@ impl Route<'_> {
         }
     }
 
-    /// Joins an identical request that ends by `latest_end`, or starts a new one. Also returns its deadline.
+    /// Shares an identical request in flight if it times out by `latest_end`, or else starts a new one. Also returns the
+    /// request's deadline.
     fn share_request(
         &self,
         query: &Query,

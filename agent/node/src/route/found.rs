@@ -14,7 +14,8 @@ use agent_acl::{Denied, Permissions};
 use agent_rpc::Reply;
 use agent_state::{Answer, Node, Query, SMALL_ROWS_MAX, Service, ServiceHealth, Store};
 
-/// Estimated memory of a row in an answer: for a row that points into the state or holds a key name, and for a decoded copy.
+/// Estimated memory of an answer row that points into the state or holds a key name. The next constant is the estimate for a
+/// decoded copy of a row.
 const STATE_ROW_BYTES: usize = 48;
 const REPLY_ROW_BYTES: usize = 640;
 
@@ -28,7 +29,7 @@ fn encoded_bytes(content: &impl Serialize) -> usize {
     postcard::serialize_with_flavor(content, size).unwrap_or(0)
 }
 
-/// The source of the answer to a query. Methods must be passed the same query that produced it.
+/// The source from which the answer to a query is built. Pass its methods the same query that produced it.
 pub struct Found {
     source: Source,
     /// `X-Consul-KnownLeader`.
@@ -52,7 +53,7 @@ pub(crate) enum Source {
 /// Identifies an answer: reads of the same query with equal versions have the same answer.
 #[derive(Clone)]
 pub enum Version {
-    /// The index of the answer's last change, and the permissions unless they make no difference.
+    /// An answer from the local state: the index of its last change, and the caller's permissions if they affect the answer.
     State(u64, Option<Permissions>),
     /// One reply of another agent.
     Reply(Weak<Reply>),
@@ -75,7 +76,8 @@ impl PartialEq for Version {
 }
 
 impl Version {
-    /// Whether a read may still return this version after another read has returned `other`.
+    /// Whether this version is at least as recent as `other`, so that a read may still return it after another read has returned
+    /// `other`.
     pub fn is_as_recent_as(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::State(index, _), Self::State(other, _)) => index >= other,

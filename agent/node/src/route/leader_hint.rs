@@ -1,8 +1,8 @@
 //! Tracks the leader's address on a client, and sends requests to it.
 //!
-//! A leader that is cut off from the other servers still accepts requests for a while. So a client whose request is slow
-//! asks another server whether there is a new leader. If the others keep naming a leader to which the client cannot connect,
-//! they relay its requests.
+//! A leader that is cut off from the other servers still accepts requests for a while. So a client whose request is slow asks
+//! another server whether there is a new leader. If the other servers keep naming a leader to which the client cannot connect,
+//! the client sends its requests through those servers.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -26,7 +26,7 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// leader.
 const UNREACHABLE_TIME: Duration = Duration::from_secs(2);
 
-/// How long requests are relayed before the next direct attempt, which may delay them by a second.
+/// How long requests are relayed before the client tries the leader directly again. That attempt may delay requests by a second.
 const RELAY_TIME: Duration = Duration::from_secs(30);
 
 /// A client's last known leader address, and its failures to reach that leader.
@@ -114,7 +114,7 @@ impl LeaderHint {
         })
     }
 
-    /// Claims the search for a new leader. Only one request per interval succeeds.
+    /// Returns true if the caller should search for a new leader now. Only one caller per interval gets true.
     fn claim_search(&self, now: Instant, interval: Duration) -> bool {
         let mut known = self.state.lock();
         let is_due = known.searched_at.is_none_or(|at| now >= at + interval);

@@ -7,7 +7,7 @@ use crate::{Caller, Error, ReadOptions, Reply, Route, Server};
 use agent_state::{Answer, PreparedSearch, Query, SearchOrigin};
 
 impl<'a> Route<'a> {
-    /// Answers [`Query::PreparedSearch`]. The reply has only instances that an execution of the query may show.
+    /// Answers [`Query::PreparedSearch`]. The reply contains only instances that executing the prepared query could also return.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if another server must answer.

@@ -1,9 +1,8 @@
 //! Consistent reads on followers (Raft's ReadIndex, dissertation section 6.4).
 //!
-//! A follower asks the leader for the index up to which every acknowledged write is included, with one call for many
-//! reads. It waits until it has applied that index, and answers from its own state. So the server that was asked builds
-//! large answers and holds blocking queries, and the leader's memory and load do not grow with the number of queries on
-//! followers.
+//! A follower asks the leader for the read index, which covers every acknowledged write. One call serves many reads. The follower
+//! waits until it has applied that index, and then answers from its own state. So the follower builds the large answers and holds
+//! the blocking queries, and the leader's memory and load do not grow with the number of queries on followers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +16,8 @@ use agent_raft::{BatchQueue, Batcher};
 use agent_rpc::{Call as _, Request, call};
 use agent_state::Query;
 
-/// How long a read waits for this server to apply the read index. That usually takes 2 ms, until the next message with the commit
-/// index. If the server lags more, the read is forwarded to the leader.
+/// How long a read waits for this server to apply the read index. That usually takes 2 ms, until the leader's next message brings
+/// the commit index. If the server lags more, the read is forwarded to the leader.
 const CATCH_UP: Duration = Duration::from_millis(50);
 
 /// Maximum number of concurrent calls to the leader. A read may only share a call that is sent after the read arrived.
@@ -79,7 +78,8 @@ impl Batcher for ReadIndexBatcher {
     }
 }
 
-/// Whether a read should use a read index: for a short answer, forwarding the read to the leader costs the same.
+/// Whether a follower should answer a read itself, using a read index. That pays off for blocking queries and long answers. For a
+/// short answer, forwarding the read to the leader costs the same.
 pub(super) fn is_worthwhile(query: &Query, options: &ReadOptions) -> bool {
     options.min_index > 0 || query.is_of_many()
 }
@@ -105,7 +105,8 @@ impl Route<'_> {
         };
         let applied = server.shared.changed(&Query::Noop, index.saturating_sub(1));
         let _ = Box::pin(timeout(CATCH_UP, applied)).await;
-        // The wait also ends when a snapshot is installed, which may be older than the index.
+        // Check the index again, because the wait also ends when a snapshot is installed, and the snapshot may be older than the
+        // read index.
         if server.shared.load().last_index() < index {
             return Box::pin(self.find_at_leader(query, options, until)).await;
         }
@@ -115,7 +116,7 @@ impl Route<'_> {
         server.found(&self.scope.caller, query, Duration::ZERO)
     }
 
-    /// The index up to which the leader's state includes every write that was acknowledged before this call.
+    /// Asks the leader for the read index, which covers every write that was acknowledged before this call.
     async fn leader_read_index(
         &self,
         server: &Server,

@@ -1,5 +1,5 @@
-//! Requests to another datacenter. A client sends them to a server of its own datacenter, which forwards them to a
-//! server of the other one, which forwards them to its leader if necessary.
+//! Requests to another datacenter. A client sends them to a server of its own datacenter. That server forwards them to a server
+//! of the target datacenter, which forwards them to its leader if necessary.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -155,7 +155,8 @@ impl Route<'_> {
         let accepts_any_age =
             options.consistency == Consistency::Stale && options.max_stale.is_none();
         if self.router.config.server && options.min_index > 0 && accepts_any_age {
-            // A server that is cut off from its leader would report no change for the whole wait.
+            // Ask for a server that has a leader. A server that is cut off from its leader would report no change for the whole
+            // wait time.
             let current = || request(&only_current(options));
             for _ in self.next_servers(datacenter)?.0 {
                 match self

@@ -15,7 +15,8 @@ use crate::limits::Operation;
 use crate::{Error, Route, activity, proxies, top};
 use agent_rpc::{Answer, Call, Request, call};
 
-/// Timeout of a keyring request. It is long because the server waits for unresponsive members in order to name them.
+/// Timeout of a keyring request. It is long because the server waits for unresponsive members to time out, so that it can list
+/// them in the result.
 const KEYRING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request for which [`Route::call`] chooses the server.
@@ -45,7 +46,8 @@ pub(crate) enum Selection {
     Retrying,
     /// As [`Selection::Retrying`], among the servers of the WAN pool.
     RetryingInWan,
-    /// Tries each live server until one accepts the request, which older releases refuse. The timeout applies to each server.
+    /// Tries each live server until one accepts the request. Used for requests that servers of older releases refuse. The timeout
+    /// applies to each server.
     UntilAccepted,
 }
 
@@ -97,7 +99,8 @@ routes! {
         timeout: proxies::ASK_TIMEOUT,
         remote_timeout: None,
     },
-    // The receiver of these three requests queries the other servers, so the timeouts are multiples of the receiver's.
+    // The server that receives one of these three requests asks the other servers in turn, so each timeout is a multiple of that
+    // server's own timeout.
     Proxies => Routing::AnyServer {
         selection: Selection::UntilAccepted,
         timeout: proxies::ASK_TIMEOUT * 3,

@@ -1,4 +1,5 @@
-//! Requests that this server executes itself: reads of its own state, and proposals and commands while it leads.
+//! Requests that this server executes itself: reads of its own state and, while it is the leader, proposals and other leader
+//! requests.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -67,8 +68,8 @@ impl Server {
             address: peer.addr,
             leader: leader == Some(*id),
             voter: status.steady_voters.contains(id),
-            // A follower knows only its own last index. Report that for the leader too, whose log is at least as long, because
-            // Consul's CLI computes each server's lag from the leader's index.
+            // A follower knows only its own last index, and reports it for the leader too, whose log is at least as long. The
+            // leader's index is needed because Consul's CLI computes each server's lag from it.
             last_index: if *id == status.id || leader == Some(*id) {
                 status.last_index
             } else {
@@ -95,8 +96,8 @@ impl Server {
             .await
     }
 
-    /// Proposes an encoded command after permission checks. At the deadline a command that still waits in the queue is
-    /// dropped; one that was proposed may still be committed.
+    /// Checks the caller's permissions, and proposes an encoded command. When the deadline passes, a command that is still queued
+    /// is dropped, but a command that was already proposed may still be committed.
     pub(crate) async fn propose(
         &self,
         caller: &Caller,
@@ -109,7 +110,7 @@ impl Server {
             let _ = tokio::time::timeout_at(limit, self.acl_duty.settled()).await;
         }
         if *caller != Caller::Agent && Stamped::is_acl(&command) && self.leads() {
-            // A new leader may not yet have applied the entries that forbid another ACL bootstrap.
+            // Catch up first, because a new leader may not yet have applied the entries that forbid another ACL bootstrap.
             Box::pin(self.up_to_date(deadline)).await?;
         }
 
@@ -185,7 +186,8 @@ impl Server {
             .map_err(|_| Error::NoLeader)??)
     }
 
-    /// Performs an undo that affects ephemeral keys, skipping those keys. `None` if it affects none.
+    /// If an undo would restore ephemeral keys, which belong to sessions, performs it without those keys. Returns `None`, and
+    /// does nothing, if the undo affects no such key.
     async fn undo_around_ephemeral_keys(
         &self,
         caller: &Caller,
@@ -286,7 +288,7 @@ impl Server {
         options: &ReadOptions,
         index: u64,
     ) -> bool {
-        // The index does not cover the caller's permissions.
+        // A change of permissions does not change the index, so also require that ACLs filter nothing for this caller.
         let same = || self.index(query) == index && self.sees_catalog(caller);
         match options.consistency {
             Consistency::Default => self.consensus.leased(same).unwrap_or(false),
@@ -355,7 +357,8 @@ impl Server {
             .await
     }
 
-    /// The age of this server's state, if it has caught up with a leader and is within the limit of this read.
+    /// The age of this server's state. `None` if the server has not caught up with a leader, or if the age exceeds this read's
+    /// staleness limit.
     fn fresh_contact(&self, options: &ReadOptions) -> Option<Duration> {
         let fresh = |age: &Duration| options.max_stale.is_none_or(|max| *age <= max);
         self.consensus.state_age().filter(fresh)
@@ -429,7 +432,8 @@ impl Server {
         }
         Response(match request {
             Request::RemovePeer(peer) => {
-                // Time out, because the remaining voters may lack a quorum. The leader completes the removal once they have one.
+                // Use a timeout, because the remaining voters may lack a quorum. The leader completes the removal once they have
+                // one.
                 let removed = tokio::time::timeout_at(deadline, self.remove_peer(peer, &status));
                 removed.await.unwrap_or(Err(Error::Unknown))
             }
@@ -522,7 +526,7 @@ impl Server {
             })
         };
 
-        // A new server may have the address of the one that it replaces.
+        // Several peers may match, because a new server may have the address of the server that it replaces. Choose the stalest.
         let Some((id, node)) = status.stalest_peer(matches, is_alive) else {
             return Err(match peer {
                 PeerRef::Address(address) => Error::NoSuchPeer(address.clone()),

@@ -20,7 +20,7 @@ struct AliveServers(BTreeMap<SocketAddr, u64>);
 struct Changes {
     /// Servers that have come back, or were started again.
     back: Vec<SocketAddr>,
-    /// Addresses of processes that were alive, and have failed, moved or restarted. After a power loss their connections stay
+    /// Addresses of servers that have failed, moved or restarted. Their connections must be dropped: after a power loss they stay
     /// open, and a different process may later answer at the address.
     gone: Vec<SocketAddr>,
 }
@@ -33,7 +33,8 @@ impl AliveServers {
         let is_back =
             |(address, generation): &(&SocketAddr, &u64)| before.get(*address) != Some(*generation);
         let back = self.0.iter().filter(is_back);
-        // Another member may have taken over the address of a failed one. A leaving member still responds.
+        // An address stays in use if any member that has not failed has it. That may be a new member at a failed member's
+        // address, or a leaving member, which still responds.
         let in_use = members.iter().filter(|m| m.status != Status::Failed);
         let in_use: BTreeSet<_> = in_use.filter_map(|m| server_addr(m)).collect();
         let gone = before.iter().filter(|(address, generation)| {
@@ -59,7 +60,7 @@ pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) 
         if let Some(server) = &router.server {
             let status = server.consensus.status();
             addresses.store(Arc::new(address_book(&members, &status.peers)));
-            // A new leader needs the servers' features before its leader duties have first run.
+            // Update the servers' features here, because a new leader needs them before its periodic leader duties have run once.
             server.features.follow(&members, &status);
         }
         let changes = alive.update(&members);
@@ -103,8 +104,8 @@ pub(crate) async fn follow_remote_servers(router: Arc<Router>, wan: Gossip) {
     }
 }
 
-/// The address of each Raft ID. A server with a copy of another's `raft/` directory has the same ID. Then the live server is
-/// preferred and, if both are alive, the one in the Raft configuration.
+/// Maps each Raft ID to an address. Two servers have the same ID if one has a copy of the other's `raft/` directory. In that case
+/// the live server is preferred. If both are alive, the one in the Raft configuration is preferred.
 fn address_book(
     members: &[Arc<Member>],
     peers: &BTreeMap<RaftId, PeerNode>,

@@ -25,8 +25,8 @@ use agent_leader::peers::server_addr;
 use agent_raft::transport::{self, Pool};
 use agent_rpc::{Request, call};
 
-/// Time without a response after which a server with only blocking queries is pinged. This is the longest interval that, together
-/// with [`SILENCE_TIME`], lets these queries fail over within 3 s.
+/// A server on which only blocking queries wait is pinged after this long without a response. This is the longest interval that,
+/// added to [`SILENCE_TIME`], lets those queries fail over within 3 s.
 const PING_INTERVAL: Duration = Duration::from_millis(1500);
 
 /// How long a non-blocking request waits before its server is pinged.
@@ -112,9 +112,9 @@ impl Router {
         }
     }
 
-    /// Delays a write until the server answers a ping, if there is a sign that the server has died, because the write's outcome
-    /// would then be unknown. Without such a sign, the write costs no additional round trip. `None` if the server turns out to be
-    /// down.
+    /// If there is a sign that the server has died, delays a write until the server answers a ping. A write that is sent to a
+    /// dead server would have an unknown outcome. Without such a sign, the write costs no additional round trip. `None` if the
+    /// server turns out to be down.
     pub(super) async fn hold_write(
         &self,
         subscription: &Subscription,
@@ -128,7 +128,7 @@ impl Router {
         }
     }
 
-    /// Whether gossip suspects a server. An idle agent sends no pings, so it has no other evidence.
+    /// Whether gossip suspects a server of having failed. This is an idle agent's only evidence, because it sends no pings.
     async fn is_suspected(&self, server: SocketAddr) -> bool {
         for member in self.membership.servers().iter() {
             if server_addr(member) == Some(server)
@@ -142,7 +142,7 @@ impl Router {
 
     /// Whether a leader with a quorum gets no response from `server`. A client also learns of a new leader this way.
     ///
-    /// Boxed to break the recursion: its requests start monitors themselves.
+    /// The future is boxed to break a recursion: this function sends requests, and those start monitors that call this function.
     fn is_silent_to_leader(self: Arc<Self>, server: SocketAddr) -> BoxFuture<'static, bool> {
         Box::pin(async move {
             // The leader knows nothing about servers of other datacenters.
@@ -290,7 +290,7 @@ impl Monitor {
             if due <= now {
                 return;
             }
-            // No request can move an imminent ping forward, so requests do not wake the task then.
+            // Ignore `rescheduled` if the ping is due within `PING_DELAY`, because no request can make it earlier than that.
             tokio::select! {
                 biased;
                 () = sleep_until(due) => {}
@@ -316,7 +316,8 @@ impl Pinger {
         }
     }
 
-    /// Pings the server and lowers its liveness. Returns when the monitor has been removed.
+    /// Pings the server, and marks it as silent and then as down if it does not respond. Returns when the monitor has been
+    /// removed.
     async fn follow_silence(&self) {
         tokio::select! {
             biased;
@@ -324,7 +325,8 @@ impl Pinger {
             () = self.report_silence() => {}
         }
 
-        // After a partition, a new connection works sooner than TCP retransmits on the old one.
+        // Replace the connection. After a partition heals, a new connection works sooner than TCP's retransmission on the old
+        // one.
         self.pool.retire_connection(self.server);
         self.ping_until_unused().await;
     }
@@ -333,7 +335,7 @@ impl Pinger {
     /// not detect the silence again.
     async fn ping_until_unused(&self) {
         loop {
-            // The timeout makes the pool replace the connection.
+            // If the ping times out, the pool replaces the connection.
             if self.pool.ping(self.server, CALL_TIMEOUT).await.is_ok() {
                 self.monitor.record_response();
             }
@@ -349,8 +351,8 @@ impl Pinger {
         sleep(SILENCE_TIME).await;
         self.monitor.set(Liveness::Silent);
 
-        // In a large pool the interval grows. The second attempt still follows soon, because an election may not have ended at
-        // the first.
+        // In a large gossip pool, the leader is asked less often. The second attempt still follows the first quickly, because an
+        // election may have been in progress during the first.
         let mut interval_max = SILENCE_TIME;
         while let Some(router) = self.router.upgrade() {
             let interval = router.spread_time().clamp(CONFIRM_INTERVAL, interval_max);

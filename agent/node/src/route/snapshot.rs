@@ -29,7 +29,8 @@ const HELD_MAX: usize = 2;
 /// Time without a request after which a snapshot is dropped.
 const HOLD_TIME: Duration = Duration::from_secs(60);
 
-/// Maximum wait for one of the [`HELD_MAX`] slots. Longer than an abandoned snapshot is held.
+/// Maximum wait for one of the [`HELD_MAX`] slots. It is longer than [`HOLD_TIME`], so that an abandoned snapshot frees its slot
+/// in time.
 const SLOT_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// A snapshot: the encoded state as of one index.

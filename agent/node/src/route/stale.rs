@@ -1,4 +1,4 @@
-//! Stale reads of a client. Any server may answer them, but a *current* one is preferred: one that has a leader.
+//! Stale reads on a client. Any server may answer them, but the client prefers a *current* server, meaning one that has a leader.
 //!
 //! The client requests a current server by setting `max_stale`. A server that is cut off refuses such a read, even one that is
 //! already blocking.
@@ -21,12 +21,12 @@ const SECOND_ATTEMPT_TIME: Duration = Duration::from_millis(250);
 /// Interval and timeout of the search for a current server.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// When the search last found a current server. The read that holds the lock searches on behalf of all reads, so that during an
-/// outage each client sends only one small request a second.
+/// When a search last found a server that has a leader. The read that holds this lock searches on behalf of all reads, so that
+/// during an outage each client sends only one small request a second.
 #[derive(Default)]
 pub(super) struct LastFound(Mutex<Option<Instant>>);
 
-/// Whether a reply is from a current server.
+/// Whether a reply is from a current server, meaning one that has a leader.
 pub(super) fn is_current(reply: &Reply) -> bool {
     reply.known_leader && reply.last_contact <= LEADERLESS_TIME_MAX
 }
@@ -41,7 +41,7 @@ pub(super) fn only_current(options: &ReadOptions) -> ReadOptions {
 }
 
 impl Route<'_> {
-    /// Reads from a current server, or from any server while none is current.
+    /// Reads from a server that has a leader. While no server has one, reads from any server.
     pub(super) async fn read_preferring_current(
         &self,
         query: &Query,
@@ -94,10 +94,10 @@ impl Route<'_> {
         )
     }
 
-    /// Waits until a server of this datacenter is found to be current, after this call has begun.
+    /// Waits until a search finds a server of this datacenter that has a leader. Results from before this call do not count.
     pub(super) async fn wait_for_current_server(&self) {
         let began = Instant::now();
-        // The caller's token may be unknown to the servers, and this query needs none.
+        // Send the query without the caller's token, which the servers may not know. This query needs no token.
         let agent = self.scope.with_caller(Caller::Agent);
         let route = self.with(&agent);
         let options = only_current(&ReadOptions::default());

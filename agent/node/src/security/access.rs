@@ -30,10 +30,12 @@ use agent_state::{
 };
 use primary::PrimaryTokens;
 
-/// Maximum length of a secret that is cached as unknown. Any caller can send one, and real secrets have 36 bytes.
+/// Maximum length of an unknown secret that is cached. Any caller can send secrets of any length, whereas real secrets have 36
+/// bytes.
 const UNKNOWN_SECRET_BYTES_MAX: usize = 256;
 
-/// Maximum time for which a secret is cached as unknown. Its token may be created or replicated at any moment.
+/// Maximum time for which a secret is cached as unknown. It is short because the token may be created or replicated at any
+/// moment.
 const UNKNOWN_TTL_MAX: Duration = Duration::from_secs(1);
 
 /// Checks permissions on a server.
@@ -153,13 +155,13 @@ impl Authorizer {
                 "this datacenter uses the ACLs of the primary datacenter {primary:?}: change them there. Local tokens and auth methods need acl.enable_token_replication"
             ))
         } else {
-            // Refuse writes until tokens are replicated: once a local token is stored, the primary's tokens are no longer
-            // fetched.
+            // Refuse writes until the first tokens have been replicated. Once any token is stored here, this server stops
+            // fetching tokens from the primary, so the primary's tokens would stop working.
             self.awaits_tokens(acl)
         }
     }
 
-    /// The error for requests that need replicated tokens, until the first tokens have been replicated.
+    /// Returns the error for requests that need replicated tokens, while no tokens have been replicated yet.
     fn awaits_tokens(&self, acl: &Acl) -> Option<String> {
         (self.replication == AclReplication::Tokens && !acl.is_in_use()).then(|| {
             format!(
@@ -173,7 +175,8 @@ impl Authorizer {
         self.datacenter != self.primary_datacenter
     }
 
-    /// Whether tokens are resolved in the primary datacenter. A secondary that has tokens of its own keeps them.
+    /// Whether this secondary datacenter resolves tokens in the primary, because it replicates only policies. A secondary that
+    /// already has its own tokens keeps using those.
     pub(crate) fn resolves_in_primary(&self, acl: &Acl) -> bool {
         self.replication == AclReplication::Policies && !acl.is_in_use()
     }
@@ -204,7 +207,8 @@ impl Authorizer {
     }
 }
 
-/// The field of a new token that would make a secret equal to another token's accessor ID, which `acl:read` shows.
+/// Returns the field of a new token that would make one token's secret equal to another token's accessor ID. That would expose
+/// the secret, because `acl:read` shows accessor IDs.
 fn exposed_secret(acl: &Acl, token: &AclToken) -> Option<&'static str> {
     let accessor = token.accessor.to_string();
     if [accessor.to_uppercase(), accessor]
@@ -280,8 +284,8 @@ impl Server {
         ))
     }
 
-    /// Converts a denial to [`Error::NoLeader`] unless this server has caught up with a leader: only then may it report a token
-    /// as unknown (safety rule 15).
+    /// Converts a denial to [`Error::NoLeader`] if this server has not caught up with a leader. Only a server that has caught up
+    /// may report a token as unknown (safety rule 15).
     fn unless_behind(&self, denied: Denied) -> Error {
         match self.consensus.state_age() {
             Some(_) => denied.into(),
@@ -294,7 +298,8 @@ impl Server {
         let Some(authorizer) = &self.authorizer else {
             return Err(Error::AclDisabled);
         };
-        // The caller caches the rules, and a new server's rules may be incomplete. A voter has caught up before.
+        // Refuse if this server is new, because its rules may be incomplete and the caller would cache them. A voter is not new:
+        // it has caught up at least once.
         if self.consensus.state_age().is_none() {
             let status = self.consensus.status();
             if !status.voters.contains(&status.id) {
@@ -314,8 +319,8 @@ impl Server {
 
     /// Checks the caller's permissions for a command, and whether the command is valid.
     pub(crate) fn admit(&self, caller: &Caller, bytes: Bytes) -> Result<Admitted, Error> {
-        // The request comes from an agent with ACLs enabled. Refuse it, or any caller could create a token that becomes valid
-        // later.
+        // ACLs are disabled here, but the request comes from an agent that has them enabled. Refuse it. Otherwise any caller
+        // could create a token that becomes valid when ACLs are enabled.
         if self.authorizer.is_none()
             && matches!(caller, Caller::Token(_))
             && Stamped::is_acl(&bytes)
@@ -480,7 +485,7 @@ impl Server {
                 // An invalid request is refused when it is signed.
                 None => Ok(()),
             },
-            // Checked elsewhere, allowed to everybody, or used between servers.
+            // These requests are checked elsewhere, are allowed to everybody, or are sent only between servers.
             Request::Propose(_)
             | Request::Read(..)
             | Request::RenewSession(_)

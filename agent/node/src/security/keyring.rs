@@ -26,7 +26,7 @@ impl Node {
     /// If no server is reachable, or the token lacks the permission.
     pub async fn keyring(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, Error> {
         self.route().check_rate_limit(|| Operation::KEYRING)?;
-        // The requests to other servers belong to this request, which has been counted.
+        // This request has already been counted, so the requests that it sends to other servers bypass the rate limits.
         self.clone()
             .without_rate_limits()
             .change_keys(op, own_only)

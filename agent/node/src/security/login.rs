@@ -27,7 +27,8 @@ use key_sets::{KeySet, KeySets, Wanted};
 use pending::PendingLogins;
 use remote::HttpsClient;
 
-/// Maximum number of concurrent logins. Login needs no token, and each attempt may cause requests to external systems.
+/// Maximum number of concurrent logins. A limit is needed because a login requires no token, and each attempt may cause requests
+/// to external systems.
 const LOGINS_MAX: usize = 64;
 
 /// Maximum length of the error message of a refused login, in characters.
@@ -120,7 +121,7 @@ impl Server {
         let bound = apply_binding_rules(store.acl(), &method.name, identity, &config.datacenter);
         let bound = bound.map_err(|why| refused(method, why))?;
         if bound.is_empty() {
-            // Log the reason, because the caller gets Consul's error message, which gives none.
+            // Log the reason, because the caller only gets Consul's error message, which does not include it.
             log_refusal(method, "no binding rule grants anything to this identity");
             return Err(Error::Denied("Permission denied".into()));
         }
@@ -267,7 +268,7 @@ async fn within<T>(
 /// Logs and returns the refusal of a login.
 fn refused(method: &AclMethod, why: impl Display) -> Error {
     let name = &method.name;
-    // The reason may quote input of an unauthenticated client.
+    // Truncate the reason, because it may quote input from an unauthenticated client.
     let why: String = why.to_string().chars().take(REASON_CHARS_MAX).collect();
     log_refusal(method, &why);
     match method.kind.as_str() {

@@ -109,7 +109,8 @@ pub struct AgentTokens {
     config: Arc<Config>,
     local: Local,
     active: ArcSwap<Tokens>,
-    /// The tokens of the last configuration. Locked while `active` and the file are changed.
+    /// The tokens from the most recently loaded configuration. This lock is also held while `active` and the token file are
+    /// changed.
     configured: Mutex<Tokens>,
 }
 
@@ -150,8 +151,8 @@ impl AgentTokens {
             CatalogToken::Agent => self.agent(),
             CatalogToken::Files => {
                 let tokens = self.active.load();
-                // Falling back to the agent token is no escalation: anyone who can write the agent's files also controls its
-                // token.
+                // Falling back to the agent token is not a privilege escalation: anyone who can write the agent's configuration
+                // files also controls its token.
                 if !self.config.acl.enabled && tokens.config_file_service_registration.0.is_empty()
                 {
                     return self.agent();
@@ -163,8 +164,8 @@ impl AgentTokens {
         }
     }
 
-    /// The token to retry with if the one from [`Self::for_catalog`] is denied: the token for configuration files, if the agent
-    /// token was tried first.
+    /// The token to retry with if the token from [`Self::for_catalog`] is denied. If the agent token was tried first, this is the
+    /// token for configuration files. Otherwise there is none.
     pub(crate) fn fallback_for_catalog(&self, token: &CatalogToken) -> Option<Caller> {
         let tokens = self.active.load();
         let secret = tokens.for_config_files();

@@ -27,21 +27,21 @@ use agent_raft::transport::{Pool, Purpose, VersionRange, Versions};
 use agent_rpc::{RaftServer, call};
 use agent_types::repair::{DAMAGED_TAG, Repair, RepairKind};
 
-/// Maximum wait for a leader. Covers an election after a power failure, and is shorter than systemd's start timeout. The agent
-/// then exits, so that its supervisor shows the damage and restarts it.
+/// Maximum wait for a leader. Long enough for an election after a power failure, and shorter than systemd's start timeout. When
+/// it expires, the agent exits, so that its supervisor shows the damage and restarts it.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Timeout of a request to another server.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pause between attempts to get a leader's proof.
+/// Pause between attempts to verify that a leader can commit without this server.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Number of times that a leader is asked whether its followers have caught up.
 const CATCH_UP_ATTEMPTS: usize = 10;
 
-/// Maximum number of damaged copies in a data directory. They are never deleted automatically (safety rule 6), so this bounds
-/// their size, and stops self-healing on a disk that keeps failing.
+/// Maximum number of damaged copies of the Raft data in a data directory. Copies are never deleted automatically (safety rule 6),
+/// so this limit bounds their total size. It also stops self-healing on a disk that keeps failing.
 const COPIES_MAX: usize = 2;
 
 /// The manual remedy for damage that is not healed.
@@ -132,7 +132,7 @@ impl Healing<'_> {
         })
     }
 
-    /// Returns the cluster of this server, if it may heal.
+    /// Checks that this server may heal itself, and returns its cluster ID.
     fn check_preconditions(&self) -> Result<Uuid, NotHealed> {
         let env = self.env;
         let config = self.config;
@@ -158,7 +158,8 @@ impl Healing<'_> {
             .ok_or(NotHealed::UnknownCluster)
     }
 
-    /// Starts the LAN pool. With the tag of its cluster, this server neither joins another cluster nor connects to one.
+    /// Starts the LAN pool. This server announces its cluster ID in a gossip tag, so it neither joins nor connects to another
+    /// cluster.
     async fn join_gossip(&self, cluster: Uuid) -> Result<Arc<Membership>, StartError> {
         let mut tags: Tags = self
             .tags
@@ -181,7 +182,7 @@ impl Healing<'_> {
         ))
     }
 
-    /// Returns the name of a leader that commits without this server.
+    /// Waits for a leader that can commit entries without this server, and returns that leader's name.
     async fn wait_for_proof(&self, membership: &Membership) -> String {
         let pool = Pool::new(
             self.server_env.net.clone(),
@@ -219,8 +220,9 @@ impl Healing<'_> {
         }
     }
 
-    /// Returns the name of the server at `address`, if a quorum confirms it as the leader, and a quorum has its whole log, which
-    /// contains every committed entry. Servers of earlier releases also answer these requests.
+    /// Returns the name of the server at `address` if two conditions hold: a quorum confirms it as the leader, and a quorum of
+    /// other voters has its whole log. That log contains every committed entry. Servers of earlier releases also answer the
+    /// requests that this check uses.
     async fn ask_for_proof(&self, pool: &Pool, address: SocketAddr) -> Option<String> {
         let configuration = async || {
             let request = call::RaftConfiguration { leader_only: true };

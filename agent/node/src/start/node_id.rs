@@ -6,9 +6,9 @@ use super::{LAN_SNAPSHOT, StartError};
 use agent_config::Config;
 use agent_env::{Env, text_file, write_atomic};
 
-/// Whether the data directory may come from a machine image, so that its node ID is replaced: its agent last ran at another
-/// address, and knows no member and no cluster. If the agent has only moved, replacing the ID is harmless, because no other node
-/// knows it.
+/// Whether the data directory may come from a machine image, in which case its node ID is replaced. This is assumed if the agent
+/// last ran at another address, and knows no member and no cluster. If the agent has only moved, replacing the ID is harmless,
+/// because no other node knows it.
 pub fn is_from_image(env: &Env, config: &Config) -> bool {
     let path = config.data_dir.join("node-id");
     let stored = env.disk.read(&path).ok().and_then(parse);

@@ -15,7 +15,8 @@ use agent_rpc::call;
 /// Timeout of the status requests, which bounds how long unresponsive servers delay a recovery.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Renames the `peers.json` of `agent operator raft recover` if a server that the recovery excludes responds with Raft data.
+/// Cancels a pending `agent operator raft recover` by renaming its `peers.json`, if a server that the recovery would exclude
+/// responds with Raft data.
 pub(super) async fn withdraw_if_servers_are_back(
     env: &Env,
     directory: &Path,
@@ -40,7 +41,8 @@ pub(super) async fn withdraw_if_servers_are_back(
         let Ok(Ok(status)) = response else {
             continue;
         };
-        // Check the ID, because another survivor may have taken over the address. A survivor cannot have a leader yet.
+        // Check the node ID, because another surviving server may have taken over the address. No ID check is needed if the
+        // responding server has a leader, because a survivor cannot have one yet.
         if status.has_leader || (status.id == lost.id && status.last_index > 0) {
             withdraw_peers(env, directory)?;
             tracing::warn!(

@@ -1,7 +1,7 @@
 //! Durations of writes, with Consul's metric names.
 //!
-//! The agent that receives the HTTP request measures a write. If a client agent sends it, the leader does so too, because
-//! dashboards for Consul expect every write on one of the servers.
+//! A write is timed by the agent that receives the HTTP request. If that agent is a client, the leader times the write too,
+//! because dashboards for Consul expect every write to be reported by a server.
 
 use crate::Server;
 use agent_metrics::{Metrics, Timer};

@@ -17,10 +17,10 @@ const TICK: Duration = Duration::from_secs(10);
 /// Timeout of a periodic comparison. Long enough to hash many gigabytes.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// Interval at which a follower fetches the leader's findings, in case it was not told of new ones.
+/// Interval at which a follower fetches the leader's findings, in case it has missed an update from the leader.
 const FETCH_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long a checkpoint is kept. A checkpoint retains the memory of rows that have changed since.
+/// How long a checkpoint is kept. The time is limited because a checkpoint keeps the old versions of changed rows in memory.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(15);
 
 /// Compares states periodically while this server is the leader, and otherwise fetches the leader's findings.
@@ -102,7 +102,7 @@ impl Server {
             let index = self.shared.wait_for_checkpoint().await;
             sleep(CHECKPOINT_TIME).await;
             let released = self.shared.release_checkpoint(index);
-            // Freeing rows that have been replaced meanwhile can take long.
+            // Drop the checkpoint on a blocking thread, because freeing the old versions of many rows can be slow.
             let _ = run_blocking(self.env.disk.wants_threads(), move || drop(released)).await;
         }
     }

@@ -55,10 +55,11 @@ pub(super) fn judge(own: &Result<StateHash, MissingHash>, all: &Hashes) -> Verdi
     }
 }
 
-/// The verdicts of a report that replace earlier ones.
+/// Selects the verdicts of a report that are conclusive enough to replace earlier findings.
 pub(super) fn conclusive(report: &StateReport, sequence: (u64, u64), known: &Findings) -> Findings {
     let servers = &report.servers;
-    // An earlier majority verdict against one of the tied servers is more informative than the tie.
+    // A tie does not replace earlier findings if one of the tied servers is already known to differ from the majority, because
+    // that finding is more informative.
     let is_tie_explained = servers.iter().any(|server| {
         let before = known.get(&server.raft_id).map(|finding| &finding.verdict);
         matches!(
@@ -69,7 +70,7 @@ pub(super) fn conclusive(report: &StateReport, sequence: (u64, u64), known: &Fin
     let mut findings = Findings::new();
     for server in servers {
         let is_conclusive = match server.verdict {
-            // A minority may agree on the same wrong state.
+            // Agreement counts only among a majority of all servers, because a minority may share the same wrong state.
             Verdict::Agrees => {
                 let same = servers.iter().filter(|other| other.hash == server.hash);
                 same.count() * 2 > servers.len()
@@ -121,20 +122,21 @@ pub(super) fn alarm(finding: &Finding) -> Option<Alarm> {
     })
 }
 
-/// The processes that hold the state: the leader's term, and each reachable server with its gossip generation.
+/// Identifies the leader and the server processes at a comparison: the leader's term, and each reachable server with its gossip
+/// generation.
 pub(super) type Holders = (u64, BTreeSet<(RaftId, u64)>);
 
-/// The coverage of the last periodic comparison.
+/// Records which servers and which index the last periodic comparison covered.
 pub(super) struct LastCheck {
     pub(super) holders: Holders,
     /// The index that was compared; `None` if the comparison failed, or skipped a server.
     pub(super) index: Option<u64>,
-    /// Time that the leader's hash took.
+    /// How long the leader took to hash its state.
     pub(super) hash_time: Duration,
 }
 
 impl LastCheck {
-    /// Whether the next comparison is due, `elapsed` after this one.
+    /// Whether the next comparison is due. `elapsed` is the time since this comparison.
     pub(super) fn is_outdated(&self, holders: &Holders, index: u64, elapsed: Duration) -> bool {
         let has_changed = self.index != Some(index) && elapsed >= INTERVAL;
         elapsed >= self.hash_time * PAUSE_PER_HASH_TIME && (has_changed || self.holders != *holders)

@@ -15,12 +15,14 @@ pub struct UnreachableDatacenter {
     pub name: String,
     /// Its failed servers, by their names in the WAN pool.
     pub failed: Vec<String>,
-    /// For the primary: the address of a new cluster that replaces it, but was not restored from its snapshot.
+    /// Set only for the primary datacenter: the address of a new cluster that replaces it, but was not restored from its
+    /// snapshot.
     pub replacement: Option<SocketAddr>,
 }
 
 impl Membership {
-    /// The datacenters whose servers have all failed, and the primary even if none of its servers is known.
+    /// Returns the datacenters whose servers have all failed. The primary datacenter is also included if none of its servers is
+    /// known.
     pub(crate) fn unreachable_datacenters(&self) -> Vec<UnreachableDatacenter> {
         let Some(wan) = &self.wan else {
             return Vec::new();
@@ -34,7 +36,8 @@ impl Membership {
         found
     }
 
-    /// Whether this is a server of a secondary datacenter that has seen a server of the primary, even before a restart.
+    /// Whether this is a server of a secondary datacenter that has ever seen a server of the primary, in this run or an earlier
+    /// one.
     pub(crate) async fn remembers_primary(&self) -> bool {
         let config = &self.config;
         let wan = match &self.wan {
@@ -47,8 +50,8 @@ impl Membership {
             .any(|server| server.datacenter == config.primary_datacenter)
     }
 
-    /// Removes from `found` the servers of a rebuilt primary that lacks the previous primary's data. Requests to it would return
-    /// empty results, and a snapshot restore is probably still to come.
+    /// Removes from `found` the servers of a rebuilt primary that lacks the previous primary's data, so that they are not joined.
+    /// Requests to such a primary would return empty results, and an administrator is probably about to restore a snapshot there.
     pub(crate) async fn hold_back_new_primary(&self, found: &mut Vec<(SocketAddr, Member)>) {
         let config = &self.config;
         let wan = match &self.wan {

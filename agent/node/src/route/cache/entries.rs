@@ -56,7 +56,8 @@ impl<K: Ord + Clone, V> Entries<K, V> {
         self.make_room_for(&key);
     }
 
-    /// Sets the size of an entry's result. An entry that exceeds the limit by itself is kept until the next change.
+    /// Sets the size of an entry's result, and evicts other entries if necessary. An entry that alone exceeds the limit is kept
+    /// until the cache next changes.
     pub(super) fn resize(&mut self, key: &K, bytes: usize) {
         if let Some(slot) = self.all.get_mut(key) {
             self.bytes = self.bytes - slot.bytes + bytes;

@@ -14,7 +14,8 @@ use crate::Reply;
 #[derive(Clone)]
 pub(super) struct Known {
     pub(super) reply: Arc<Reply>,
-    /// When the result was last known to match the leader's; `None` while a server with a leader confirms it.
+    /// When the result was last known to match the leader's state; `None` while it is up to date, as confirmed by a server with a
+    /// leader.
     confirmed: Option<Instant>,
     /// How often the result has changed at the same index, because the token's permissions changed.
     pub(super) refilterings: u64,
@@ -49,8 +50,8 @@ impl Known {
         }
     }
 
-    /// The cached result after a failed refresh. The server may have lost its leader up to `LEADERLESS_TIME_MAX` ago, so the age
-    /// starts from then.
+    /// The cached result after a failed refresh. Its age is counted from `LEADERLESS_TIME_MAX` ago, because the server may have
+    /// lost its leader that long before the failure.
     pub(super) fn after_failure(&self, now: Instant) -> Self {
         Self {
             reply: self.reply.clone(),

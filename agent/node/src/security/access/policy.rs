@@ -1,5 +1,5 @@
-//! The default policy that an agent applies to the cluster's data. A client denies by default if its own configuration or
-//! half of the servers do (safety rule 23).
+//! The default policy that an agent applies to the cluster's data. A client denies by default if its own configuration says so,
+//! or if at least half of the servers deny by default (safety rule 23).
 //!
 //! A policy of `None` means that ACLs are disabled. It is less strict than any other.
 
@@ -21,7 +21,7 @@ pub(crate) const POLICY_TAG: &str = "acl_policy";
 /// Gossip tag with `default_intention_policy` of a server that has this setting.
 pub(crate) const INTENTION_POLICY_TAG: &str = "intention_policy";
 
-/// What a client denies by default because its servers do.
+/// The kinds of access that a client denies by default because it inherits the policy of its servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InheritedDenial {
     /// Only access to the cluster's data is denied. The servers have `default_intention_policy = "allow"`.
@@ -34,7 +34,7 @@ pub enum InheritedDenial {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Announced {
     Disabled,
-    /// Agents before 0.6.0 do not announce their default policy.
+    /// ACLs are enabled, with this default policy. It is `None` for agents before 0.6.0, which do not announce it.
     Enabled(Option<DefaultPolicy>),
 }
 
@@ -79,7 +79,7 @@ impl InheritedDenial {
         }
     }
 
-    /// Loads the persisted denial. An unreadable file denies everything.
+    /// Loads the inherited policy from the data directory. If the file is unreadable, everything is denied.
     fn load(env: &Env, file: &Path) -> Option<Self> {
         if env
             .disk
@@ -156,7 +156,8 @@ impl EffectivePolicy {
                 let members = lan.servers();
                 let policy = match Announced::by_servers(&members) {
                     None | Some(Announced::Enabled(None)) => continue,
-                    // While the servers allow by default, a client without ACLs must keep working in an outage.
+                    // Inherit nothing if the servers allow by default, so that a client without ACLs keeps working during an
+                    // outage.
                     Some(Announced::Disabled | Announced::Enabled(Some(DefaultPolicy::Allow))) => {
                         None
                     }

@@ -26,10 +26,12 @@ const CACHED_MAX: usize = 16 * 1024;
 /// Timeout of the request to the primary datacenter. Less than the time for which clients wait for a server.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Minimum interval between fetches of a token that could not be fetched, and minimum duration of a blocking query.
+/// Minimum interval between attempts to fetch a token after a failure. Also the minimum time that a blocking query waits before
+/// its token is fetched again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The rules of the anonymous token while its real rules are unknown, because those may deny what the default policy allows.
+/// Rules that deny everything. The anonymous token has them while its real rules are unknown, because the real rules may deny
+/// something that the default policy allows.
 const DENY_ALL: &str = r#"
 acl = "deny"
 keyring = "deny"
@@ -77,13 +79,14 @@ struct Links {
     all: AclNames,
     /// The subset of `all` that was not replicated yet.
     awaited: AclNames,
-    /// [`Store::last_restore`].
+    /// The value of [`Store::last_restore`] when the token was fetched.
     last_restore: u64,
 }
 
 impl Links {
-    /// The policies and roles that must exist locally before the token is used. Unless a snapshot was restored, any other missing
-    /// one has been deleted.
+    /// The policies and roles that must exist locally before the token may be used. Normally these are only the ones that were
+    /// not yet replicated when the token was fetched, because any other that is missing has since been deleted. After a snapshot
+    /// restore, all of them are required.
     fn required(&self, store: &Store) -> &AclNames {
         if store.last_restore() == self.last_restore {
             &self.awaited
@@ -115,15 +118,16 @@ impl PrimaryTokens {
         (entries.get(secret)).is_some_and(|entry| Instant::now() < entry.fresh_until)
     }
 
-    /// The time at which a blocking query ends, so that a deleted token is noticed.
+    /// The time at which a blocking query must end so that its token is fetched again. Otherwise the token's deletion would go
+    /// unnoticed.
     pub(super) fn recheck_time(&self, secret: &str) -> Instant {
         let earliest = Instant::now() + RETRY_PAUSE;
         let entries = self.entries.lock();
         (entries.get(secret)).map_or(earliest, |entry| entry.fresh_until.max(earliest))
     }
 
-    /// Whether a request may use an expired entry while it is refreshed. Usually not, because the token may have been deleted
-    /// long ago.
+    /// Whether a request may use an expired cache entry while it is refreshed. Usually it may not, because the token may have
+    /// been deleted long ago.
     fn may_use_old(&self, secret: &str) -> bool {
         match (
             self.entries.lock().get(secret).map(|entry| &entry.fetched),
@@ -131,7 +135,8 @@ impl PrimaryTokens {
         ) {
             (None, _) => false,
             (Some(_), DownPolicy::AsyncCache) => !self.ttl.is_zero(),
-            // A failed entry grants nothing, so use it rather than wait for a primary that may be down for a long time.
+            // An entry for a failed fetch grants nothing, so it is safe to use. That avoids waiting for a primary that may be
+            // down for a long time.
             (Some(fetched), policy) => {
                 matches!(fetched, Fetched::Failed(_)) && policy != DownPolicy::Allow
             }
@@ -169,7 +174,8 @@ impl PrimaryTokens {
         let is_oversized = |secret: &str, fetched: &Fetched| {
             secret.len() > super::UNKNOWN_SECRET_BYTES_MAX && !matches!(fetched, Fetched::Found(..))
         };
-        // Keep only the latest oversized secret, because the request that fetched it reads the result from this cache.
+        // Of the oversized unknown secrets, cache only the latest. That one must be stored, because the request that fetched it
+        // reads the result from this cache.
         if is_oversized(secret, &fetched) {
             entries.retain(|secret, entry| !is_oversized(secret, &entry.fetched));
         }
@@ -191,8 +197,8 @@ impl PrimaryTokens {
 }
 
 impl Authorizer {
-    /// Whether this secret is resolved from the cache. While the first token replication is pending, that requires a usable
-    /// entry.
+    /// Whether this secret is resolved from the cache of the primary's tokens. If token replication is enabled but has not
+    /// completed yet, the cache is used only if it has a usable entry for the secret.
     pub(super) fn uses_fetched_token(&self, store: &Store, secret: &str) -> bool {
         let acl = store.acl();
         let is_usable = |entry: &Entry| match &entry.fetched {
@@ -256,7 +262,8 @@ impl Authorizer {
         let anonymous = || TokenRules::of(acl, &AclToken::anonymous(), "");
         let unresolved = |why: &str| {
             if is_anonymous {
-                // Do not return an error, because servers use the anonymous token among themselves, including for the bootstrap.
+                // Deny everything rather than return an error, because servers use the anonymous token among themselves,
+                // including for the bootstrap.
                 Ok(TokenRules {
                     rules: vec![DENY_ALL.to_owned()],
                     ..anonymous()
@@ -334,8 +341,8 @@ impl Route<'_> {
         }
     }
 
-    /// As [`Self::fetch_primary_token`], for an encoded command. A failure report uses the cached token if the primary datacenter
-    /// is slow.
+    /// As [`Self::fetch_primary_token`], for an encoded command. If the command reports a health failure and the primary
+    /// datacenter is slow, the cached token is used.
     pub(crate) async fn fetch_primary_token_for(self, command: &Bytes) {
         if !self.lacks_primary_token() {
             return;
@@ -384,7 +391,8 @@ impl Route<'_> {
         }
     }
 
-    /// Treats a rebuilt primary that is not yet restored as down, for tokens that it lacks and for the anonymous token.
+    /// Turns the result into a failed fetch if the primary was rebuilt and is not yet restored, as if the primary were down. This
+    /// applies only to tokens that the primary does not have, and to the anonymous token.
     fn unless_primary_is_new(&self, fetched: Fetched) -> Fetched {
         let is_lost =
             matches!(fetched, Fetched::Missing) || self.scope.caller.secret() == ANONYMOUS_SECRET;

@@ -1,4 +1,4 @@
-//! Resolves tokens for the permission checks of this agent: from its own state on a server, else through a cache.
+//! Resolves tokens for the permission checks of this agent. A server uses its own state, and a client uses a cache.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ const RESOLVE_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long a check update waits for the refresh of its token. Short enough for a check with a TTL of one second.
 pub(super) const REPORT_WAIT_MAX: Duration = Duration::from_millis(300);
 
-/// Timeout of that refresh, which continues in the background.
+/// Timeout of the token refresh that a check update starts. The refresh continues in the background after the update has stopped
+/// waiting.
 const REFRESH_TIME_MAX: Duration = Duration::from_secs(7);
 
 /// Resolves tokens to their permissions.
@@ -230,7 +231,8 @@ impl TokenResolver {
         let mut rules = format!(
             "agent {name:?} {{ policy = \"write\" }}\nnode_prefix \"\" {{ policy = \"read\" }}"
         );
-        // Without a live server with data, no other token can be resolved, so grant `agent status` the access to explain why.
+        // If no server with data is alive, no other token can be resolved. Grant `operator:read` in that case, so that `agent
+        // status` can explain the outage.
         let has_data = |member: &Arc<Member>| {
             member.status == Status::Alive && member.tags.contains_key(CLUSTER)
         };
@@ -345,7 +347,8 @@ impl TokenResolver {
             }
             (DownPolicy::Deny | DownPolicy::ExtendCache | DownPolicy::AsyncCache, _) => {
                 if self.policy.is_inherited() {
-                    // This client is not configured to deny, so return an error: callers retry it, but would trust an empty list.
+                    // This client only inherits its deny policy from the servers, so return an error rather than deny. Callers
+                    // retry after an error, but would trust a list that ACLs have filtered to nothing.
                     return Err(if error == Error::AclDisabled {
                         Error::NoLeader
                     } else {
@@ -413,8 +416,8 @@ impl TokenCache {
     }
 }
 
-/// Whether the error fails the request instead of invoking `down_policy`. Rate limit errors do, because any caller can provoke
-/// them.
+/// Whether the error fails the request instead of triggering `down_policy`. Rate limit errors fail the request, because any
+/// caller could otherwise trigger `down_policy` by provoking them.
 fn is_response(error: &Error) -> bool {
     matches!(
         error,

@@ -12,8 +12,8 @@ use agent_tls::Tls;
 /// Error message of servers without `auto_encrypt.allow_tls`.
 pub(crate) const AUTO_ENCRYPT_DISABLED: &str = "auto_encrypt.allow_tls is disabled on this server: set it on all servers, so that clients with auto_encrypt.tls get a certificate";
 
-/// Answers a client without a certificate. Unlike for other requests, this server forwards to the leader: the client may
-/// only connect to servers that accept it without a certificate.
+/// Answers a request from a client that has no certificate. Unlike other requests, it is forwarded to the leader, because such a
+/// client can connect only to the servers that accept connections without a certificate.
 pub(crate) async fn answer(node: &Node, request: Request) -> Result<Answer, Error> {
     if !node.config().auto_encrypt.allow_tls {
         return Err(Error::Refused(AUTO_ENCRYPT_DISABLED.to_owned()));

@@ -16,8 +16,8 @@ use agent_rpc::{Answer, call};
 use agent_state::entries::gateways::{API, INGRESS};
 use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query, Store};
 
-/// Pause after a failed renewal while the old certificate is still valid, plus a random time of up to the same length:
-/// all agents of a cluster renew at about the same time when the root has changed.
+/// Pause after a failed renewal while the old certificate is still valid. A random time of up to the same length is added,
+/// because all agents of a cluster renew at about the same time when the root has changed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Maximum wait of a [`LeafWatch`], and so of its blocking query for the roots.
@@ -26,7 +26,7 @@ const WATCH_TIME: Duration = Duration::from_secs(300);
 /// Pause of a [`LeafWatch`] after each certificate. Prevents a renewal loop while a lagging server still shows the old root.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 
-/// Maximum number of attempts per change. An attempt fails if another CA change is applied first.
+/// Maximum number of attempts to apply one CA change. An attempt fails if another CA change is applied first.
 const ATTEMPTS_MAX: usize = 5;
 
 /// Watches the certificate of a service through its renewals.
@@ -69,7 +69,7 @@ impl LeafWatch {
         wait: Duration,
     ) -> Result<(SharedLeaf, bool), Error> {
         let until = Instant::now() + wait;
-        // Skip the read without a leader, because it would delay a cached certificate by `rpc_hold_timeout`.
+        // If there is no leader, do not read the roots: the read would delay even a cached certificate by `rpc_hold_timeout`.
         let mut roots = if wait.is_zero() && is_client_without_leader(route).await {
             Err(Error::NoLeader)
         } else {

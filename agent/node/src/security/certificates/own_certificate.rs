@@ -129,7 +129,7 @@ impl CertificateRenewal {
 
     /// Asks all servers that are alive, in random order, until one issues a certificate, and uses it.
     async fn request_from_any_server(&self) -> Result<Signed, RequestError> {
-        // New connections each time, because they are needed only every few days.
+        // Open new connections each time rather than keep them, because a certificate is requested only every few days.
         let net = self.tls.without_certificate(self.env.net.clone());
         let random = self.env.random.clone();
         let versions = self.membership.versions.clone();

@@ -1,4 +1,4 @@
-//! Why a login is refused. The messages follow the name of the auth method, which "it" and "its" refer to.
+//! Why a login is refused. Each message is printed after the name of the auth method, so "it" and "its" refer to that method.
 
 use std::sync::Arc;
 

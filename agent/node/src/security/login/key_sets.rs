@@ -1,4 +1,4 @@
-//! Cache of issuers' key sets.
+//! Caches the signing key sets (JWKS) of token issuers.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -37,11 +37,11 @@ pub(super) struct KeySet {
 /// A cached key set, or the cached error of the last fetch.
 type Lookup = Result<Arc<KeySet>, Arc<KeySetError>>;
 
-/// Which sets are acceptable.
+/// Which key sets a lookup accepts from the cache.
 #[derive(Clone, Copy)]
 pub(super) enum Wanted<'a> {
     Any,
-    /// A set newer than this one, which lacks the wanted key.
+    /// Only a set that is newer than the given one. Used when the given set lacks the key that signed a token.
     NewerThan(&'a Arc<KeySet>),
 }
 

@@ -168,7 +168,7 @@ impl Logins {
         if let Some(endpoint) = oidc.userinfo_endpoint(provider)? {
             let more = https.get_with_token(&endpoint, &sent.access_token).await;
             let added = more.and_then(|more| Ok(add_userinfo(&mut claims, &more)?));
-            // As in Consul, the ID token alone is enough.
+            // As in Consul, a failed userinfo request does not fail the login: the ID token alone is enough.
             if let Err(why) = added {
                 tracing::warn!(target: "acl", "cannot read the userinfo of an OIDC provider, using the ID token alone: auth_method={} error={why}", start.method);
             }

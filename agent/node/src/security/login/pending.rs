@@ -11,8 +11,8 @@ use agent_acl::login::{OidcCallback, OidcSecrets, OidcStart};
 /// Time that a user has to log in at the provider. Same as in Consul.
 pub(super) const PENDING_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Maximum number of pending logins. A new login evicts the oldest. Any caller may start a login, so eviction ensures that a
-/// flood blocks others only while it lasts.
+/// Maximum number of pending logins. At the limit, a new login evicts the oldest instead of being refused. Any caller may start a
+/// login, and eviction ensures that a flood of logins blocks other users only while it lasts.
 const PENDING_MAX: usize = 4096;
 
 /// A login that has begun.
