@@ -166,7 +166,7 @@ impl Node {
                 Response(self.answer_read(server, &query, found, context).await)
             }),
             Request::Watch { .. } => at_once(Err(Error::Refused(
-                "a watch must be the outermost wrapper".to_owned(),
+                "a watch request cannot be nested in another request".to_owned(),
             ))),
             Request::Peers => at_once(Ok(Answer::Peers {
                 leader: server.active_leader_address(),
@@ -231,7 +231,7 @@ impl Node {
                 at_once(Ok(Answer::Done))
             }
             Request::Fire(_) => at_once(Err(Error::Refused(
-                "agents fire events themselves within a datacenter".to_owned(),
+                "servers do not fire events for agents of the same datacenter: the agent must fire the event itself".to_owned(),
             ))),
             Request::HasRoom => at_once(match server.consensus.disk_space().borrow().lacking() {
                 None => Ok(Answer::Done),

@@ -164,9 +164,9 @@ fn expiring_certificates(observed: &ClusterObservations, unix_ms: u64) -> Vec<Pr
         let path = file.path.display();
         // API clients, including `agent reload`, refuse an expired certificate, so offer SIGHUP as an alternative.
         let load = if seconds(unix_ms) > file.validity.ends {
-            "Load them. If the API has only HTTPS, send SIGHUP to the agent instead:"
+            "Reload the agent to use the new files. If the API has only HTTPS, send SIGHUP to the agent instead:"
         } else {
-            "Load them:"
+            "Reload the agent to use the new files:"
         };
         let steps = vec![
             Step::manual(if file.is_ca {

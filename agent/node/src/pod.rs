@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn the_namespace_is_in_the_hosts_file_of_the_pod() {
+    fn namespace_is_read_from_the_hosts_file_of_the_pod() {
         let hosts = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n\
                      10.1.0.7\tc-server-1.c-server.drill.svc.example.org\tc-server-1\n";
         let found = namespace(hosts, "c-server-1.c-server.");

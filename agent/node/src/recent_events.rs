@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_index_of_an_event_is_the_one_that_consuls_clients_compute() {
+    fn event_index_matches_the_index_that_consul_clients_compute() {
         let id = "b54fe110-7af5-cafc-d1fb-afc8ba432b1c".parse().unwrap();
         assert_eq!(index_of(id), 0xb54f_e110_7af5_cafc ^ 0xd1fb_afc8_ba43_2b1c);
     }

@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_row_does_not_block_later_rows() {
+    async fn replication_continues_with_later_rows_after_one_is_refused() {
         let commands = || (1..=4).map(|up_to| Command::ReapTombstones { up_to });
         let mut tried = 0;
         let result = apply_all(commands(), |command| {
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_entry_that_acls_hide_is_not_deleted() {
+    async fn config_entry_that_acls_hide_in_the_primary_is_not_deleted_locally() {
         let own = ["gone", "hidden", "back"].map(|name| entry("k", name, "1"));
         let visible = [entry("k", "new", "1")];
         let confirmed = confirm_deletions(steps(&visible, &own), |query| {

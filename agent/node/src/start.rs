@@ -666,7 +666,7 @@ mod tests {
 
     /// A feature that is announced but not listed could be in use without any warning that it prevents a downgrade.
     #[test]
-    fn servers_announce_the_features_in_the_list_of_formats() {
+    fn server_announces_a_gossip_tag_for_each_state_feature() {
         let text = r#"{"server": true, "bind_addr": "127.0.0.1", "data_dir": "/d"}"#;
         let config = load_text("a.json", text).unwrap().config;
         let tags = tags(&config, Uuid::nil());

@@ -207,7 +207,7 @@ async fn concurrent_calls_of_finish_joint_do_not_disturb_a_removal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn info_names_both_sets_of_voters_while_a_removal_cannot_be_committed() {
+async fn info_lists_both_voter_sets_while_a_removal_cannot_be_committed() {
     let fixture = Fixture::new();
     let a = fixture.start(1, r#", "bootstrap": true"#).await;
     let b = fixture.start(2, "").await;
@@ -310,7 +310,7 @@ async fn a_wiped_server_with_the_bootstrap_flag_joins_the_existing_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_writes_through_the_leader_and_reports_when_there_is_none() {
+async fn client_writes_through_the_leader_and_gets_an_error_when_there_is_no_leader() {
     let fixture = Fixture::new();
     let a = fixture.start(1, r#", "bootstrap": true"#).await;
     let quick = r#", "performance": {"rpc_hold_timeout": "50ms"}"#;
@@ -409,7 +409,7 @@ impl transport::Handler for Leaderless {
 }
 
 #[tokio::test]
-async fn each_attempt_gets_the_remaining_time() {
+async fn each_rpc_attempt_uses_the_time_until_the_deadline_as_its_timeout() {
     let fixture = Fixture::new();
     let node = fixture.start(9, "").await;
     let listener = tokio::net::TcpListener::bind((fixture.address(1), 8300))

@@ -76,7 +76,7 @@ mod tests {
     use agent_state::{ServiceAddress, ServiceHealth};
 
     #[test]
-    fn falls_back_to_the_wan_address_of_the_same_family() {
+    fn translation_falls_back_to_the_wan_address_of_the_same_ip_family() {
         for (own, wan, wanted) in [("lan", "wan", "wan"), ("lan", "", "v4"), ("::1", "", "::1")] {
             let tagged = [
                 (WAN.to_owned(), wan.to_owned()),

@@ -103,11 +103,11 @@ set_aside("Writes that exist only on that server are lost.", node)
     // An agent that has abandoned its cluster has no server to resolve tokens, so with ACLs it would refuse `agent join`.
     let join = if observed.has_acls {
         format!(
-            "Join the two. If {} has given up its cluster, it accepts no token: restart it with `retry_join = [\"{address}\"]`. Otherwise:",
+            "Join the two clusters. If {} belonged to the cluster that you gave up, it cannot resolve any ACL token, so restart it with `retry_join = [\"{address}\"]`. Otherwise:",
             observed.node
         )
     } else {
-        "Join the two:".to_owned()
+        "Join the two clusters:".to_owned()
     };
     steps.push(Step::agent(join, "join", &[&address.to_string()]));
     steps

@@ -65,9 +65,9 @@ pub(super) fn not_replicated(
 /// empty for this agent.
 fn new_primary_steps(address: SocketAddr, node: &str) -> Vec<Step> {
     vec![
-        Step::manual("Restore a snapshot of the former primary there. This datacenter then follows it by itself."),
+        Step::manual("Restore a snapshot of the former primary into the new cluster. This datacenter then replicates from it automatically."),
         Step::agent(
-            "Only if there is no snapshot, accept it on a server of this datacenter. Its ACLs, config entries and CA then replace those that were replicated here:",
+            "Only if there is no snapshot, accept the new primary on a server of this datacenter. Its ACLs, config entries and CA then replace those that were replicated here:",
             "join",
             &["-wan", "-accept-primary", &address.to_string()],
         )

@@ -57,13 +57,13 @@ pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) 
         (Some(obstacle @ Obstacle::Blocked(_)), _) => (
             format!("No cluster leader on {node}. {obstacle}"),
             vec![Step::manual(
-                "Open its server port (8300 by default) in the firewall, and check the address that it advertises.",
+                "Open the server port (8300 by default) in this server's firewall, and check the address that this server advertises.",
             )],
         ),
         (Some(obstacle @ Obstacle::Superseded(_)), _) => (
             format!("No cluster leader on {node}. {obstacle}"),
             vec![Step::manual(
-                "Join it to the recovered cluster; if that refuses it, run `agent operator raft set-aside -node=NAME` on it. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
+                "Join this server to the recovered cluster. If the join is refused, run `agent operator raft set-aside -node=NAME` on this server. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
             )],
         ),
         _ if !observed.unjoined.is_empty() => not_joined(observed),
@@ -254,7 +254,7 @@ fn recovery(
                 format!("{condition}: run `agent status` on one of {silent} for the next step.")
             }
             _ => format!(
-                "{condition}: the logs of the others must be compared, and these do not answer: {silent}. Make them reachable, and upgrade them if they run a release before 0.3.0."
+                "{condition}: a recovery must compare the logs of all remaining servers, but these do not answer: {silent}. Make them reachable, and upgrade them if they run a release before 0.3.0."
             ),
         })];
     };

@@ -42,7 +42,7 @@ fn cut_off(proxies: &[&ProxyStatus], agent: &str) -> Option<Problem> {
             ),
         ],
         ProxyState::Behind => vec![Step::manual(format!(
-            "Run `agent status` on {}, which serves it, and fix the problems that it reports. The proxy then catches up by itself.",
+            "Run `agent status` on {}, which serves this proxy, and fix the problems that it reports. The proxy then catches up by itself.",
             first.agent
         ))],
         _ => vec![Step::manual(format!(
@@ -129,7 +129,7 @@ fn create_token(proxy: &ProxyStatus) -> Step {
         ]),
         TERMINATING => Step::agent(
             format!(
-                "{text} with a `-service-identity` for {service} and for each service that this lists:"
+                "{text} with a `-service-identity` for {service} and for each service that this command lists:"
             ),
             "config read",
             &[&format!("-kind={TERMINATING}"), &format!("-name={service}")],
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_new_token_fits_the_kind_of_proxy() {
+    fn remedy_suggests_a_token_with_the_permissions_for_the_kind_of_proxy() {
         for (kind, wanted) in [
             (CONNECT_PROXY, "-service-identity=edge"),
             (API, "builtin/api-gateway"),

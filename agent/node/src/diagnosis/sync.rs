@@ -19,7 +19,7 @@ pub(super) fn not_stored(observed: &ClusterObservations) -> Option<Problem> {
         "The agent on {node} cannot store changes of its services and checks: {error}. It refuses registrations, and a restart may undo recent changes."
     );
     let remedy = format!(
-        "On {node}, free space in the data directory, or make it writable. The agent then stores the changes by itself: do not restart it before."
+        "On {node}, free space in the data directory, or make it writable. The agent then stores the changes by itself. Do not restart it before it has done so."
     );
     Some(Problem::new(
         Kind::NotStored,
@@ -38,7 +38,7 @@ pub(super) fn not_loaded(observed: &ClusterObservations) -> Option<Problem> {
     let node = &observed.node;
     let names = list(&files);
     let what = format!(
-        "The agent on {node} could not load {names}, so these services are missing, and these checks do not run."
+        "The agent on {node} could not load {names}, so the services in these files are missing, and the checks in them do not run."
     );
     let remedy = format!(
         "On {node}, repair these files, or delete them and register their services and checks again. The agent's log says what is wrong with each. Then restart the agent."
@@ -105,7 +105,7 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
                 &["-sort=writes", "-once"],
             ),
             Step::agent(
-                "Or raise the limit: `limits.rpc_rate` of this agent, `limits.request_limits` of the servers, or one that this lists:",
+                "Or raise the limit: `limits.rpc_rate` of this agent, `limits.request_limits` of the servers, or a limit that this command lists:",
                 "operator limit",
                 &[],
             ),

@@ -13,7 +13,7 @@ pub(super) fn waits_for_data(observed: &ClusterObservations) -> Option<Problem> 
     let leader = observed.awaited_leader.as_ref()?;
     let steps = vec![
         Step::manual(format!(
-            "Run `agent takeover swap` on all servers. In a swap by hand, replace Consul on the other followers, run `agent takeover save` on {leader}, and replace Consul there."
+            "Run `agent takeover swap` on all servers. To swap manually instead, replace Consul on the other followers, run `agent takeover save` on {leader}, and replace Consul there."
         )),
         Step::manual(format!("If that fails: {CANCEL}")),
     ];

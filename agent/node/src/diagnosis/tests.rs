@@ -133,7 +133,7 @@ impl Cluster {
 }
 
 #[test]
-fn server_without_data_names_the_servers_with_data() {
+fn diagnosis_on_a_server_without_data_lists_the_servers_that_have_raft_data() {
     let mut cluster = Cluster::with_survivors([(0, 0), (2, 900), (0, 0)]);
     cluster.servers.clear();
     let what = &cluster.problems()[0].what;
@@ -148,7 +148,7 @@ fn healthy_clusters_have_no_problems() {
 }
 
 #[test]
-fn live_server_is_a_problem_unless_it_votes_or_waits_for_the_stabilization_time() {
+fn live_non_voter_is_reported_unless_it_is_within_the_stabilization_time() {
     let mut cluster = Cluster::of(4);
     let reports = |cluster: &Cluster, part: &str| {
         let problem = &cluster.problems()[0];
@@ -185,7 +185,7 @@ fn duplicate_raft_id_remedy_keeps_the_server_with_data() {
 }
 
 #[test]
-fn explains_why_servers_form_no_cluster() {
+fn diagnosis_explains_why_servers_have_not_formed_a_cluster() {
     let three = ("expect", "3");
     for (third, part) in [
         (&[("expect", "5")][..], "but s3 has -bootstrap-expect=5"),
@@ -225,7 +225,7 @@ fn each_problem_has_a_remedy() {
         (|c| c.observed.shortage = Some(Shortage::DiskSpace.caused(&"4096 bytes left")), Critical, "s1 is full, so it accepts no writes and cannot lead: 4096 bytes left.", "free up disk space"),
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)), Critical, "It was found.", "Do this."),
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::ForeignCluster)), Warning, "It was found.", "Do this."),
-        (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle::Blocked(vec!["s4".to_owned()])); }, Critical, "on s1. Servers that cannot connect to this one: s4.", "Open its server port"),
+        (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle::Blocked(vec!["s4".to_owned()])); }, Critical, "on s1. Servers that cannot connect to this one: s4.", "Open the server port"),
         (|c| c.lose(2, Status::Failed), Warning, "Server s2 has failed", "`agent force-leave s2`"),
         (|c| { c.lose(2, Status::Failed); c.servers[1].last_contact = Some(Duration::ZERO); }, Warning, "gossip does not reach it", "`serf/remote.keyring`"),
         (|c| { c.lose(2, Status::Failed); c.member(2).status = Status::Alive; }, Warning, "Server s2 is not healthy", "`agent status`"),
@@ -275,7 +275,7 @@ fn voter_failed_in_gossip_counts_for_the_quorum_only_if_caught_up() {
 }
 
 #[test]
-fn a_stalled_disk_or_a_stuck_agent_is_the_only_explanation_of_a_missing_leader() {
+fn stalled_disk_or_stuck_agent_suppresses_other_explanations_of_a_missing_leader() {
     let stall = agent_env::PendingCall {
         operation: "sync",
         directory: std::path::Path::new("/data/raft").into(),
@@ -320,7 +320,7 @@ fn recovery_picks_the_highest_term_then_index_then_first_name() {
 }
 
 #[test]
-fn a_quorum_that_lacks_committed_entries_can_be_recovered() {
+fn recovery_is_offered_if_all_remaining_voters_lack_committed_entries() {
     let mut cluster = Cluster::with_survivors([(2, 900); 3]);
     cluster.servers.truncate(5);
     assert_eq!(cluster.survivor(), None);
@@ -373,7 +373,7 @@ fn address_of(server: &ServerHealth) -> KnownAddress {
 }
 
 #[test]
-fn a_server_that_has_left_is_told_to_join_the_servers_that_may_be_running() {
+fn server_that_has_left_is_advised_to_rejoin_instead_of_recovering() {
     let mut cluster = after_leave();
     cluster.observed.unjoined = cluster.servers[1..].iter().map(address_of).collect();
     assert_eq!(cluster.survivor(), None);
@@ -388,7 +388,7 @@ fn a_server_that_has_left_is_told_to_join_the_servers_that_may_be_running() {
 }
 
 #[test]
-fn advises_joining_unknown_voters_before_a_recovery() {
+fn joining_voters_unknown_to_gossip_is_advised_before_a_recovery() {
     let cluster = after_leave();
     assert_eq!(cluster.survivor().as_deref(), Some("s1"));
     let problem = &cluster.problems()[0];
@@ -409,7 +409,7 @@ fn recovery_also_compares_servers_outside_the_raft_configuration() {
 }
 
 #[test]
-fn advises_set_aside_only_if_the_other_history_has_a_leader() {
+fn set_aside_is_advised_only_if_the_other_raft_history_has_a_leader() {
     let mut cluster = Cluster::with_survivors([(2, 900); 3]);
     let (alarm, _) = alarm_of(AlarmKind::DivergedHistory);
     cluster
@@ -503,7 +503,7 @@ fn expected_states_are_not_reported_as_problems() {
 }
 
 #[test]
-fn many_failed_members_are_one_problem() {
+fn many_failed_members_are_reported_as_one_problem() {
     let mut cluster = Cluster::of(3);
     for n in 10..20 {
         cluster.observed.members.push(Arc::new(Member {
@@ -539,7 +539,7 @@ fn an_expired_intermediate_certificate_is_a_problem() {
 }
 
 #[test]
-fn a_first_root_outside_its_validity_is_a_problem() {
+fn configured_mesh_root_outside_its_validity_period_is_reported() {
     for (begins, count) in [(NOW - 3 * DAY, 1), (NOW - DAY, 0), (NOW + DAY, 1)] {
         let mut cluster = Cluster::of(3);
         let ends = begins + 2 * DAY;
@@ -616,7 +616,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_dead_server_is_one_cause_with_its_consequences_still_listed() {
+fn dead_server_is_the_only_cause_and_its_consequences_stay_in_the_list() {
     let cluster = without_second_server();
     assert_eq!(cluster.causes(), [Kind::ServerDown]);
 
@@ -646,7 +646,7 @@ fn a_dead_server_does_not_hide_unrelated_problems() {
 }
 
 #[test]
-fn a_stopped_server_is_restarting_for_a_bounded_time() {
+fn gracefully_stopped_server_is_reported_as_restarting_for_a_limited_time() {
     let mut cluster = without_second_server();
     let time_max = RESTART_TIME_MAX.as_secs() as i64;
     cluster.announce_stop(2, time_max - 1);
@@ -665,7 +665,7 @@ fn a_stopped_server_is_restarting_for_a_bounded_time() {
 }
 
 #[test]
-fn a_restart_includes_a_short_time_to_catch_up() {
+fn unhealthy_server_counts_as_restarting_only_shortly_after_a_graceful_restart() {
     let run = |stage, age_seconds| {
         let run = ServerRun {
             generation: 1,
@@ -698,7 +698,7 @@ fn bootstrap_server_is_not_expected_back_if_three_voters_remain() {
 }
 
 #[test]
-fn only_the_leave_of_the_bootstrap_server_is_a_restart() {
+fn leave_counts_as_a_restart_only_for_the_server_with_the_bootstrap_flag() {
     let mut cluster = Cluster::of(3);
     cluster.lose(2, Status::Left);
     cluster.servers.remove(1);

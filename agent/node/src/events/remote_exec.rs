@@ -46,7 +46,7 @@ struct EventPayload {
 enum JobError {
     #[error("the event's payload is invalid: {0}")]
     Payload(serde_json::Error),
-    #[error("there is no locked job at {0}")]
+    #[error("the key {0} does not hold a job that is locked by the event's session")]
     NoJob(String),
     #[error("the job is invalid: {0}")]
     Job(serde_json::Error),

@@ -96,7 +96,7 @@ impl Health {
             // Add a suffix to the name, because a healthy server may be using the same name by now.
             (
                 format!("{name} (no member)"),
-                format!("Server {name}, with data that no member runs with now,"),
+                format!("Server {name}, whose Raft ID no current member has,"),
             )
         } else {
             (name.clone(), format!("Server {name}"))

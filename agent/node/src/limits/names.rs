@@ -99,7 +99,7 @@ mod tests {
 
     /// Compares `NAMES` with the string literals in `operations.rs`, where requests are classified.
     #[test]
-    fn the_list_has_every_limited_operation() {
+    fn operation_names_include_every_rate_limited_operation() {
         let source = include_str!("operations.rs");
         let (source, _) = source.split_once("#[cfg(test)]").unwrap();
         let parts: Vec<&str> = source.split('"').collect();

@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn documented_table_matches_the_rules_of_each_kind() {
+    fn table_in_the_limits_documentation_matches_the_rules_of_each_request_kind() {
         let manual = include_str!("../../../../docs/reference/limits.md");
         let session = agent_state::Session::plain(Uuid::nil(), "n");
         let node = session.node.clone();
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_that_the_cluster_needs_are_exempt() {
+    fn requests_that_the_cluster_needs_are_exempt_from_limits() {
         let restore = Command::Restore(RestoreCommand::Commit {
             id: Uuid::nil(),
             parts: 0,
@@ -465,7 +465,7 @@ mod tests {
 
     /// Otherwise an entry that refuses everything could never be lifted.
     #[test]
-    fn rate_limit_config_entry_is_exempt() {
+    fn changes_of_the_rate_limit_config_entry_are_exempt_from_limits() {
         let entry = |kind: &str| {
             let kind = kind.to_owned();
             let name = "global".to_owned();

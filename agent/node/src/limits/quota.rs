@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_new_cluster_enforces_the_quota_by_default() {
+    fn only_a_newly_formed_cluster_enforces_the_quota_by_default() {
         let old = uuid::Builder::from_random_bytes([7; 16]).into_uuid();
         let new = new_cluster_id(old);
         let memory = Some(256 << 20);

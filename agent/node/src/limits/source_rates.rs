@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn one_enforced_limit_is_enough_to_refuse() {
+    fn request_is_refused_if_any_exceeded_limit_is_enforced() {
         for (first, second, refused) in [
             (true, false, true),
             (false, true, true),

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn watched_lists_hold_their_memory_until_their_watchers_are_gone() {
+    async fn cached_list_is_freed_only_after_its_watchers_are_gone() {
         let kept = Kept::default();
         for _ in 0..2 {
             let watcher = kept.insert(Uuid::nil(), kept.reserve(BYTES_MAX).unwrap());

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_copy_of_a_recent_version_gets_patches() {
+    fn watcher_gets_patches_only_if_its_copy_is_recent() {
         let mut versions = Versions::new(keys(0..1000), u64::MAX);
         for end in 1000..=1300 {
             versions.push(keys(0..end));

@@ -71,7 +71,7 @@ enum PromiseError {
     Transport(#[from] transport::Error),
     #[error(transparent)]
     Refused(#[from] Error),
-    #[error("it does not respond with the Raft ID {0}")]
+    #[error("the server does not respond with its expected Raft ID {0}")]
     OtherRaftId(RaftId),
 }
 
@@ -434,7 +434,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_message_is_logged_when_it_changes_and_then_twice_a_minute() {
+    async fn log_throttle_logs_a_changed_message_at_once_and_repeats_it_twice_a_minute() {
         let mut throttle = LogThrottle::default();
         let mut lines = Vec::new();
         for (seconds, what) in [(0, "a"), (1, "a"), (1, "b"), (29, "b"), (1, "b")] {

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_always_rejoin_and_clients_only_without_a_server_with_data() {
+    fn servers_always_retry_the_join_but_clients_only_if_no_server_with_data_is_alive() {
         let alive = server(1, Status::Alive, true);
         let failed = server(2, Status::Failed, true);
         let left = server(3, Status::Left, true);

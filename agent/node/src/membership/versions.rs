@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn incompatibility_message_names_the_agent_to_upgrade() {
+    fn incompatibility_message_says_which_agent_to_upgrade() {
         let server = ("port", "8300");
         let members = [
             member("old", Status::Alive, &[server]),

@@ -114,7 +114,7 @@ mod tests {
     use agent_gossip::{Status, Tags};
 
     #[test]
-    fn rules_apply_to_the_whole_name_of_a_member_with_dots() {
+    fn acl_rules_match_the_whole_member_name_even_if_it_contains_dots() {
         let member = Arc::new(Member {
             name: "db.prod.dc1".to_owned(),
             id: Uuid::nil(),

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_prefers_an_agents_newest_report_and_open_streams_across_agents() {
+    fn merge_prefers_the_newest_report_of_one_agent_and_an_open_stream_among_agents() {
         let of_client = |state, second| row("client", "client", state, second);
         assert_eq!(
             merged(of_client(InSync, 1), Some(of_client(Disconnected, 2))),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_is_unknown_until_its_agent_reports() {
+    fn proxy_state_is_unknown_until_its_agent_reports() {
         let service = agent_state::Service::default();
         let registered = ["silent", "n"].map(|node| RegisteredProxy {
             node,

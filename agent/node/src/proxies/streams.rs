@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn open_stream_wins_over_a_refusal_and_both_states_age() {
+    fn open_stream_overrides_a_refusal_and_states_decay_to_behind_or_disconnected() {
         let mut streams = Streams::default();
         let now = Instant::now();
         let open = OpenStream {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn ended_streams_are_bounded() {
+    fn number_of_remembered_ended_streams_is_bounded() {
         let mut streams = Streams::default();
         let now = Instant::now();
         streams.end(

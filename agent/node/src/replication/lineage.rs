@@ -111,7 +111,7 @@ impl Route<'_> {
     /// If this is not a server of a secondary datacenter, a leader is missing, or the caller lacks `operator:write`.
     pub async fn accept_primary(self) -> Result<(), Error> {
         if !self.router.config.is_secondary() {
-            let why = "this is the primary datacenter: accept it on a server of each secondary";
+            let why = "this is the primary datacenter: accept the new primary on a server of each secondary datacenter";
             return Err(Error::Refused(why.to_owned()));
         }
         let (found, _) = self.identify_primary().await?;

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_relayed_only_while_one_leader_keeps_failing() {
+    fn requests_are_relayed_only_while_connections_to_the_same_leader_keep_failing() {
         let hint = LeaderHint::default();
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);

@@ -205,7 +205,7 @@ impl Server {
             UndoProposal::Outdated => return Ok(Some(Outcome::Bool(false))),
             UndoProposal::TooLarge(key) => {
                 return Err(Error::Refused(format!(
-                    "this undo is too large to leave out keys of sessions, such as {key:?}: undo its subfolders one by one, each with -index"
+                    "this undo must skip keys that belong to sessions, such as {key:?}, and is too large to do so: undo its subfolders one by one, each with -index"
                 )));
             }
             UndoProposal::Txn(ops) => Command::Txn(ops),
@@ -477,7 +477,9 @@ impl Server {
             Request::ReplicationStatus => Ok(Answer::ReplicationStatus(Box::new(
                 self.acl_replication_status(),
             ))),
-            _ => Err(Error::Refused("not a request to the leader".to_owned())),
+            _ => Err(Error::Refused(
+                "the leader does not handle this kind of request".to_owned(),
+            )),
         })
     }
 

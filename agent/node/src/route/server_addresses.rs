@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_former_address_of_a_server_is_gone() {
+    fn old_address_of_a_moved_server_is_reported_as_gone() {
         let mut servers = AliveServers::default();
         let old = servers.update(&[member(1, 1, Status::Alive, true)]).back;
         let moved = servers.update(&[member(2, 2, Status::Alive, true)]);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_servers_as_gone_or_back_on_failure_recovery_and_restart() {
+    fn servers_are_reported_as_gone_or_back_after_failure_recovery_and_restart() {
         let mut servers = AliveServers::default();
         let a = SocketAddr::from(([127, 0, 0, 1], 8300));
         let back = || Changes {

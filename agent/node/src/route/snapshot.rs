@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_save_waits_until_another_is_fetched_or_abandoned() {
+    async fn snapshot_save_waits_for_a_slot_until_a_held_snapshot_is_fetched_or_abandoned() {
         let held = HeldSnapshots::default();
         let start = Instant::now();
         let [a, b, c] = [1, 2, 3].map(Uuid::from_u128);

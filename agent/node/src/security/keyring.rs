@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_members_are_named() {
+    fn keyring_warning_lists_the_failed_members() {
         let member = |status: Status| {
             Arc::new(Member {
                 name: status.to_string().as_str().into(),

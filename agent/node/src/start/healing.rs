@@ -55,7 +55,7 @@ pub enum NotHealed {
     Disabled,
     /// The data directory already holds the maximum number of damaged copies.
     #[error(
-        "Nothing was changed, because this disk has damaged data before: {}. Check or replace the disk. When you delete these copies, the server heals itself again.",
+        "Nothing was changed, because this disk has damaged the Raft data before. The earlier damaged copies are: {}. Check or replace the disk. When you delete these copies, the server heals itself again.",
         .0.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
     )]
     FailingDisk(Vec<PathBuf>),
@@ -69,7 +69,7 @@ pub enum NotHealed {
     Alone,
     /// No leader proved in time that it can commit without this server.
     #[error(
-        "Nothing was changed, because no leader commits without this server, so its data may be the last copy. Bring the other servers back, and start this one again: it then heals itself. If too few of them are intact, or this is the only server, see docs/operate/recovery.md."
+        "Nothing was changed, because no leader was found that can commit without this server, so its data may be the last copy. Bring the other servers back, and start this one again: it then heals itself. If too few of them are intact, or this is the only server, see docs/operate/recovery.md."
     )]
     NoLeader,
     /// `raft/` is a mount point, or in a directory that the agent cannot write.
@@ -105,7 +105,7 @@ impl Healing<'_> {
         let cluster = self.check_preconditions().map_err(refuse)?;
         tracing::error!(
             target: "raft",
-            "{damage}; this server does not vote, and waits for a leader that commits without it"
+            "{damage}; this server does not vote, and waits for a leader that can commit without it"
         );
 
         let membership = self.join_gossip(cluster).await?;
@@ -122,7 +122,7 @@ impl Healing<'_> {
         })?;
         tracing::warn!(
             target: "raft",
-            "repaired: {leader} commits without this server, which rejoins under a new Raft ID; check the disk, and delete the damaged data in {} when you no longer need it",
+            "repaired: the leader {leader} can commit without this server, which rejoins under a new Raft ID; check the disk, and delete the damaged data in {} when you no longer need it",
             aside.display()
         );
         Ok(Repair {
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_other_voters_with_the_whole_log_make_a_quorum() {
+    fn quorum_for_healing_counts_only_other_voters_that_have_the_whole_log() {
         let server = |(node, voter, last_index): (&str, bool, u64)| RaftServer {
             id: Uuid::nil(),
             node: node.to_owned(),

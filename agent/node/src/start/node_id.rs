@@ -31,7 +31,7 @@ pub(super) fn load_or_create(env: &Env, config: &Config) -> Result<Uuid, StartEr
         }
     };
     if is_from_image(env, config) {
-        tracing::info!(target: "agent", "replacing the node ID: the data directory last ran at another address, outside any cluster");
+        tracing::info!(target: "agent", "replacing the node ID: the data directory was last used at another address, by an agent that belonged to no cluster");
     } else if env.disk.exists(&path) {
         let bytes = env.disk.read(&path).map_err(failed("read"))?;
         let found = parse(bytes).ok_or_else(|| StartError::NodeId { path: path.clone() })?;

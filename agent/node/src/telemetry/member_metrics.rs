@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_counted_once_and_a_quick_return_is_a_flap() {
+    fn member_changes_are_counted_once_and_a_quick_return_counts_as_a_flap() {
         let mut history = MemberHistory::default();
         let now = Instant::now();
         let mut update = |all: &[(&str, Status)], at: u64| {

@@ -128,7 +128,7 @@ fn write_certificates(folder: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_connection_stays_in_plain_text_after_the_reloads_to_tls() {
+async fn no_plain_text_connection_remains_after_tls_is_enabled_by_reloads() {
     let fixture = Fixture::new();
     let folder = fixture.dir.path();
     write_certificates(folder);
@@ -175,7 +175,7 @@ async fn no_connection_stays_in_plain_text_after_the_reloads_to_tls() {
 }
 
 #[tokio::test]
-async fn read_that_waited_for_long_is_repeated_when_its_connection_is_lost() {
+async fn blocking_query_is_retried_even_if_it_fails_after_the_rpc_hold_timeout() {
     let fixture = Fixture::new();
     let quick = r#", "performance": {"rpc_hold_timeout": "50ms"}"#;
     let client = fixture.start(9, quick).await;
@@ -199,7 +199,7 @@ async fn read_that_waited_for_long_is_repeated_when_its_connection_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_without_servers_joins_again_but_not_another_cluster() {
+async fn client_without_servers_rejoins_its_own_cluster_but_not_another_one() {
     let fixture = Fixture::new();
     let bootstrap = r#", "bootstrap": true"#;
     let quick = r#""gossip_lan": {"probe_interval": "100ms", "probe_timeout": "50ms"}"#;
@@ -274,7 +274,7 @@ async fn no_leader_is_reported_without_a_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_from_before_a_cluster_was_formed_does_not_reach_its_data() {
+async fn connection_opened_before_the_bootstrap_cannot_access_the_clusters_data() {
     let fixture = Fixture::new();
     let expect = r#", "bootstrap_expect": 2"#;
     let a = fixture.start(1, expect).await;
@@ -314,7 +314,7 @@ async fn a_connection_from_before_a_cluster_was_formed_does_not_reach_its_data()
 
 /// The restarted server may be a copy, and the remembered address may belong to the original's leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_server_forwards_nothing_to_the_leader_that_it_remembers() {
+async fn restarted_server_does_not_forward_requests_to_its_last_known_leader() {
     let fixture = Fixture::new();
     let a = fixture.start(1, r#", "bootstrap": true"#).await;
     let b = fixture.start(2, "").await;

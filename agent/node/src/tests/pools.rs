@@ -34,7 +34,7 @@ async fn a_client_that_has_not_joined_refuses_an_event() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keyring_on_a_server_without_a_wan_pool_still_includes_the_wan_pool() {
+async fn keyring_list_includes_the_wan_pool_even_on_a_server_outside_that_pool() {
     let fixture = Fixture::new();
     let a = fixture.start(1, "").await;
     let b = fixture.start(2, r#", "ports": {"serf_wan": -1}"#).await;

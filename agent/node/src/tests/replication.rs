@@ -128,7 +128,7 @@ async fn rebuild(fixture: &Fixture, n: u8, secondary: &Node) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rebuilt_primary_is_replicated_from_only_after_its_restore() {
+async fn secondary_replicates_from_a_rebuilt_primary_only_after_the_primary_is_restored() {
     let fixture = Fixture::new();
     let (saved, own) = former_federation(&fixture).await;
     let loaded = Store::decode(&own.encode()).unwrap();
@@ -159,7 +159,7 @@ async fn a_restored_secondary_keeps_its_data_until_a_new_primary_is_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_secondary_recognizes_its_primary_by_its_acls_its_roots_or_its_entries() {
+async fn restored_secondary_recognizes_its_primary_by_acls_ca_roots_or_config_entries() {
     const SECRET: &str = "5c0b8a3c-5f0f-4a0e-9d7f-6d1b1f0c6e11";
     let without_mesh = format!(
         r#", "connect": {{"enabled": false}}, "acl": {{"enabled": true, "enable_token_replication": true,
@@ -229,7 +229,7 @@ async fn a_restored_secondary_that_has_turned_the_mesh_off_keeps_its_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn datacenter_without_the_mesh_becomes_a_secondary_without_accept_primary() {
+async fn datacenter_without_a_mesh_becomes_a_secondary_without_running_accept_primary() {
     let fixture = Fixture::new();
     let without_mesh = r#", "connect": {"enabled": false}"#;
     let (primary, independent) = tokio::join!(
@@ -252,7 +252,7 @@ async fn datacenter_without_the_mesh_becomes_a_secondary_without_accept_primary(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn primary_with_a_new_name_needs_no_accept_primary() {
+async fn secondary_replicates_from_a_promoted_datacenter_without_running_accept_primary() {
     let fixture = Fixture::new();
     former_federation(&fixture).await;
     let (promoted, secondary) = tokio::join!(
@@ -269,7 +269,7 @@ async fn primary_with_a_new_name_needs_no_accept_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn secondary_refuses_an_entry_from_a_client_without_primary_datacenter() {
+async fn secondary_refuses_a_config_entry_from_a_client_that_lacks_primary_datacenter() {
     let fixture = Fixture::new();
     let server = leader(&fixture, 1, "dc2", "dc1").await;
     let client = fixture.start(9, r#", "datacenter": "dc2""#).await;

@@ -101,7 +101,7 @@ async fn stale_read_of_a_client_fails_over_to_another_server() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_blocking_query_and_later_writes_go_to_another_server_of_their_datacenter() {
+async fn blocking_query_and_later_writes_fail_over_from_a_silent_server() {
     let fixture = Fixture::new();
     let more = r#", "bootstrap": true, "datacenter": "dc2""#;
     let ([leader, follower, other], net) = nodes(&fixture, 3, more).await;

@@ -77,7 +77,7 @@ async fn bootstrap_with_join_forms_no_cluster_before_an_address_has_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn initial_management_token_exists_before_the_first_node() {
+async fn initial_management_token_exists_before_the_first_node_is_in_the_catalog() {
     let fixture = Fixture::new();
     let acl = r#"{"enabled": true, "tokens": {"initial_management": "secret"}}"#;
     let more = format!(r#", "bootstrap": true, "acl": {acl}"#);

@@ -29,7 +29,7 @@ fn incompatible_members(node: &Node) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neighbouring_releases_agree_on_a_version_and_share_a_cluster() {
+async fn adjacent_releases_negotiate_a_protocol_version_and_form_one_cluster() {
     let fixture = Fixture::new();
     let a = fixture
         .start_speaking(1, (3, 4), r#", "bootstrap": true"#)
@@ -56,7 +56,7 @@ async fn neighbouring_releases_agree_on_a_version_and_share_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn agents_without_a_common_version_name_each_other() {
+async fn agents_without_a_common_protocol_version_report_each_other_as_incompatible() {
     let fixture = Fixture::new();
     let server = fixture
         .start_speaking(1, (4, 4), r#", "bootstrap": true"#)

@@ -50,7 +50,7 @@ fn letter(verdict: &Verdict) -> char {
 }
 
 #[test]
-fn servers_are_compared_with_the_majority_of_their_release() {
+fn state_is_compared_with_the_majority_of_servers_of_the_same_release() {
     for (servers, expected) in [
         ("a", "="),
         ("a a a", "==="),
@@ -75,7 +75,7 @@ fn servers_are_compared_with_the_majority_of_their_release() {
 }
 
 #[test]
-fn an_alarm_ends_only_when_its_server_agrees_with_a_majority_or_is_gone() {
+fn mismatch_alarm_ends_only_when_the_server_agrees_with_a_majority_or_is_removed() {
     let mut known = Findings::new();
     let mut earlier = Vec::new();
     for (number, (servers, expected)) in (0..).zip([
@@ -105,7 +105,7 @@ fn an_alarm_ends_only_when_its_server_agrees_with_a_majority_or_is_gone() {
 }
 
 #[test]
-fn hashes_cannot_be_guessed_without_the_tokens() {
+fn table_hashes_depend_on_the_acl_token_secrets() {
     let with_secret = |secret: &str| {
         let token = AclToken {
             accessor: uuid::Uuid::from_u128(9),
@@ -122,7 +122,7 @@ fn hashes_cannot_be_guessed_without_the_tokens() {
 }
 
 #[test]
-fn comparison_is_due_after_a_change_and_uses_at_most_one_percent_of_the_time() {
+fn comparison_is_due_after_a_change_but_takes_at_most_one_percent_of_the_time() {
     let holders = |generation| (1, BTreeSet::from([(1, generation)]));
     for (covered, hash_seconds, generation, seconds, expected) in [
         (Some(7), 0, 1, 9999, false),

@@ -20,15 +20,15 @@ pub(super) type Hashes = BTreeMap<RaftId, Result<StateHash, MissingHash>>;
 /// Why a server gave no hash.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MissingHash {
-    #[error("it no longer has the state at this index")]
+    #[error("the server has already applied entries beyond the compared index")]
     Ahead,
-    #[error("it has not caught up")]
+    #[error("the server has not caught up")]
     Behind,
-    #[error("the leader cannot reach it")]
+    #[error("the leader cannot reach the server")]
     Unreachable,
-    #[error("it returned no hash in time")]
+    #[error("the server returned no hash in time")]
     Timeout,
-    #[error("it rejected the request, as releases before 0.3.0 do")]
+    #[error("the server rejected the request, as releases before 0.3.0 do")]
     Unsupported,
     #[error(transparent)]
     Failed(agent_rpc::Error),

@@ -105,7 +105,7 @@ fn requests_over_a_limit_are_counted_in_every_mode_but_disabled() {
 }
 
 #[test]
-fn log_lines_about_refused_requests_are_limited_and_the_rest_is_counted() {
+fn log_lines_about_refused_requests_are_rate_limited_and_omitted_ones_are_counted() {
     let rates = server(limits(RequestMode::Permissive, Some(0.0), None));
     let exceeded = Exceeded {
         operation: READ,
@@ -162,7 +162,7 @@ fn the_config_entry_replaces_the_configured_limits_while_it_exists() {
 }
 
 #[test]
-fn an_unchanged_config_entry_keeps_its_state() {
+fn unchanged_rate_limit_entry_does_not_reset_the_token_buckets() {
     let rates = server(limits(RequestMode::Disabled, None, None));
     let entry = RateLimit {
         read_rate: Some(1e-9),
@@ -228,7 +228,7 @@ fn an_address_over_its_limit_is_refused_unless_it_is_a_server() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn recoveries_have_a_write_rate_of_their_own() {
+async fn health_recoveries_are_limited_separately_from_other_writes() {
     let rates = server(limits(RequestMode::Enforcing, None, Some(0.1)));
     let kind = crate::limits::operations::Kind::Recovery;
     for operation in [WRITE, Operation { kind, ..WRITE }] {

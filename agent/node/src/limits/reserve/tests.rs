@@ -71,7 +71,7 @@ fn letters(number: usize) -> String {
 }
 
 #[test]
-fn each_leak_ends_within_half_the_reserve_and_leaves_room_for_a_failover() {
+fn runaway_writer_is_stopped_within_half_the_reserve_so_other_apps_can_fail_over() {
     let leaks: [fn(usize) -> Command; 11] = [
         |n| key(format!("apps/jobs/{n}"), 0),
         |n| key(format!("apps/jobs/{}/state", letters(n)), 100),
@@ -111,7 +111,7 @@ fn each_leak_ends_within_half_the_reserve_and_leaves_room_for_a_failover() {
 }
 
 #[test]
-fn deleted_rows_are_refunded_and_pending_ones_are_not() {
+fn reserve_refunds_deleted_rows_but_not_rows_of_pending_writes() {
     let mut leader = Leader::default();
     let write = |n| key(format!("a/{n}"), 50_000);
     for n in 0..100 {
@@ -125,7 +125,7 @@ fn deleted_rows_are_refunded_and_pending_ones_are_not() {
 }
 
 #[test]
-fn leak_of_random_keys_leaves_room_for_a_lock_beside_them() {
+fn lock_is_admitted_next_to_a_runaway_writer_of_random_keys() {
     let mut leader = Leader::default();
     assert!((1..5000).any(|n| !leader.write(key(format!("service/{}/state", letters(n)), 200))));
     let write = KvWrite {

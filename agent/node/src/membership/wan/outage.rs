@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_primary_is_unreachable_without_a_living_server_and_others_when_all_have_failed() {
+    fn datacenter_is_unreachable_if_all_servers_failed_and_the_primary_also_if_none_is_known() {
         let members = [
             ("dc2", Status::Alive),
             ("dc2", Status::Failed),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_is_new_unless_it_is_the_remembered_cluster_or_has_restored_its_data() {
+    fn primary_counts_as_new_unless_it_is_the_known_cluster_or_was_restored_from_it() {
         let former = server("dc1", Status::Failed, &[(MEMBER_OF, 2), (RESTORED_FROM, 1)]);
         let known = [KnownServer::of(&former, 0)];
         for (datacenter, clusters, is_new) in [

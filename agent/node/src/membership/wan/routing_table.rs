@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn alive_servers_are_tried_first_and_servers_that_left_never() {
+    fn route_tries_live_servers_first_and_omits_servers_that_have_left() {
         for seed in 0..20 {
             let random = SeededRandom::new(seed);
             let route = table().route("dc2", None, &random).unwrap();

@@ -211,7 +211,7 @@ mod tests {
     use agent_gossip::Tags;
 
     #[test]
-    fn stricter_half_of_the_servers_decides_unless_it_has_left() {
+    fn acl_settings_of_the_stricter_half_of_the_servers_apply_unless_those_servers_left() {
         let server = |status, acls| {
             Arc::new(Member {
                 name: "server".to_owned(),

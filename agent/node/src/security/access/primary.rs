@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn down_policy_decides_whether_a_cached_token_outlives_the_primary() {
+    fn down_policy_decides_whether_a_cached_token_is_used_while_the_primary_is_down() {
         for (down_policy, is_kept) in [(DownPolicy::ExtendCache, true), (DownPolicy::Deny, false)] {
             let tokens = PrimaryTokens::new(&config::Acl {
                 down_policy,
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn rate_limit_does_not_extend_the_cache_and_only_async_cache_uses_an_old_token() {
+    fn rate_limit_error_does_not_extend_the_cache_and_only_async_cache_uses_expired_tokens() {
         for (down_policy, uses_old) in [
             (DownPolicy::ExtendCache, false),
             (DownPolicy::AsyncCache, true),
@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_waits_for_the_replication_of_its_policies_unless_they_were_deleted() {
+    fn token_is_refused_until_its_policies_are_replicated_unless_they_were_deleted() {
         let id = uuid::Uuid::from_u128(7);
         let mut token = AclToken::default();
         token.grants.policies = vec![agent_state::GLOBAL_MANAGEMENT, id];

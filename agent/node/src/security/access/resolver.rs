@@ -434,7 +434,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_oversized_unknown_secret_is_not_kept() {
+    fn oversized_unknown_secret_is_not_cached() {
         let cache = TokenCache::default();
         for (bytes, is_kept) in [(36, true), (UNKNOWN_SECRET_BYTES_MAX + 1, false)] {
             let secret = "s".repeat(bytes);
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_secrets_displace_no_valid_token() {
+    fn unknown_secrets_do_not_evict_valid_tokens_from_the_cache() {
         let cache = TokenCache::default();
         let valid = ResolvedToken::new(&allow_all_rules(), DefaultPolicy::Deny, false).unwrap();
         cache.keep("valid", Some(Arc::new(valid)));

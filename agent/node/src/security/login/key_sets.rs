@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unknown_key_causes_at_most_one_fetch_per_pause() {
+    async fn unknown_signing_key_causes_at_most_one_fetch_per_retry_interval() {
         let fixture = Fixture::new();
         let first = fixture.find(Wanted::Any, true).await.unwrap();
         for _ in 0..5 {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unreachable_issuer_is_retried_after_a_pause_and_its_keys_are_used_for_an_hour() {
+    async fn unreachable_issuer_is_retried_after_a_pause_while_its_cached_keys_last_an_hour() {
         let fixture = Fixture::new();
         for _ in 0..5 {
             let why = fixture.find(Wanted::Any, false).await.unwrap_err();

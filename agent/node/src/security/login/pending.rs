@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_login_evicts_the_oldest() {
+    fn new_login_evicts_the_oldest_pending_login_at_the_limit() {
         let pending = PendingLogins::default();
         let now = Instant::now();
         for number in 0..=PENDING_MAX {
