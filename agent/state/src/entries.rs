@@ -36,11 +36,11 @@ pub use error::{Error, ParseError, UnknownKind};
 pub use shape::TypeMismatch;
 pub use validation::error::ValidationError;
 
-/// Kind that only the leader writes, from gateways and routes.
+/// The kind of config entry that only the leader writes, deriving it from API gateways and routes.
 const BOUND_API_GATEWAY: &str = "bound-api-gateway";
-/// A kind of Consul Enterprise.
+/// A kind of config entry that exists only in Consul Enterprise.
 const SAMENESS_GROUP: &str = "sameness-group";
-/// Common fields, which are not part of a kind's schema.
+/// The fields that all kinds of config entries have. They are not part of a kind's schema.
 const COMMON_FIELDS: [&str; 6] = [
     "kind",
     "name",
@@ -76,8 +76,8 @@ pub fn read(raw: Value) -> Result<ConfigEntry, Error> {
     parse(raw, None)
 }
 
-/// As [`read`], for an entry that another version has stored: fields that this version does not know are added to
-/// `ignored`.
+/// As [`read`], but for an entry that another release has stored. Fields that this release does not know are listed in `ignored`
+/// instead of causing an error.
 ///
 /// # Errors
 /// As [`read`].
@@ -149,7 +149,7 @@ fn parse(raw: Value, ignored: Option<&mut Vec<String>>) -> Result<ConfigEntry, E
     validation::fill_in(kind.name, &mut fields);
     central_config::copy_protocol(&mut fields);
     if binding::status::has_status(kind.name) {
-        // Reset the status, because clients write back the entry that they have read.
+        // Ignore any status in the input. Clients send one because they write back the entry that they have read.
         fields.insert("Status".to_owned(), serde_json::json!({"Conditions": null}));
     }
     if kind.name == intentions::KIND {
@@ -250,7 +250,7 @@ pub fn show_whole(entry: &ConfigEntry) -> Value {
 
 /// The entry in Consul's JSON, without indexes.
 pub fn body(entry: &ConfigEntry) -> Value {
-    // This module wrote the JSON, but perhaps in another version.
+    // Tolerate a parse error: this module wrote the JSON, but possibly in another release.
     serde_json::from_str(&entry.json).unwrap_or(Value::Null)
 }
 
@@ -261,7 +261,7 @@ pub fn destinations(entry: &ConfigEntry) -> BTreeSet<String> {
     }
     let body = body(entry);
     let destinations = consistency::destinations(&entry.kind, &body).into_iter();
-    // A peer's service is not one of this cluster.
+    // Skip destinations in a peer, because they are not services of this cluster.
     let names = destinations
         .filter(|to| validation::text(to, "Peer").is_empty())
         .map(|to| validation::text(to, "Service"));

@@ -6,9 +6,9 @@
 //!
 //! Every change records its index: the log index, plus an offset that a restore may have set.
 //!
-//! A query has two indexes. The *shown* index is `X-Consul-Index`; for an absent row it is the index of the whole table, as in
-//! Consul. The *changed* index is the one at which the result last changed. Blocking queries wait on the changed index, so that a
-//! watch on an absent key is not woken by writes to other keys.
+//! A query has two indexes. The *shown* index is returned as `X-Consul-Index`; for an absent row it is the index of the whole
+//! table, as in Consul. The *changed* index is the index at which the query's result last changed. Blocking queries wait on the
+//! changed index, so that a watch on an absent key is not woken by writes to other keys.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -123,7 +123,7 @@ pub struct Store {
     restored_from: Option<Uuid>,
     /// Not part of the state: see [`Store::last_restore`].
     last_restore: u64,
-    /// The state right after the last [`Command::Noop`], until it is published.
+    /// A copy of the store from right after the last [`Command::Noop`]. Kept until [`Store::take_changes`] takes it.
     checkpoint: Option<Arc<Store>>,
 }
 
@@ -142,7 +142,7 @@ struct Tables {
     acl: acl::Acl,
     history: history::History,
     revisions: revisions::Revisions,
-    /// Whether checks of type `session` follow their sessions.
+    /// Whether the status of checks of type `session` tracks their sessions.
     session_checks: bool,
     /// Set by [`VirtualIpCommand::Retain`].
     retains_virtual_ips: bool,
@@ -176,7 +176,8 @@ struct Change<'a> {
     changed_topics: &'a mut ChangedTopics,
     /// Services (lower case) whose mesh membership may have changed, and with it their virtual IP.
     mesh: BTreeSet<Arc<str>>,
-    /// Lower-case service names that lost their last instance or a config entry, either of which may have retained a virtual IP.
+    /// Lower-case names of the services that lost their last instance or a config entry. These services may no longer need their
+    /// retained virtual IP.
     removed_names: Vec<Arc<str>>,
     /// The cluster whose snapshot the command has restored.
     restored_from: Option<Uuid>,
@@ -255,8 +256,8 @@ impl Store {
         source.filter(|source| Some(*source) != self.cluster_id())
     }
 
-    /// Log index of the last restore that was applied to this store since it was loaded; 0 for none. A leader loads no
-    /// snapshot, so it sees every restore as a new value.
+    /// Log index of the last restore that was applied since this store was loaded; 0 for none. Installing a Raft snapshot loads a
+    /// new store, which resets the value. A leader never installs one, so on a leader the value changes with every restore.
     pub fn last_restore(&self) -> u64 {
         self.last_restore
     }
@@ -302,7 +303,8 @@ impl Store {
         self.tables.indexes(query)
     }
 
-    /// The index up to which KV tombstones were reaped. It raises the indexes of prefix queries, but wakes no blocking query.
+    /// The index up to which KV tombstones were reaped. Reaping raises the indexes of prefix queries, but wakes no blocking
+    /// query.
     pub fn reaped_index(&self) -> u64 {
         self.tables.kv.reaped
     }
@@ -312,7 +314,7 @@ impl Store {
         self.tables.cluster_id.map(|(id, _)| id)
     }
 
-    /// The primary datacenter that this one has last replicated from.
+    /// The identity of the primary datacenter from which this datacenter last replicated.
     pub fn primary(&self) -> Option<&PrimaryLineage> {
         self.tables.primary.as_deref()
     }
@@ -337,7 +339,8 @@ impl Store {
         self.tables.session_checks
     }
 
-    /// Whether [`VirtualIpCommand::Retain`] is due, because transparent proxies use virtual IPs. May read the whole catalog.
+    /// Whether the leader should propose [`VirtualIpCommand::Retain`], because transparent proxies use virtual IPs. May read the
+    /// whole catalog.
     pub fn needs_retained_virtual_ips(&self) -> bool {
         let tables = &self.tables;
         !tables.retains_virtual_ips
@@ -345,7 +348,7 @@ impl Store {
             && tables.has_transparent_mode()
     }
 
-    /// Whether [`Command::BeginSessionChecks`] is due, because a check of type `session` is registered.
+    /// Whether the leader should propose [`Command::BeginSessionChecks`], because a check of type `session` is registered.
     pub fn needs_session_checks(&self) -> bool {
         !self.tables.session_checks && !self.tables.catalog.session_checks.is_empty()
     }
@@ -385,9 +388,9 @@ impl Store {
         &self.tables.history.entries
     }
 
-    /// This state as `snapshot save` writes it, so that older releases can restore the file. Omits the server and KV histories,
-    /// and [`Store::has_session_checks`] and [`Store::primary`], which the next leader sets again. The index offset is added to
-    /// the last index.
+    /// Returns a copy of the state for `snapshot save`, in a form that older releases can restore. The copy omits the server
+    /// history and the KV history. It also omits [`Store::has_session_checks`] and [`Store::primary`], which the next leader sets
+    /// again. The index offset is added to the last index.
     #[must_use]
     pub fn without_history(&self) -> Self {
         let mut saved = self.clone();
@@ -396,7 +399,7 @@ impl Store {
         saved.tables.session_checks = false;
         saved.tables.retains_virtual_ips = false;
         saved.tables.primary = None;
-        // The parts of an unfinished restore could make the file too large to restore.
+        // Drop the staged parts of an unfinished restore, which could make the file too large to restore.
         saved.tables.staging = None;
         saved.tables.last_index = self.state_index();
         saved.tables.index_offset = 0;
@@ -476,7 +479,8 @@ impl Store {
     }
 }
 
-/// Deserialises a [`Store`] from pieces of any length. Its keys go through a [`KeyTable`], which another thread can fill.
+/// Deserialises a [`Store`] from pieces of any length. KV entries are returned separately, so that another thread can insert them
+/// into a [`KeyTable`].
 #[derive(Default)]
 pub struct StoreDecoder(snapshot::Decoder);
 
@@ -651,7 +655,8 @@ impl Tables {
         Outcome::SessionId(session.id)
     }
 
-    /// Ends a session, and the sessions that depend on a `session` check that tracks it.
+    /// Ends a session. This makes the `session` checks that track it critical, so the sessions that depend on those checks end
+    /// too.
     fn end_session(&mut self, change: &mut Change<'_>, id: &Uuid) {
         let mut ending = vec![*id];
         while let Some(id) = ending.pop() {

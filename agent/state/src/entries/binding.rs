@@ -19,13 +19,13 @@ use super::validation::{list, text};
 pub use error::{BindError, ListenerError, Refusal, RuleError};
 pub use routes::services;
 
-/// Kind of the routes of `http`, `http2` and `grpc` listeners.
+/// The config entry kind of routes for `http`, `http2` and `grpc` listeners.
 pub const HTTP_ROUTE: &str = "http-route";
-/// Kind of the routes of `tcp` listeners.
+/// The config entry kind of routes for `tcp` listeners.
 pub const TCP_ROUTE: &str = "tcp-route";
-/// Kind of the certificates that are stored in their entry.
+/// The config entry kind of certificates that are stored in the entry itself.
 pub const INLINE_CERTIFICATE: &str = "inline-certificate";
-/// Kind of the certificates that are files on the gateway's machine.
+/// The config entry kind of certificates that are files on the gateway's machine.
 pub const FILE_CERTIFICATE: &str = "file-system-certificate";
 
 /// Looks up the certificates and services that gateways and routes refer to.
@@ -48,11 +48,11 @@ pub struct Binding<'a> {
     pub attachments: Vec<Attachment<'a>>,
 }
 
-/// A listener of a gateway. It is served if it has routes.
+/// A listener of a gateway. The gateway serves it only if it has routes.
 pub struct Listener<'a> {
     /// The listener's block in the gateway's config entry.
     pub settings: &'a Value,
-    /// The kind and name of each certificate, or the name of a certificate that does not exist.
+    /// `Ok` with the kind and name of each certificate, or `Err` with the name of a certificate that does not exist.
     pub certificates: Result<Vec<(&'static str, &'a str)>, &'a str>,
     /// The bound routes, oldest first.
     pub routes: Vec<BoundRoute<'a>>,
@@ -70,7 +70,7 @@ pub struct BoundRoute<'a> {
     pub hostnames: Vec<String>,
 }
 
-/// A reference of a route to a gateway.
+/// A reference from a route to a gateway, with the result of binding the route.
 pub struct Attachment<'a> {
     /// The route's entry.
     pub route: &'a Value,
@@ -133,8 +133,8 @@ fn gateway_of(parent: &Value) -> Option<String> {
     is_gateway.then(|| text(parent, "Name").to_lowercase())
 }
 
-/// Whether a reference is to the default namespace and partition. No others exist, and a reference to another must not match a
-/// local object of the same name.
+/// Whether a reference points to the default namespace and partition. Only those exist here, so a reference to any other must not
+/// match a local object of the same name.
 fn is_local(reference: &Value) -> bool {
     let is_default = |scope: &str| matches!(text(reference, scope), "" | "default");
     is_default("Namespace") && is_default("Partition")
@@ -159,7 +159,7 @@ fn certificates<'a>(
     all.map(find).collect::<Vec<_>>().into_iter().collect()
 }
 
-/// Adds a route to the listener with this name, or to all that fit if the name is empty.
+/// Binds a route to the listener with this name. If the name is empty, binds it to all compatible listeners.
 fn attach<'a>(
     listeners: &mut [Listener<'a>],
     route: &'a Value,

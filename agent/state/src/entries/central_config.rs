@@ -1,7 +1,7 @@
 //! Merges a proxy's registration with central configuration. Pure.
 //!
-//! The registration has precedence, then `service-defaults` of the proxy's service, then `proxy-defaults`. Source: Consul's
-//! merge of central configuration.
+//! The registration has the highest precedence, followed by the `service-defaults` of the proxy's service, and then by
+//! `proxy-defaults`. Source: Consul's merge of central configuration.
 
 use std::collections::BTreeMap;
 
@@ -35,12 +35,14 @@ const UPSTREAM: [(&str, &str); 8] = [
     ("BalanceOutboundConnections", "balance_outbound_connections"),
 ];
 
-/// Merges the `Proxy` object of a proxy of `service`, or of the gateway with this name.
+/// Merges central configuration into a `Proxy` object. `service` is the service that the proxy belongs to, or the name of the
+/// gateway.
 pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
     let global = found.find("proxy-defaults", "global").unwrap_or_default();
     let own = found.find("service-defaults", service).unwrap_or_default();
     let mut merged = proxy.as_object().cloned().unwrap_or_default();
-    // Only config entries may enable permissive mode, because the `mesh` entry controls whether they can be written.
+    // Ignore permissive mode in a registration. Only config entries may enable it, because the `mesh` entry can forbid such
+    // entries.
     if text(proxy, "MutualTLSMode") == "permissive" {
         merged.shift_remove("MutualTLSMode");
     }
@@ -123,8 +125,8 @@ impl Modes {
     }
 }
 
-/// Stores a protocol such as `Config.Protocol` of `proxy-defaults` as `protocol`, too. Discovery chains read only that key,
-/// and servers of all versions must compile them alike.
+/// If `proxy-defaults` spells the protocol key differently, as in `Config.Protocol`, copies the value to `protocol`. Discovery
+/// chains read only `protocol`, and that cannot change, because servers of all releases must compile the same chains.
 pub(super) fn copy_protocol(entry: &mut Fields) {
     if let Some(Value::Object(config)) = entry.get_mut("Config")
         && let Some(protocol) = protocol_in_other_case(config).cloned()
@@ -165,8 +167,8 @@ fn set_if_empty(fields: &mut Fields, name: &str, default: Option<&str>) {
     }
 }
 
-/// Whether a value counts as unset: null, false, 0, or empty. A zero duration is the string `0s`, and does not count, because
-/// only the field's type distinguishes it from other strings.
+/// Whether a value counts as unset: null, false, 0, or empty. A zero duration counts as set: it is the string `0s`, which cannot
+/// be told from other strings without the field's type.
 pub fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
@@ -269,7 +271,8 @@ impl UpstreamDefaults<'_> {
         self.with(self.protocol)
     }
 
-    /// Defaults for a prepared query. Its service is not known, so those that depend on the protocol or the route are left out.
+    /// Defaults for an upstream that is a prepared query. Its service is unknown, so settings that depend on the protocol or the
+    /// route are left out.
     fn of_query(&self) -> Fields {
         let mut fields = self.of_any();
         for key in [
@@ -378,7 +381,7 @@ fn fill(upstream: &mut Value, defaults: &UpstreamDefaults<'_>) {
     add_missing(config, &Value::Object(defaults));
 }
 
-/// An upstream that exists only in the config entries.
+/// Builds an upstream that is defined only by config entries, and not by the proxy's registration.
 fn synthetic(name: &str, defaults: Fields) -> Value {
     let gateway = defaults
         .get("mesh_gateway")

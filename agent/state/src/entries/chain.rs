@@ -38,14 +38,15 @@ pub trait EntryLookup {
     fn of_kind(&self, kind: &str) -> Vec<Value>;
 }
 
-/// A request to compile a chain. Servers forward it.
+/// A request to compile a discovery chain. Servers forward it to each other over RPC.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChainRequest {
     /// The service.
     pub service: String,
     /// Default datacenter of targets.
     pub datacenter: String,
-    /// Override of the protocol; empty for the service's own. Without HTTP, routers and splitters are ignored.
+    /// Overrides the protocol; empty to use the service's own. If the protocol is not HTTP-based, routers and splitters are
+    /// ignored.
     pub protocol: String,
     /// Override of the mesh gateway mode; empty for each target's own.
     pub mesh_gateway: String,
@@ -107,7 +108,7 @@ struct Split {
 struct Resolver {
     is_default: bool,
     connect_timeout: Duration,
-    /// Negative for no limit.
+    /// The request timeout in nanoseconds; negative for no limit.
     request_timeout_nanos: i64,
     target: String,
     failover: Option<Failover>,
@@ -126,7 +127,7 @@ struct Target {
     name: String,
 }
 
-/// Failover of a target without healthy instances.
+/// Where traffic goes when a target has no healthy instances.
 #[derive(Debug, Clone, PartialEq)]
 struct Failover {
     targets: Vec<String>,
@@ -366,12 +367,12 @@ impl Compiler<'_> {
         id
     }
 
-    /// The id of the target `from` with the fields of `to` replaced.
+    /// Returns the ID of the target that results from overriding `from` with the fields that are set in `to`.
     fn rewrite(&mut self, from: &TargetRef, to: TargetRef) -> String {
         let mut merged = from.clone();
         if !to.service.is_empty() && to.service != merged.service {
             merged.service = to.service;
-            // Subsets belong to one service.
+            // Clear the subset when the service changes, because a subset belongs to one service.
             merged.subset.clear();
         }
         if !to.subset.is_empty() {
@@ -408,7 +409,7 @@ impl Compiler<'_> {
         }
 
         let name = format!("{service}.default.default");
-        // Insert a placeholder before compiling the splits, so that a cycle ends here.
+        // Insert a placeholder node before compiling the splits, so that the recursion stops if the splitters form a cycle.
         let empty = Node::Splitter {
             name: name.clone(),
             splits: Vec::new(),

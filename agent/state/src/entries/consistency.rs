@@ -33,7 +33,7 @@ pub struct ProposedChange<'a> {
     pub new: Option<&'a Value>,
 }
 
-/// Checks a change. `found` has the entries as they would be after it.
+/// Checks that a change keeps the config entries consistent. `found` provides the entries as they would be after the change.
 ///
 /// # Errors
 /// The first inconsistency, with Consul's error message.
@@ -92,7 +92,8 @@ pub fn check_proposal(
             intentions: Some(entry).filter(has_l7_permissions).into_iter().collect(),
             ..AffectedEntries::default()
         };
-        // A chain that an older version allowed to break must not block changes of other services.
+        // An older release may have allowed this chain to break. A chain that was already broken must not block changes to other
+        // services.
         if let Err(why) = chain.check(after)
             && (is_intention || chain.check(before).is_ok())
         {
@@ -131,7 +132,8 @@ struct AffectedEntries {
     chains: BTreeSet<String>,
     ingress: Vec<Value>,
     intentions: Vec<Value>,
-    /// Whether a listener must have the protocol of its services without exception.
+    /// Whether each listener must have exactly the protocol of its services. If false, a TCP listener may also carry other
+    /// protocols.
     strictly: bool,
 }
 
@@ -281,7 +283,7 @@ pub(crate) fn leads_to(kind: &str, entry: &Value, service: &str) -> bool {
     names.any(|name| is_same_name(name, service))
 }
 
-/// The parts of a router, splitter or resolver that say where requests go, each with the field `Service`.
+/// Returns the destination objects of a router, splitter or resolver. Each of them has a `Service` field.
 pub(super) fn destinations<'a>(kind: &str, entry: &'a Value) -> Vec<&'a Value> {
     match kind {
         "service-router" => {
@@ -322,7 +324,7 @@ fn check_name_conflict(
     }
 }
 
-/// Enabling permissive mTLS requires `AllowEnablingPermissiveMutualTLS` in the `mesh` entry.
+/// Checks that permissive mTLS is enabled only if the `mesh` entry has `AllowEnablingPermissiveMutualTLS`.
 fn permissive(old: Option<&Value>, new: &Value, found: &dyn EntryLookup) -> Result<(), Error> {
     let is_permissive = |entry: &Value| text(entry, "MutualTLSMode") == "permissive";
     if !is_permissive(new) || old.is_some_and(is_permissive) {
@@ -335,7 +337,7 @@ fn permissive(old: Option<&Value>, new: &Value, found: &dyn EntryLookup) -> Resu
     }
 }
 
-/// JWT providers of intentions must exist.
+/// Checks that the JWT providers that intentions refer to exist.
 fn providers(entry: &Value, found: &dyn EntryLookup) -> Result<(), Error> {
     let mut named = BTreeSet::new();
     let mut name = |fields: &Value| {
@@ -360,7 +362,7 @@ fn providers(entry: &Value, found: &dyn EntryLookup) -> Result<(), Error> {
     }
 }
 
-/// Names of exported services. A wildcard means the services with a discovery chain.
+/// Names of the exported services. A wildcard stands for all services that have discovery chain entries.
 fn exported(entry: &Value, found: &dyn EntryLookup) -> BTreeSet<String> {
     let chains = CHAIN.iter().flat_map(|kind| found.of_kind(kind));
     let chains: Vec<String> = chains
@@ -399,7 +401,7 @@ fn exports(entry: &Value, known: &[String]) -> BTreeMap<String, BTreeSet<String>
     exports
 }
 
-/// An exported service must not redirect or fail over to another datacenter or peer.
+/// Checks that an exported service does not redirect or fail over to another datacenter or peer.
 fn may_be_exported(service: &str, found: &dyn EntryLookup) -> Result<(), Error> {
     let Some(entry) = found.find("service-resolver", service) else {
         return Ok(());

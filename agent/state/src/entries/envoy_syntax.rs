@@ -1,7 +1,7 @@
 //! Pure syntax checks for the values that config entries pass on to Envoy.
 //!
-//! A check fails only for values that Envoy certainly rejects, because failing values are omitted from its configuration. Names
-//! of variables and of Unicode classes depend on Envoy's version, and are not checked.
+//! Values that fail a check are omitted from Envoy's configuration, so a check fails only if Envoy would certainly reject the
+//! value. Names of variables and of Unicode classes depend on Envoy's version, and are not checked.
 
 mod re2;
 
@@ -77,7 +77,7 @@ pub fn variables(format: &str) -> Option<Vec<&str>> {
     Some(found)
 }
 
-/// The text after the optional `:LENGTH` and the `%` that end a variable.
+/// Skips the end of a variable, which is an optional `:LENGTH` followed by `%`, and returns the remaining text.
 fn after_end(text: &str) -> Option<&str> {
     let length = text.strip_prefix(':');
     let rest = length.map_or(text, |digits| {

@@ -16,10 +16,10 @@ pub const INGRESS: &str = "ingress-gateway";
 pub const TERMINATING: &str = "terminating-gateway";
 /// Kind of API gateways.
 pub const API: &str = "api-gateway";
-/// The service of the servers, which wildcards exclude.
+/// The name of the service under which the servers are registered. Wildcards do not match it.
 pub(crate) const SERVERS: &str = "consul";
 
-/// A service that a gateway exposes. Append only: servers forward it.
+/// A service that a gateway exposes. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewayService {
     /// The gateway's name.
@@ -134,7 +134,7 @@ fn is_destination(service: &str, found: &dyn EntryLookup) -> bool {
     entry.is_some_and(|entry| entry.get("Destination").is_some())
 }
 
-/// A row with the fields common to all services of a gateway.
+/// Builds a [`GatewayService`] with the fields that all services of a gateway have in common.
 fn row(kind: &str, entry: &Value, service: &str) -> GatewayService {
     let index = |name: &str| entry.get(name).and_then(Value::as_u64).unwrap_or_default();
     GatewayService {
@@ -192,7 +192,7 @@ fn ingress(
             .iter()
             .filter(|known| known.in_mesh && known.name != SERVERS);
         let matching = matching.filter(|known| !named(known));
-        // A wildcard listener exposes the services with its protocol.
+        // A listener with a wildcard exposes every service that has the listener's protocol.
         let matching: Vec<_> = matching
             .filter(|known| protocol(&known.name, found).as_deref() == Some(&exposed.protocol))
             .map(|known| GatewayService {

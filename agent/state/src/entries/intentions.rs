@@ -13,7 +13,7 @@ use crate::name::is_same_name;
 
 /// Kind of the config entries.
 pub const KIND: &str = "service-intentions";
-/// The only supported type of source.
+/// The only supported value of a source's `Type` field.
 pub(super) const TYPE: &str = "consul";
 /// Wildcard for every service.
 pub const ANY: &str = "*";
@@ -22,7 +22,7 @@ pub const EXTERNAL_SOURCE: &str = "external-source";
 /// Replaces the action in the description of an intention that requires a JWT.
 const NEEDS_JWT: &str = "Action: DENY, because JWT providers are not supported";
 
-/// One intention: a source of an entry, and its destination.
+/// One intention: one source in a `service-intentions` entry, together with the entry's destination.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Intention {
     /// Source service or [`ANY`].
@@ -31,15 +31,15 @@ pub struct Intention {
     pub destination: String,
     /// The source object of the config entry.
     fields: Map<String, Value>,
-    /// Metadata: its own if it has a legacy id, else the entry's.
+    /// The intention's own metadata if it has a legacy ID. Otherwise, the metadata of its config entry.
     meta: Option<Value>,
-    /// Whether the config entry requires a JWT. No proxy verifies JWTs, so such an intention denies.
+    /// Whether the config entry requires a JWT. No proxy verifies JWTs, so such an intention denies all connections.
     needs_jwt: bool,
     create_index: u64,
     modify_index: u64,
 }
 
-/// The decision of the intention that matches a connection. Servers forward it.
+/// The decision of the intention that matches a connection. Servers forward it to each other over RPC.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
     /// Whether the whole connection is allowed. False if L7 permissions decide.
@@ -50,7 +50,8 @@ pub struct Decision {
     pub intention: String,
 }
 
-/// Consul's precedence of an intention. The highest one decides.
+/// Computes Consul's precedence of an intention. Of the intentions that match a connection, the one with the highest precedence
+/// decides.
 pub(super) fn precedence(source: &str, destination: &str) -> i64 {
     match (destination == ANY, source == ANY) {
         (false, false) => 9,
@@ -273,7 +274,8 @@ pub fn deciding<'a>(
         .find(|intention| intention.is_to(destination) && intention.is_from(source))
 }
 
-/// The decision of the destination's and the wildcard's entries on a connection; `None` if the default policy decides.
+/// Decides on a connection, given the config entries of its destination and of the wildcard destination. `None` if no intention
+/// matches, so that the default policy decides.
 pub fn decide(entries: &[Arc<ConfigEntry>], source: &str, destination: &str) -> Option<Decision> {
     // An entry with a JWT requirement but no sources applies to all sources.
     let for_all_sources = |name: &str| {
@@ -318,7 +320,8 @@ pub struct IntentionRequest {
     pub now: String,
 }
 
-/// Adds an intention to the entry of its destination. Replaces the one with the same id, or else from the same source.
+/// Adds an intention to the config entry of its destination. It replaces an existing intention with the same ID or, failing that,
+/// with the same source.
 ///
 /// # Errors
 /// When the intention is invalid.

@@ -17,7 +17,7 @@ pub const NAME: &str = "global";
 /// The limits of an entry.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct RateLimit {
-    /// Reads per second of each server. 0 refuses all; `None` for unlimited.
+    /// Reads per second that each server accepts. 0 refuses all reads; `None` for unlimited.
     pub read_rate: Option<f64>,
     /// As `read_rate`, for writes.
     pub write_rate: Option<f64>,
@@ -26,8 +26,8 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    /// The limits of an entry with `Priority`, which override each server's configuration. `None` without `Priority`, because the
-    /// limits then have no effect.
+    /// Returns the limits of an entry that has `Priority` set; they override each server's configuration. Returns `None` for an
+    /// entry without `Priority`, because its limits have no effect.
     pub fn with_priority(entry: &ConfigEntry) -> Option<Self> {
         let body = body(entry);
         let config = body.get("config")?;

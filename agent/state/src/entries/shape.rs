@@ -31,7 +31,7 @@ pub(super) enum Shape {
     TextMap,
     /// Any value.
     Any,
-    /// A value whose absence differs from zero. Shown as null if absent.
+    /// A value for which being absent is different from being zero. Shown as null if absent.
     Optional(&'static Shape),
     /// A list.
     List(&'static Shape),
@@ -44,7 +44,7 @@ pub(super) enum Shape {
 /// One field of an object.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Field {
-    /// Name as shown. Parsed in any case, with or without underscores.
+    /// The name in API responses. The parser accepts it in any letter case, with or without underscores.
     pub(super) name: &'static str,
     /// Alternative name for parsing; may be empty.
     pub(super) alias: &'static str,
@@ -55,7 +55,7 @@ pub(super) struct Field {
     pub(super) shown: bool,
 }
 
-/// A value of another type than its field has.
+/// The error for a value whose type does not match its field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{path}' expected {expected}")]
 pub struct TypeMismatch {
@@ -105,7 +105,7 @@ pub(super) const fn alias(name: &'static str, alias: &'static str, shape: Shape)
 }
 
 impl Shape {
-    /// Adds the empty fields that are shown but not stored to a stored value.
+    /// Prepares a stored value for an API response, by adding the empty fields that are shown but not stored.
     pub(super) fn show(&self, value: Value) -> Value {
         match (self, value) {
             (Shape::List(of), Value::Array(items)) => {
@@ -207,7 +207,7 @@ impl Shape {
                     items.map(|(at, item)| of.read(item, &format!("{path}[{at}]"), unknown));
                 items.collect::<Result<Vec<_>, _>>().map(Value::Array)
             }
-            // A single element without a list, as in HCL.
+            // Accept a single element in place of a list, as HCL does.
             (Shape::List(of), item @ (Value::Object(_) | Value::String(_))) => of
                 .read(item, path, unknown)
                 .map(|item| Value::Array(vec![item])),
@@ -258,7 +258,8 @@ impl Shape {
     }
 }
 
-/// Merges a list of objects into one, because tools convert the HCL blocks of a map to such a list. Other values are unchanged.
+/// Merges a list of objects into one object. Tools produce such a list when they convert the HCL blocks of a map. Other values
+/// are returned unchanged.
 pub(super) fn merge_blocks(value: Value) -> Value {
     match value {
         Value::Array(blocks) if blocks.iter().all(Value::is_object) => {

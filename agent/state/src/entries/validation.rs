@@ -125,8 +125,8 @@ fn complete_match(condition: &mut Fields) {
     }
 }
 
-/// Defaults the weights of a rule's services to 1. Go clients send 0 for an unset weight, so 0 excludes a service only if another
-/// service has a weight.
+/// Defaults the weights of a rule's services to 1. A weight of 0 is replaced only if all weights are 0: Go clients send 0 for an
+/// unset weight, so 0 excludes a service only if another service has a different weight.
 fn set_weights(rule: &mut Fields) {
     let weight = |service: &Fields| service.get("Weight").and_then(Value::as_i64);
     let mut are_all_zero = true;

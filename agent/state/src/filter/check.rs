@@ -40,7 +40,7 @@ fn collection(found: Collection, bound: &mut Bound, schema: &Schema) -> Result<C
         Schema::List(inner) => (Schema::Number, *inner),
         Schema::Map(inner) => {
             if key.is_none() {
-                // For a map, a single variable binds the key.
+                // When iterating over a map with a single variable, that variable is the key.
                 key = element.take();
             }
             (Schema::Text, *inner)
@@ -83,7 +83,7 @@ fn resolve(selector: &[String], bound: &Bound, schema: &Schema) -> Result<Schema
     for name in path {
         loop {
             match kind {
-                // A list: either an index, or any element.
+                // After a list, the next path segment is either an index, or applies to every element.
                 Schema::List(inner) => {
                     kind = *inner;
                     if name.bytes().all(|b| b.is_ascii_digit()) {

@@ -34,7 +34,8 @@ fn start<'a, 'b>(
     }
 }
 
-/// As [`descend`], for selected fields. Every path ends in a whole value, because the selection was made from the paths.
+/// As [`descend`], but for a value of which only selected fields were extracted. Every path reaches a fully converted value,
+/// because the fields were selected from the expression's paths.
 fn descend_part(part: &Part<'_>, path: &[String], found: &Match) -> bool {
     match part {
         Part::Whole(value) => descend(value, path, found),
@@ -161,7 +162,7 @@ fn collection<'a>(found: &'a Collection, row: &Part<'a>, bound: &mut Bound<'a>) 
     found.all
 }
 
-/// The value at a path. Values below a list are concatenated.
+/// Returns the value at a path. If the path passes through a list, the values from all elements are concatenated.
 fn value_at(value: &Value, path: &[String]) -> Option<Value> {
     let Some((name, rest)) = path.split_first() else {
         return Some(value.clone());

@@ -7,8 +7,8 @@ use serde_json::{Error, Value};
 
 use super::Expression;
 
-/// Maximum depth of the tree below the first level. Deeper fields are converted whole, so that a long selector cannot exhaust the
-/// stack.
+/// Maximum depth of the [`Fields`] tree, not counting its first level. A field at this depth is converted with all its subfields,
+/// so that a long selector cannot exhaust the stack.
 const DEPTH_MAX: usize = 4;
 
 /// A tree of field names and map keys. Lists do not add a level.
@@ -22,14 +22,16 @@ type Field = (String, Option<Fields>);
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Part<'a> {
     Whole(Value),
-    /// Some fields of a structure or map. Not a JSON object, which would copy and hash each name.
+    /// The selected fields of a structure or map. They are not stored in a JSON object, because that would copy and hash each
+    /// name.
     Fields(Vec<(&'a str, Part<'a>)>),
-    /// The same parts of each element.
+    /// A list, with the same fields selected from each element.
     List(Vec<Part<'a>>),
 }
 
 impl Fields {
-    /// The fields that an expression reads. Collection variables are included too, which at worst selects an unneeded field.
+    /// Collects the fields that an expression reads. Variables of `any` and `all` are treated as fields too, which at worst
+    /// selects a field that is not needed.
     pub(super) fn of(expression: &Expression) -> Self {
         let mut fields = Self::default();
         fields.add_all(expression);
@@ -60,7 +62,7 @@ impl Fields {
             self.0.len() - 1
         });
         let inner = &mut self.0[at].1;
-        // A number may be an index, which needs the whole list.
+        // If the next segment is a number, it may be a list index, so select the whole field.
         if rest
             .first()
             .is_none_or(|next| next.parse::<usize>().is_ok())
@@ -77,7 +79,8 @@ impl Fields {
         selected.unwrap_or_else(|NoStructure| Part::Whole(whole(value)))
     }
 
-    /// Finds a field by linear search. There are few fields, and most differ in length, which a binary search could not exploit.
+    /// Finds a field by linear search. That is faster than a binary search here: there are few fields, and an equality test
+    /// rejects most names by their length alone.
     fn find(&self, name: &str) -> Option<&Field> {
         self.0.iter().find(|(wanted, _)| wanted == name)
     }

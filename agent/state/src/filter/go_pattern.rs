@@ -45,7 +45,7 @@ pub(super) fn translate(pattern: &str) -> String {
     out
 }
 
-/// Endings of the character classes that cannot start a range.
+/// The suffixes of character classes, such as `\d` and `[:alpha:]`. A `-` after one of them does not form a range.
 const CLASS_ENDS: [&str; 7] = [r"\d", r"\D", r"\s", r"\S", r"\w", r"\W", ":]"];
 
 /// Whether the text after a brace begins like `2}`, `2,}` or `2,3}`.

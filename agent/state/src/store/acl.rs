@@ -35,7 +35,7 @@ pub const GLOBAL_READ_ONLY: Uuid = Uuid::from_u128(2);
 /// Indexes inside the rows are ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AclCommand {
-    /// Bootstraps ACLs with a first management token. Works once, and again only with the index of the last bootstrap.
+    /// Bootstraps ACLs with a first management token. A repeated bootstrap succeeds only if `reset` is the index of the last one.
     Bootstrap {
         /// The token.
         token: Box<AclToken>,
@@ -164,8 +164,8 @@ pub type AclNames = BTreeMap<Uuid, String>;
 pub enum AclAnswer {
     /// The answer to [`AclQuery::Grants`].
     Nothing,
-    /// Tokens by accessor ID, and the names of the tokens and of their policies and roles. Deleted policies and roles have no
-    /// name. See [`AclAnswer::into_tokens`].
+    /// The tokens, sorted by accessor ID, and a map with the names of the tokens and of their policies and roles. Deleted
+    /// policies and roles have no name. See [`AclAnswer::into_tokens`].
     Tokens(Vec<Arc<AclToken>>, AclNames),
     /// Policies, by id.
     Policies(Vec<Arc<AclPolicy>>),
@@ -183,7 +183,7 @@ impl AclAnswer {
         let Self::Tokens(mut tokens, names) = self else {
             return None;
         };
-        // A local answer shares its rows with the state, and they already have their names. Copy only the others.
+        // In a local answer, the rows are shared with the state and already have their names. Copy only rows that lack a name.
         for token in tokens.iter_mut().filter(|token| token.name.is_empty()) {
             let mut named = AclToken::clone(token);
             named.restore_name(&names);

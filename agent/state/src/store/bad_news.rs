@@ -1,14 +1,14 @@
 //! Detects "bad news": writes that take an instance out of service. Neither the quota nor a rate limit refuses them.
 //!
-//! Each such write must make health in the catalog worse, so their number is bounded by the registrations and recoveries that
-//! were admitted before.
+//! This exemption cannot be abused for unlimited writes. Each such write must make health in the catalog worse, so their number
+//! is bounded by the number of registrations and recoveries that were admitted before.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Check, CheckStatus, Command, Deregister, Node, Register, Service, Store};
 
-/// Maximum number of checks of one instance or node up to which a new failing check is bad news. Checks start as critical, so
-/// without a limit, leaked checks would bypass the quota.
+/// A new failing check counts as bad news only up to this number of checks on its instance or node. Checks start as critical, so
+/// without this limit, a client that keeps adding checks would bypass the quota.
 const CHECKS_MAX: usize = 64;
 
 impl Command {
@@ -41,9 +41,10 @@ impl Store {
         }
     }
 
-    /// Whether a registration changes only checks, makes none better, and makes one worse or adds a failing one.
+    /// Whether a registration is bad news. It must change only checks, improve none of them, and either worsen one or add a
+    /// failing one.
     ///
-    /// Checks with an unchanged status may be among them, because an agent repeats a write whose outcome is unknown.
+    /// It may also contain checks whose status is unchanged, because an agent repeats a write whose outcome is unknown.
     pub fn is_bad_news(&self, register: &Register) -> bool {
         let Some(row) = self.tables.catalog.node_row(&register.node.node) else {
             return false;
@@ -57,7 +58,8 @@ impl Store {
         let mut is_worse = false;
         for check in &register.checks {
             let service = check.service_id.as_str();
-            // A missing service or a duplicate ID would allow a write that changes nothing, and can be repeated forever.
+            // A check with a missing service or a duplicate ID is not bad news. Such a write may change nothing, so it could be
+            // repeated forever.
             let lacks_service = !service.is_empty() && !row.services.contains_key(service);
             if lacks_service || !ids.insert(&check.check_id) {
                 return false;
@@ -84,8 +86,8 @@ impl Store {
         is_worse
     }
 
-    /// Whether a command changes only existing checks, and makes one of them better; or moves an instance to another
-    /// address or port.
+    /// Whether a command is a recovery: either it changes only existing checks and improves at least one, or it moves an instance
+    /// to another address or port.
     pub fn is_recovery(&self, command: &Command) -> bool {
         let Command::Register(register) = command else {
             return false;
@@ -109,7 +111,8 @@ impl Store {
                 .any(|check| old(check) > Some(check.status))
     }
 
-    /// Whether a command adds a check to an instance or node that is just as unhealthy without it. Maintenance never counts.
+    /// Whether a command adds a check that does not worsen the health of its instance or node. Maintenance checks never count as
+    /// redundant.
     pub fn adds_redundant_check(&self, command: &Command) -> bool {
         let Command::Register(register) = command else {
             return false;

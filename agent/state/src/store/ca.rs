@@ -47,15 +47,15 @@ pub struct CaRoot {
     pub not_after_ms: u64,
     /// The certificate in PEM.
     pub root_cert: String,
-    /// Intermediate certificates in PEM. In a secondary datacenter, the first is the certificate that signs leaf certificates. It
-    /// is followed by this root cross-signed by the previous root, for clients that trust only the previous root.
+    /// Intermediate certificates in PEM. In a secondary datacenter, the first one signs leaf certificates. Next comes a copy of
+    /// this root that the previous root has cross-signed, for clients that trust only the previous root.
     pub intermediate_certs: Vec<String>,
     /// `ec` or `rsa`.
     pub private_key_type: String,
     /// Length of the key in bits.
     pub private_key_bits: u32,
-    /// Private key in PEM that signs leaf certificates: of the active root, or of the intermediate certificate in a
-    /// secondary datacenter. Never shown or sent to a client.
+    /// The private key that signs leaf certificates, in PEM. It belongs to the active root or, in a secondary datacenter, to the
+    /// intermediate certificate. Never shown or sent to a client.
     pub signing_key: String,
     /// Whether this is the active root. Exactly one is.
     pub active: bool,
@@ -131,7 +131,7 @@ impl Ca {
         let index = change.index;
         let old = self.config.as_deref();
         if old.is_some_and(|old| old.cluster_id != config.cluster_id) {
-            // Discovery chains contain the trust domain.
+            // Wake the queries for config entries too, because discovery chains contain the trust domain.
             change.changed_topics.entries();
         }
         let config = CaConfig {

@@ -1,4 +1,5 @@
-//! The canonical form of the state: bytes that are the same on all servers at the same index, for a hash.
+//! The canonical form of the state: an encoding that is identical on all servers at the same index, so that its hashes can be
+//! compared.
 //!
 //! The canonical form consists of the rows of a snapshot. They are ordered, and omit derived and memory-only data. So it does not
 //! depend on whether or when a server loaded a snapshot instead of applying the log.

@@ -21,12 +21,13 @@ pub struct CloneOrigin {
 }
 
 impl Store {
-    /// Sets a new cluster id, and removes the history of servers and the nodes of all agents, with their services and
-    /// sessions. External nodes stay. `index` is above that of the last applied entry.
+    /// Turns this state into that of a clone. Sets a new cluster ID, and removes the server history. Also removes the nodes of
+    /// all agents, with their services and sessions; external nodes stay. `index` must be above the index of the last applied
+    /// entry.
     pub fn turn_into_clone(&mut self, index: u64, origin: &CloneOrigin) {
         let deregister = |node| Command::Deregister(Deregister::Node { node });
         let mut commands: Vec<_> = self.agent_nodes().into_iter().map(deregister).collect();
-        // A cluster without a history does not get one, because release 0.1.0 could then no longer read its data.
+        // Start a new server history only if the original had one. Otherwise release 0.1.0 could no longer read the data.
         if !std::mem::take(&mut self.tables.history).entries.is_empty() {
             commands.push(Command::History(self.first_entry(origin).into()));
         }

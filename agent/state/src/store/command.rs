@@ -42,7 +42,8 @@ pub struct Stamped {
 }
 
 impl Stamped {
-    /// Minimum length in bytes of a command whose buffer a stored KV value may share. See [`Stamped::decode_shared`].
+    /// A stored KV value may share the buffer of its command only if the command has at least this many bytes. See
+    /// [`Stamped::decode_shared`].
     pub const SHARED_BYTES_MIN: usize = 32 * 1024;
 
     /// Serialises the command for the Raft log: a version byte, then postcard.
@@ -72,7 +73,8 @@ impl Stamped {
     /// Sets the timestamp of an encoded command to the leader's time. For a change of keys or config entries, also adds the
     /// writer, which the history records.
     ///
-    /// The state machine compares the timestamps of commands, so one agent with a wrong clock could otherwise abort a restore.
+    /// Using the leader's time matters because the state machine compares the timestamps of commands. Otherwise one agent with a
+    /// wrong clock could abort a restore.
     pub fn attribute(bytes: Bytes, writer: Option<Uuid>, unix_ms: u64) -> Bytes {
         use CommandKind::{Attributed, CheckedEntry, Kv, Revisions, Txn};
         let Some((sent_ms, kind, rest)) = split_head(&bytes) else {
@@ -222,7 +224,8 @@ pub enum Command {
     },
     /// Sets the cluster id. Write-once: the same value is accepted again, another one refused.
     SetClusterId(Uuid),
-    /// Ends lock delays that have elapsed, from `Store::lock_delays`. A newer delay of the same key stays.
+    /// Ends the given lock delays, which the leader takes from `Store::lock_delays` once they have elapsed. A newer delay of the
+    /// same key is not affected.
     EndLockDelays(Vec<DelayedKey>),
     /// Sets the autopilot configuration.
     SetAutopilot {
@@ -244,8 +247,8 @@ pub enum Command {
     /// Like [`Command::CheckedEntry`], but without the consistency check, for config entries that the primary datacenter has
     /// checked. Old logs use this variant for all config entries.
     Entry(ConfigEntryCommand),
-    /// Writes or deletes a config entry, if the entries stay consistent with each other (`crate::entries::consistency`). A
-    /// change of those checks needs a new variant, because servers of two versions would diverge.
+    /// Writes or deletes a config entry, if the entries stay consistent with each other (`crate::entries::consistency`). Changing
+    /// those checks requires a new variant; otherwise servers of two releases would apply the same command differently.
     CheckedEntry(ConfigEntryCommand),
     /// Changes virtual IPs of services.
     Virtual(VirtualIpCommand),

@@ -16,10 +16,10 @@ pub const SMALL_ROWS_MAX: usize = 256;
 /// Maximum number of rows that a command can visit in a few milliseconds.
 const QUICK_COMMAND_ROWS_MAX: usize = 4096;
 
-/// Bytes of a value that count as one row.
+/// For cost estimates, this many bytes of a value count as one row.
 const ROW_BYTES: usize = 1024;
 
-/// Number of service names and tags that count as one row.
+/// For cost estimates, this many service names and tags count as one row.
 const NAMES_PER_ROW: usize = 4;
 
 /// The cost, in rows, of decoding a config entry and compiling its discovery chain.

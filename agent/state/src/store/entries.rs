@@ -228,10 +228,11 @@ impl Entries {
         if kind == gateways::TERMINATING {
             self.gateways = change.index;
             change.changed_topics.all_mesh();
-            // The gateway's instances list the virtual IPs of its services.
+            // Wake the queries for the gateway service, because its instances list the virtual IPs of its linked services.
             change.changed_topics.service(name);
         } else if kind == "service-defaults" {
-            // An entry with a destination links the service to the gateways that have a wildcard.
+            // Wake the queries for the service, because a `Destination` in this entry links the service to the gateways that have
+            // a wildcard.
             change.changed_topics.service(name);
         }
     }
@@ -249,8 +250,8 @@ impl Entries {
         rows.take_while(|row| row.kind == kind).cloned().collect()
     }
 
-    /// The answer to a query for entries of a kind. A query for all kinds gets them without a status, because other
-    /// datacenters store and compare its answer.
+    /// Builds the answer to a query for entries of one kind, and adds their status if the kind has one. A query for all kinds
+    /// gets no status, because secondary datacenters store that answer and compare it with their own entries.
     pub(super) fn answer(&self, kind: &str, mut found: Vec<Arc<ConfigEntry>>) -> Answer {
         if status::has_status(kind) {
             status::add(&mut found, &View::of(self));
@@ -274,8 +275,8 @@ impl Entries {
         Indexes::same(self.index)
     }
 
-    /// The indexes for a result that does not depend on intentions. Intentions change most often, and each proxy watches dozens
-    /// of entries.
+    /// The indexes for a result that does not depend on intentions. Intentions are tracked separately because they change most
+    /// often, and would otherwise wake the dozens of entry watches that each proxy has.
     pub(super) fn indexes_without_intentions(&self) -> Indexes {
         Indexes {
             shown: self.index,

@@ -10,8 +10,8 @@ use super::{
     Service, Store, TxnOp,
 };
 
-/// Maximum size of a value that may overwrite a smaller one without counting as growth. The state of a semaphore varies in
-/// length.
+/// An overwrite with a longer value does not count as growth if the new value has at most this many bytes. This allows for values
+/// such as a semaphore's state, which varies in length.
 const SMALL_VALUE_BYTES_MAX: usize = 1024;
 
 /// Maximum number of words of a name that are compared with other names.
@@ -24,7 +24,7 @@ pub struct Growth {
     pub row: GrownRow,
     /// The additional memory.
     pub bytes: u64,
-    /// The groups that the row belongs to. Rows from the same leak share most of their groups.
+    /// The groups that the row belongs to. Rows that the same runaway client writes share most of their groups.
     pub groups: Vec<RowGroup>,
 }
 
@@ -47,7 +47,7 @@ pub enum GrownRow {
     Query(Uuid),
 }
 
-/// Rows that have something in common.
+/// A group of similar rows, which probably come from the same application.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum RowGroup {
     /// The rows of one table.
@@ -56,8 +56,8 @@ pub enum RowGroup {
     Node(String),
     /// Rows whose names differ only in words with digits, such as `job-17` and `job-3f`.
     Pattern(String),
-    /// Keys or services whose names diverge from all existing names after this prefix, or sessions whose names have this first
-    /// word. This also groups random names.
+    /// Keys or services whose names share this prefix, and no longer one, with existing names. For sessions, the first word of
+    /// the name. Unlike `Pattern`, this also groups random names.
     Branch(String),
 }
 
@@ -107,7 +107,7 @@ impl Store {
         rows.into_iter().flatten().collect()
     }
 
-    /// Whether the row exists. A key must also have a larger value than before.
+    /// Whether the growth is present in the state: the row exists and, for a key, its value is larger than before.
     pub fn has_grown(&self, row: &GrownRow) -> bool {
         let tables = &self.tables;
         match row {

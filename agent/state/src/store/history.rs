@@ -21,11 +21,11 @@ const LEADERS_MAX: usize = 50;
 /// Maximum number of characters in each text field.
 const TEXT_CHARS_MAX: usize = 300;
 
-/// Prefix of the evidence of an entry about a repair. Agents up to release 0.6.0 cannot decode a new event type, so a repair is
-/// stored as a repeated [`HistoryEvent::Voter`] with this prefix.
+/// Prefix of the `evidence` field that marks a history entry as a repair. Agents up to release 0.6.0 cannot decode a new event
+/// type, so a repair is stored as a repeated [`HistoryEvent::Voter`] with this prefix.
 const REPAIR_MARK: &str = "repair ";
 
-/// Prefix of the evidence of an entry about a [`ServerRun`], which is stored like a repair.
+/// Prefix of the `evidence` field that marks a history entry as a [`ServerRun`]. As with repairs, this avoids a new event type.
 const RUN_MARK: &str = "process ";
 
 /// The type of event that a history entry records. Append only.
@@ -103,7 +103,7 @@ pub enum RunStage {
 }
 
 impl ServerRun {
-    /// The evidence of the entry about this run. [`HistoryEntry::run`] is the inverse.
+    /// Encodes this run for the `evidence` field of a history entry. [`HistoryEntry::run`] decodes it.
     pub fn evidence(&self) -> String {
         let stage: &str = self.stage.into();
         format!("{RUN_MARK}{} {stage} {}", self.generation, self.release)
@@ -124,7 +124,7 @@ impl HistoryEntry {
         })
     }
 
-    /// The evidence of the entry about a repair. `id` distinguishes the repairs of one server.
+    /// Builds the `evidence` field of a history entry about a repair. `id` distinguishes the repairs of one server.
     pub fn repair_evidence(id: &str) -> String {
         format!("{REPAIR_MARK}{id}")
     }
@@ -168,7 +168,8 @@ impl History {
         }
         if entries.len() > ENTRIES_MAX {
             let oldest = (0..entries.len()).find(|at| !is_needed(&entries, *at));
-            // There are never so many servers that all entries are needed. The fallback keeps the first entry.
+            // In practice there are never so many servers that every entry is needed. If there were, drop the second entry, so
+            // that the first is kept.
             entries.remove(oldest.unwrap_or(1));
         }
         self.entries = Arc::new(entries);
@@ -196,7 +197,7 @@ fn is_needed(entries: &[Arc<HistoryEntry>], at: usize) -> bool {
             true
         }
         HistoryEvent::Joined | HistoryEvent::Voter => is_latest_state(),
-        // The first entry is always kept and names this server, so its removal must be kept too.
+        // The first entry is always kept. If it names this server, keep the entry about the server's removal too.
         HistoryEvent::Left | HistoryEvent::Removed => {
             entry.raft_id == entries[0].raft_id && is_latest_state()
         }

@@ -48,7 +48,7 @@ pub(super) struct KvTable {
     pub(super) delays: LockDelays,
     /// The index of the last change to this table.
     pub(super) index: u64,
-    /// The highest reaped index. Deletions up to here may have no tombstone any more.
+    /// The index up to which tombstones were reaped. Deletions at or below this index may no longer have a tombstone.
     pub(super) reaped: u64,
 }
 
@@ -217,15 +217,16 @@ impl KvTable {
 
     /// The highest index of tombstones at or before a time.
     pub(super) fn expired(&self, before_unix_ms: u64) -> Option<u64> {
-        // Tombstones with a lower index are at least as old, regardless of their timestamp: a server's clock may have been ahead.
+        // Search from the newest tombstone. All tombstones below an expired one count as expired too, whatever their timestamps
+        // say, because a server's clock may have been ahead.
         let mut newest_first = self.tombstones.iter().rev();
         newest_first
             .find(|(_, tombstone)| tombstone.unix_ms <= before_unix_ms)
             .map(|(index, _)| *index)
     }
 
-    /// Keys with this prefix. With a separator, keys are cut after its first occurrence that follows the prefix, and listed
-    /// once.
+    /// Lists the keys with this prefix. If a separator is given, each key is truncated after the first separator that follows the
+    /// prefix, and duplicates are removed.
     pub(super) fn keys(&self, prefix: &str, separator: &str) -> Vec<Arc<str>> {
         let mut rest = self.entries.rows(prefix, prefix);
         if separator.is_empty() {
@@ -242,7 +243,8 @@ impl KvTable {
             let folder = &key[..prefix.len() + at + separator.len()];
             if keys.last().is_some_and(|last| **last == *folder) {
                 in_folder += 1;
-                // Seek only once per folder, and iterate over the few keys that sort after the bound.
+                // Seek past the folder, but only once. The few keys of this folder that sort after `beyond` are skipped by
+                // iterating.
                 if in_folder == SEEK_AFTER {
                     let beyond = format!("{folder}\u{10ffff}");
                     rest = self.entries.rows(prefix, &beyond);
@@ -305,8 +307,8 @@ impl KvTable {
         }
         let live = self.entries.rows(prefix, prefix).map(Row::modify_index);
         match live.chain(self.tombstones_below(prefix)).max() {
-            // Without the reaped index, the result could decrease when a tombstone is reaped, and a client that was
-            // disconnected meanwhile would miss the deletion.
+            // Include the reaped index. Otherwise the prefix's index could decrease when a tombstone is reaped, and a client that
+            // was disconnected in the meantime would miss the deletion.
             Some(last) => Indexes::same(last.max(self.reaped)),
             None => Indexes {
                 shown: self.index,

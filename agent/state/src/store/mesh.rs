@@ -96,7 +96,7 @@ impl Tables {
             let names = names.filter(|name| catalog.is_of_kind(name, "mesh-gateway"));
             return names.map(|name| name.to_string()).collect();
         }
-        // Keyed by the lower-case name. The value is the name as registered, which server names and certificates use.
+        // Maps each lower-case name to the name as registered. SNI names and certificates use the registered spelling.
         let mut names = BTreeMap::new();
         let addressed = self.virtual_ips.rows.values().map(|row| &*row.service);
         for name in addressed.chain(catalog.mesh.keys().map(|name| &**name)) {
@@ -209,8 +209,8 @@ impl Tables {
         }
     }
 
-    /// Adds the virtual IPs of the linked services to each terminating gateway instance. The stored rows do not contain them,
-    /// because the effect of an existing command must not change.
+    /// Adds the virtual IPs of the linked services to each terminating gateway instance. This happens at read time: storing them
+    /// would change the effect of existing commands, which must stay the same.
     fn show_gateway_addresses<'a>(&self, services: impl Iterator<Item = &'a mut Arc<Service>>) {
         if self.entries.gateways == 0 || !self.virtual_ips.counters.begun {
             return;
@@ -221,7 +221,7 @@ impl Tables {
                 .entry(service.service.clone())
                 .or_insert_with_key(|gateway| self.addresses_behind(gateway));
             let shown = &mut Arc::make_mut(service).tagged_addresses;
-            // A client may have registered these addresses after reading them.
+            // Remove stored copies of these addresses. A client may have read the instance and registered it again with them.
             shown.retain(|name, _| !name.starts_with(BEHIND_GATEWAY));
             shown.extend(addresses.clone());
         }
@@ -247,7 +247,8 @@ impl Tables {
         let mut indexes = self.catalog.mesh_indexes(service);
         indexes.changed = indexes.changed.max(self.entries.gateways);
         if !self.entries.of_kind(TERMINATING).is_empty() {
-            // A wildcard gateway covers services outside the mesh, and the destinations of `service-defaults`.
+            // Include the indexes of the service and of config entries, because a gateway with a wildcard covers services outside
+            // the mesh, and the destinations of `service-defaults`.
             let own = self.catalog.service_indexes(service).changed;
             let entries = self.entries.indexes_without_intentions();
             indexes.changed = indexes.changed.max(own).max(entries.changed);
@@ -280,7 +281,7 @@ impl Tables {
         let instances = gateways
             .iter()
             .flat_map(|gateway| self.catalog.health(gateway, tags, passing));
-        // A service of another kind may have the same name.
+        // Filter by kind, because a service of another kind may have the gateway's name.
         instances
             .filter(|instance| instance.service.kind == kind)
             .collect()

@@ -14,7 +14,7 @@ use crate::entries::gateways::{self, GatewayService};
 use crate::entries::intentions::{self, ANY, Decision, End};
 use crate::topology::{self, CONNECT_PROXY, Link, MeshCatalog, TopologyRequest};
 
-/// A query for the service topology. Append only: servers forward it.
+/// A query for the service topology. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GraphQuery {
     /// Upstreams and downstreams of a service.
@@ -46,7 +46,7 @@ pub enum GraphQuery {
     },
 }
 
-/// The answer to a [`GraphQuery`]. Append only: servers forward it.
+/// The answer to a [`GraphQuery`]. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GraphAnswer {
     /// Answers [`GraphQuery::Topology`].
@@ -152,7 +152,7 @@ impl Tables {
             let sidecars = mesh.into_iter();
             let sidecars = sidecars.filter(|instance| instance.service.kind == CONNECT_PROXY);
             for mut instance in own.into_iter().chain(sidecars) {
-                // A proxy may also be listed as a service itself.
+                // Skip duplicates, because a proxy may also be listed as a service of its own.
                 if taken.insert((instance.node.node.clone(), instance.service.id.clone())) {
                     self.merge(&mut instance.service);
                     instances.push(instance);

@@ -10,13 +10,13 @@ use super::{Answer, Check, KvEntry, Mergeable, Node, Query, ServiceHealth, Servi
 /// Turns one version of a list into the next. Sent between agents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Patch {
-    /// The rows after the last splice are kept.
+    /// The edits, in list order. The rows after the last splice are kept.
     splices: Vec<Splice>,
     /// The new rows of all splices, as the same kind of list.
     inserted: Answer,
 }
 
-/// Numbers of rows to keep, then to remove, and then to insert.
+/// One edit of a list: the number of rows to keep, then the number to remove, then the number to insert.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Splice {
     keep: usize,

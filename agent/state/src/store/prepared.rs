@@ -38,8 +38,8 @@ pub struct PreparedQuery {
 }
 
 impl PreparedQuery {
-    /// The name for ACL `query` rules; `None` for a query without a name, which needs only its id. A template without a
-    /// prefix matches every name, so its name is the empty string.
+    /// The name that ACL `query` rules are matched against. `None` for a query without a name, for which knowing the ID is
+    /// enough. A template without a prefix matches every name, so it returns the empty string.
     pub fn ruled_name(&self) -> Option<&str> {
         let is_template = !self.template.kind.is_empty();
         (is_template || !self.name.is_empty()).then_some(&self.name)
@@ -72,8 +72,8 @@ pub struct QueryService {
     /// Checks that are ignored.
     #[serde(rename = "IgnoreCheckIDs")]
     pub ignore_check_ids: Vec<String>,
-    /// Sorts by distance from this node, from the answering agent for `_agent`, or from the node with the client's address
-    /// for `_ip`. Empty for no order.
+    /// The node to sort by distance from. `_agent` means the answering agent, and `_ip` the node with the client's address. Empty
+    /// for no sorting.
     pub near: String,
     /// Required tags; a leading `!` excludes the tag.
     pub tags: Vec<String>,

@@ -239,7 +239,8 @@ pub struct PreparedSearch {
     pub connect: bool,
     /// The failover datacenter to search; `None` for the query's own datacenter.
     pub failover: Option<String>,
-    /// If set, the answer is [`Answer::Keys`]: the nodes of the instances that have a known distance, nearest first.
+    /// The node to measure distances from. If set, the answer is [`Answer::Keys`] with the names of the instances' nodes, nearest
+    /// first. Nodes with an unknown distance are omitted.
     pub origin: Option<SearchOrigin>,
 }
 
@@ -252,7 +253,7 @@ pub enum SearchOrigin {
     Address(String),
 }
 
-/// Services that the control plane for Envoy lists. Append only.
+/// A group of services that the xDS server needs to list. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ServiceGroup {
     /// Services that are reachable through the mesh: through sidecars, native instances, terminating gateways, or routers,
@@ -517,9 +518,10 @@ impl Tables {
             ..
         } = self;
         match query {
-            // Servers wait for a log index with this query.
+            // Use the log index without the offset, because servers use this query to wait for a log index.
             Query::Noop => Indexes::same(self.last_index),
-            // The history does not record when it has dropped a revision.
+            // Use the index of the whole state. The KV history has no index of its own, because it does not record when it drops
+            // a revision.
             Query::Txn(_) | Query::Revisions(_) | Query::PreparedSearch(_) => {
                 Indexes::same(self.state_index())
             }
@@ -563,14 +565,15 @@ impl Tables {
                     None => catalog.index.checks,
                 },
             },
-            // Summaries of services add the config entries of gateways to this answer.
+            // Include the config entries' index, because the service summaries that are built from this answer also use gateway
+            // entries.
             Query::NodeInfos { node: None } => {
                 Indexes::same(catalog.index.any().max(self.entries.index))
             }
             Query::NodeServices { node }
                 if Uuid::try_parse(node).is_ok() && catalog.node_row(node).is_none() =>
             {
-                // An ID can move to another node.
+                // Include the node table's index, because the ID can move to another node.
                 let row = catalog.node_by_name_or_id(node);
                 Indexes::same(row.map_or(0, |row| row.index).max(catalog.index.nodes))
             }

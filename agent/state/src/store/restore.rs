@@ -2,8 +2,8 @@
 //!
 //! A snapshot may be larger than a log entry, so it is sent in parts. A final commit command decodes them and replaces the
 //! tables; an invalid snapshot changes nothing. All rows get the index of the commit, so that no index decreases and every
-//! blocking query sees a change. Clients of another cluster may have seen indexes that are higher than this log's, so a command
-//! before the commit raises the state's index above them.
+//! blocking query sees a change. If the snapshot comes from another cluster, its clients may have seen indexes that are higher
+//! than this log's. So a command before the commit raises the state's index above those indexes.
 
 use std::sync::Arc;
 
@@ -49,8 +49,8 @@ pub enum RestoreCommand {
         /// CRC32C of all parts.
         crc32c: u32,
     },
-    /// Gives all later changes an index greater than `above`, regardless of their log index. The state always keeps a non-zero
-    /// offset afterwards, which records that the log has a command that release 0.3.0 cannot read.
+    /// Gives all later changes an index greater than `above`, regardless of their log index. After this command the index offset
+    /// is always non-zero. That records that the log contains a command that release 0.3.0 cannot read.
     RaiseIndexes {
         /// The index to exceed, capped at [`INDEX_MAX`].
         above: u64,
@@ -93,8 +93,8 @@ impl Staging {
 }
 
 impl Store {
-    /// Removes all tombstones if any of them is larger than a restore part, and returns whether it did. A restore discards
-    /// tombstones anyway, and would refuse a huge one.
+    /// Removes all tombstones if any of them is larger than a restore part, and returns whether it did. Otherwise a restore could
+    /// refuse the snapshot because of that tombstone. Nothing is lost, because a restore discards tombstones anyway.
     pub fn reap_if_tombstone_is_large(&mut self) -> bool {
         let kv = &mut self.tables.kv;
         let is_large = kv.tombstones.values().any(|tombstone| {
@@ -108,7 +108,7 @@ impl Store {
 }
 
 impl Tables {
-    /// Drops an unfinished restore. `unix_ms` is the time of the current command.
+    /// Drops an unfinished restore if its last part is too old. `unix_ms` is the time of the current command.
     pub(super) fn drop_abandoned_restore(&mut self, unix_ms: u64) {
         let old = |staging: &Staging| unix_ms > staging.unix_ms.saturating_add(ABANDONED_AFTER_MS);
         if self.staging.as_ref().is_some_and(old) {
@@ -176,7 +176,7 @@ impl Tables {
             // The history describes this cluster's servers, which a restore does not change.
             history: _,
             revisions: _,
-            // The features that this cluster's servers support do not change either.
+            // Keep the enabled features too, because a restore does not change what this cluster's servers support.
             session_checks: _,
             retains_virtual_ips: _,
             primary: _,
@@ -225,12 +225,12 @@ impl Tables {
             ..coordinates
         };
 
-        // A snapshot without a CA keeps the current one, because its certificates are in use.
+        // If the snapshot has no CA, keep the current CA, because its certificates are in use.
         if ca.config.is_some() {
             self.ca = ca.moved_to(index);
         }
-        // A snapshot from before the ACL bootstrap keeps the current ACLs. Without them, all requests would be allowed or all
-        // would be denied.
+        // If the snapshot predates the ACL bootstrap, keep the current ACLs. Without them, either all requests would be allowed
+        // or all would be denied.
         if !acl.is_empty() {
             self.acl = acl.moved_to(index);
         }

@@ -1,4 +1,5 @@
-//! The history of keys and config entries: for each change, the row that it has replaced.
+//! The history of keys and config entries. For each change, it stores a revision: the version of the row that the change
+//! replaced.
 //!
 //! Revisions are kept in one list, in the order of their indexes. So a write only appends, and queries scan the list.
 
@@ -105,7 +106,7 @@ pub(super) struct Revision {
 pub(super) struct RevisionState {
     /// `None` while the history is off.
     settings: Option<RevisionSettings>,
-    /// Changes up to this index and time may be missing. 0 if the history was never on.
+    /// The index and time up to which changes may be missing from the history. 0 if the history was never enabled.
     floor: (u64, u64),
     /// Index of the last purge.
     purged: u64,
@@ -197,12 +198,12 @@ impl Store {
             .collect()
     }
 
-    /// Whether the history has ever been on, so that the log may have commands that release 0.3.0 cannot read.
+    /// Whether the history has ever been enabled. If so, the log may contain commands that release 0.3.0 cannot read.
     pub fn has_used_revisions(&self) -> bool {
         self.tables.revisions.is_used()
     }
 
-    /// The index for [`RevisionCommand::Expire`], if revisions are older than this time.
+    /// Returns the index to pass to [`RevisionCommand::Expire`]; `None` if no revision is older than this time.
     pub fn expired_revisions(&self, before_unix_ms: u64) -> Option<u64> {
         let list = &self.tables.revisions.list;
         let young = list.binary_search_by(|revision| {

@@ -117,8 +117,8 @@ impl SessionTable {
 }
 
 impl Store {
-    /// Whether this version of a key may have been meant to be deleted with its session. If it were written back, it would never
-    /// be deleted.
+    /// Whether this version of a key may be ephemeral, meaning that it is to be deleted when its session ends. An undo must not
+    /// restore such a key, because nothing would ever delete it again.
     pub fn is_ephemeral(&self, entry: &KvEntry) -> bool {
         self.tables.sessions.is_ephemeral(entry)
     }
@@ -126,7 +126,7 @@ impl Store {
 
 impl Sessions {
     pub(super) fn is_ephemeral(&self, entry: &KvEntry) -> bool {
-        // The behavior of a session that has ended is unknown.
+        // If the session has ended, its behavior is unknown, so assume `Delete`.
         let deletes = |id: Uuid| {
             self.rows
                 .get(&id)

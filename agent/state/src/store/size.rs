@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::snapshot::{self, RowSink};
 use super::{KvEntry, Store};
 
-/// Memory overhead in bytes, in addition to the encoded form. For the measurements, see docs/operate/sizing.md.
+/// Memory overhead of a key in bytes, in addition to its encoded form. For the measurements, see docs/operate/sizing.md.
 pub(super) const KEY_BYTES: u64 = 112;
 pub(super) const INSTANCE_BYTES: u64 = 1500;
 pub(super) const ROW_BYTES: u64 = 300;
@@ -23,7 +23,7 @@ const LARGEST_MAX: usize = 5;
 const GROUPS_MAX: usize = 10_000;
 const DEPTH_MAX: usize = 4;
 
-/// Maximum number of characters that are appended to a group's prefix to exclude other keys.
+/// Maximum number of characters by which a group's prefix is extended so that it no longer matches keys outside the group.
 const NARROWING_CHARS_MAX: usize = 8;
 
 /// A part of the state.
@@ -63,8 +63,8 @@ impl Store {
         sizes.0
     }
 
-    /// The prefixes that use the most memory. Each covers exactly the keys that a recursive delete of it would remove, and no
-    /// prefix is empty. Keys that were created after the index `since` count as added.
+    /// Returns the key prefixes that use the most memory. The figures for a prefix cover exactly the keys that a recursive delete
+    /// of it would remove. No prefix is empty. Keys that were created after the index `since` count as added.
     pub fn largest_prefixes(&self, since: u64) -> Vec<StatePart> {
         let mut largest = self.groups_below("", since);
         for part in &mut largest {
@@ -116,8 +116,8 @@ impl Store {
         keep_largest(largest.filter_map(|group| self.narrow(group, folder, since)))
     }
 
-    /// Narrows a group to its largest part that has an exclusive prefix, such as `job1` for `job10` to `job19` if `jobs/` also
-    /// exists.
+    /// Extends a group's prefix until it matches no key outside the group, following the largest part of the group. For example,
+    /// the keys `job10` to `job19` get the prefix `job1` if `jobs/` also exists.
     fn narrow(&self, mut part: StatePart, folder: &str, since: u64) -> Option<StatePart> {
         let group = part.name.clone();
         let entries = &self.tables.kv.entries;
@@ -152,8 +152,8 @@ impl Store {
     }
 }
 
-/// The prefix of a key that names its group in a folder: the subfolder, or else the name up to its first digit or up to and
-/// including its first separator.
+/// Returns the prefix by which a key is grouped within a folder. For a key in a subfolder, this is the subfolder. Otherwise it is
+/// the name before its first digit, or up to and including its first separator.
 fn group_of<'a>(key: &'a str, folder: &str) -> &'a str {
     let name = &key[folder.len()..];
     let stem = || {
@@ -200,7 +200,7 @@ impl RowSink for Sizes {
         rows: impl IntoIterator<Item = T>,
     ) -> Result<(), Infallible> {
         let table = snapshot::table_name(tag);
-        // `kv` and `revisions` are in `counted_bytes`, and the quota leaves room for `restore`.
+        // Skip `kv` and `revisions`, which `counted_bytes` covers, and `restore`, for which the quota already leaves room.
         if !["kv", "revisions", "history", "indexes", "restore"].contains(&table) {
             let sizes = rows.into_iter().map(|row| ROW_BYTES + encoded_len(&row));
             *self.0.entry(table).or_default() += sizes.sum::<u64>();

@@ -86,8 +86,8 @@ struct TableState {
 /// Size in bytes at which a piece ends.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// Maximum size of a piece in bytes, well below the limits of a snapshot file's section and of an RPC frame. A row can be larger:
-/// a tombstone has all keys that one command deleted, and a node has all its services and checks.
+/// Maximum size of a piece in bytes, well below the size limits of a snapshot file section and of an RPC frame. A single row can
+/// be larger than this: a tombstone holds all keys that one command deleted, and a node holds all its services and checks.
 const PIECE_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of bytes of an incomplete row that a restore buffers. All servers must refuse the same restores, so this limit
@@ -502,7 +502,8 @@ impl Decoder {
 }
 
 impl Rows {
-    /// Decodes rows of a section and returns the bytes used. `complete`: the section ends with these bytes.
+    /// Decodes rows of a section, and returns the number of bytes consumed. `complete` is true if the section ends with these
+    /// bytes.
     fn take(&mut self, tag: u8, bytes: &[u8], complete: bool) -> Result<usize, DecodeError> {
         match tag {
             INDEXES => rows(bytes, complete, &mut self.state),

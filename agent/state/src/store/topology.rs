@@ -21,7 +21,7 @@ use crate::name::is_same_name;
 /// Service kind of sidecar proxies.
 pub const CONNECT_PROXY: &str = "connect-proxy";
 
-/// The reason why two services are connected. Append only: servers forward it.
+/// The reason why two services are connected. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
     /// An upstream of a proxy, or an ingress gateway's entry.
@@ -49,7 +49,7 @@ impl Source {
     }
 }
 
-/// The effect of intentions on a connection. Append only: servers forward it.
+/// The effect of intentions on a connection. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
     /// Whether connections without an intention are allowed.
@@ -64,12 +64,12 @@ pub struct Decision {
     pub has_exact: bool,
 }
 
-/// An upstream or downstream. Append only: servers forward it.
+/// An upstream or downstream of a service. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     /// Its name.
     pub name: String,
-    /// The source of the connection.
+    /// The reason why the two services are connected.
     pub source: Source,
     /// The effect of intentions.
     pub decision: Decision,
@@ -88,7 +88,7 @@ pub struct Topology {
     pub downstreams: Vec<Link>,
 }
 
-/// A request for the topology of a service. Append only: servers forward it.
+/// A request for the topology of a service. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopologyRequest {
     /// The service's name; case does not matter.
@@ -118,7 +118,7 @@ impl MeshEndpoint {
         if service.kind == CONNECT_PROXY {
             let given = proxy(service);
             let upstreams = list(&given, "Upstreams").iter();
-            // The services behind a prepared query are only known when it runs.
+            // Skip upstreams that are prepared queries, because their services are known only when the query runs.
             let named =
                 upstreams.filter(|upstream| text(upstream, "DestinationType") != "prepared_query");
             return Some(Self {
@@ -239,7 +239,8 @@ fn protocol_of_ingress(gateway: &str, found: &dyn EntryLookup) -> String {
     .to_owned()
 }
 
-/// Connected services with their source, by name in lower case. The first source added wins.
+/// The connected services, keyed by lower-case name, each with the reason for the connection. If several reasons are added, the
+/// first is kept.
 #[derive(Default)]
 struct Connections(BTreeMap<String, (String, Source)>);
 
@@ -428,7 +429,8 @@ fn leading_to(service: &str, found: &dyn EntryLookup) -> BTreeSet<String> {
         };
         match compile(&request, "consul", found) {
             Ok(chain) => chain.leads_to(service),
-            // Entries from old logs may be inconsistent.
+            // The chain may not compile, because entries from old logs may be inconsistent. Assume that it leads only to its own
+            // service.
             Err(_) => is_same_name(name, service),
         }
     });

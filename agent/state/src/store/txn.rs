@@ -156,8 +156,8 @@ impl Results {
         Ok(())
     }
 
-    /// Adds a checked entry without its value. The value still counts: 0.1.0 returned it, and all servers must refuse the
-    /// same transactions.
+    /// Adds the result of a check operation: the entry without its value. The value still counts towards the size limit, because
+    /// release 0.1.0 returned it, and servers of all releases must refuse the same transactions.
     fn push_checked(&mut self, entry: &KvEntry) -> Result<(), OpError> {
         self.bytes += entry.value().len();
         self.push(without_value(entry))
@@ -167,7 +167,8 @@ impl Results {
 impl Tables {
     /// Runs the operations in order, each seeing the effects of the earlier ones. Undoes all if one fails.
     pub(super) fn transact(&mut self, change: &mut Change<'_>, ops: &[TxnOp]) -> Outcome {
-        // Cloning is cheap. After a rollback, queries that were woken needlessly check their index and keep waiting.
+        // Keep a clone, which is cheap, for the rollback. A rolled-back transaction may still wake blocking queries, which then
+        // check their index and keep waiting.
         let before = self.clone();
         let (results, errors) = run(ops, |op, results| self.operate(change, op, results));
         if errors.is_empty() {

@@ -1,8 +1,8 @@
 //! Virtual IPs of services, from 240.0.0.0/4. Transparent proxies use them to identify the destination service of a connection.
 //!
-//! A service has a virtual IP while it is part of the mesh: it has a sidecar proxy or a native instance, a router, splitter
-//! or resolver, or a terminating gateway names it. The leader enables them with [`VirtualIpCommand::Begin`], so that
-//! replaying an older log gives the same state as before.
+//! A service has a virtual IP while it is part of the mesh. It is part of the mesh if it has a sidecar proxy, a native instance,
+//! a router, a splitter or a resolver, or if a terminating gateway names it. Virtual IPs are assigned only after the leader has
+//! proposed [`VirtualIpCommand::Begin`], so that replaying an older log gives the same state as before.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -26,7 +26,8 @@ const LAST: u32 = u32::MAX - 1 - BASE;
 /// Kinds of config entries that make a service part of the mesh.
 const CHAIN: [&str; 3] = ["service-router", "service-splitter", "service-resolver"];
 
-/// Kinds of config entries that keep a virtual IP after [`VirtualIpCommand::Retain`]. Source: Consul.
+/// Kinds of config entries that let a service keep its virtual IP after it leaves the mesh, once [`VirtualIpCommand::Retain`] has
+/// been applied. Source: Consul.
 const RETAINING: [&str; 2] = ["service-defaults", "service-intentions"];
 
 /// The virtual IP of a service.
@@ -66,7 +67,7 @@ impl VirtualIp {
 pub enum VirtualIpCommand {
     /// Enables virtual IPs, and assigns one to every service of the mesh.
     Begin,
-    /// Replaces the manually assigned addresses of a service, and takes them from other services.
+    /// Replaces the manually assigned addresses of a service. Any other service that has one of these addresses loses it.
     Assign {
         /// The service's name; case does not matter.
         service: String,
@@ -223,7 +224,7 @@ impl VirtualIps {
 
     fn changed(&mut self, change: &mut Change<'_>) {
         self.counters.index = change.index;
-        // Discovery chains include virtual IPs.
+        // Wake the queries for config entries too, because discovery chains include virtual IPs.
         change.changed_topics.entries();
     }
 }
@@ -279,7 +280,7 @@ impl Tables {
                 self.virtual_ips.release(change, service);
             }
         }
-        // The catalog has already recorded the changes of rows that show an address.
+        // Nothing is left to update: the catalog has already recorded the changes to the rows that now contain an address.
         change.mesh.clear();
     }
 

@@ -14,8 +14,8 @@ use super::kv::Row;
 use super::mesh_topology::GraphQuery;
 use super::query::Query;
 
-/// Maximum number of topics recorded between two publications; beyond it, every query is woken. Only a log replay reaches this
-/// limit, and no query waits during a replay.
+/// Maximum number of changed topics that are recorded between two calls of [`Store::take_changes`]. Beyond it, every query is
+/// woken. Only a log replay reaches this limit, and no query waits during a replay.
 const CHANGED_TOPICS_MAX: usize = 4096;
 
 /// Identifies a waiter's wait list, for [`WaitLists::leave`].
@@ -39,7 +39,7 @@ enum Topic {
     Prepared,
     Coordinates,
     Entries,
-    /// Wakes every [`Topic::Mesh`]. No query waits for it.
+    /// A change of this topic wakes the waiters of every [`Topic::Mesh`]. No query waits for this topic itself.
     AllMesh,
     Ca,
     Acl,
@@ -107,7 +107,8 @@ impl Topic {
 pub(super) struct ChangedTopics {
     /// All changed topics except keys.
     topics: Vec<Topic>,
-    /// Rows of written and deleted keys. They become topics only if a query waits, so that other writes allocate no name.
+    /// The rows of written and deleted keys. They are converted to topics only if a query is waiting, so that other writes need
+    /// not allocate a copy of the key.
     keys: Vec<Row>,
     everything: bool,
 }
@@ -234,7 +235,7 @@ impl Store {
 #[derive(Default)]
 pub struct WaitLists<N> {
     by_topic: BTreeMap<Topic, WaitList<N>>,
-    /// Number of watched prefixes by length. A written key is looked up once per length.
+    /// For each prefix length, the number of watched prefixes with that length. A written key needs one lookup for each length.
     prefix_lengths: BTreeMap<usize, usize>,
 }
 

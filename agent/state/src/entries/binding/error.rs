@@ -20,7 +20,7 @@ pub enum BindError {
     Listener { name: String, error: ListenerError },
 }
 
-/// Why a listener does not take a route. The text follows the name of the listener.
+/// Why a listener does not accept a route. Each message is printed after the name of the listener.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum ListenerError {

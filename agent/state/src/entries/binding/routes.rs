@@ -10,7 +10,7 @@ use super::super::envoy_syntax::{HeaderError, check_header_change, check_regex};
 use super::super::validation::{list, text};
 use super::{References, Refusal, RuleError, TCP_ROUTE, hostnames, is_local};
 
-/// The blocks of all services that a route leads to.
+/// Returns the JSON objects of all services that a route sends traffic to.
 pub fn services(route: &Value) -> impl Iterator<Item = &Value> {
     let rules = list(route, "Rules").iter().chain([route]);
     rules.flat_map(|rule| list(rule, "Services"))
@@ -59,7 +59,7 @@ fn check_values(route: &Value) -> Result<(), Refusal> {
 
 fn check_match(condition: &Value) -> Result<(), RuleError> {
     let path = &condition["Path"];
-    // Older versions stored a missing path without the default.
+    // Accept an empty match type, because older releases stored a route without a path as it was, without the default.
     check_comparison("Path", path, &["exact", "prefix", "regex", ""])?;
     if matches!(text(path, "Match"), "exact" | "prefix") && !text(path, "Value").starts_with('/') {
         return Err(RuleError::RelativePath);

@@ -12,8 +12,8 @@ use crate::entries::validation::{list, text};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Compiler<'_> {
-    /// Follows redirects and default subsets, creates the resolver node of the final target, and returns the target's id.
-    /// For failover, no node is created.
+    /// Follows redirects and default subsets, and returns the ID of the final target. Also creates that target's resolver node,
+    /// unless `for_failover` is set.
     pub(super) fn resolve(&mut self, mut id: String, for_failover: bool) -> Result<String, Error> {
         let mut passed = BTreeSet::new();
         let mut order = Vec::new();

@@ -54,7 +54,7 @@ fn visit<'a>(
 /// Merges nested splitters into their parents, with weights multiplied.
 ///
 /// # Errors
-/// When a splitter would get too many splits: shared nested splitters multiply.
+/// If a splitter would get too many splits. Their number can multiply when nested splitters are shared.
 pub(super) fn flatten(nodes: &mut Nodes, chain: &str) -> Result<(), Error> {
     let keys: Vec<String> = nodes.keys().cloned().collect();
     let mut counts = BTreeMap::new();
@@ -133,7 +133,7 @@ fn within(outer: &Split, inner: &Split) -> Split {
     }
 }
 
-/// Merges header modifiers. The nested one wins for the same header.
+/// Merges the header modifiers of a split and a nested split. If both modify the same header, the nested split wins.
 fn headers(outer: &Value, inner: &Value) -> Value {
     let mut merged = Map::new();
     for name in ["Add", "Set"] {

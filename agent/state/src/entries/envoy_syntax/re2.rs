@@ -1,5 +1,5 @@
-//! A syntax checker for RE2, Envoy's regular expression engine. Rust's regex crates differ: they accept `a**` and `a{1001}`, but
-//! not `\Q`, `\012` or a literal `{`.
+//! A syntax checker for RE2, Envoy's regular expression engine. Rust's regex crates cannot be used for this: unlike RE2, they
+//! accept `a**` and `a{1001}`, and reject `\Q`, `\012` and a literal `{`.
 
 /// Maximum repetition count. The counts of nested repetitions multiply.
 const REPETITIONS_MAX: u32 = 1000;
@@ -20,7 +20,8 @@ struct Rest<'a>(&'a str);
 /// A description of the syntax error.
 pub fn check_regex(pattern: &str) -> Result<(), &'static str> {
     let mut rest = Rest(pattern);
-    // The highest repetition count in each enclosing group, in the current group, and in the operand of the next operator.
+    // Track the highest repetition count in each enclosing group (`outer`), in the current group (`most`), and in the operand of
+    // the next operator (`operand`).
     let mut outer = Vec::new();
     let mut most = 1;
     let mut operand = None::<u32>;
@@ -202,7 +203,8 @@ impl<'a> Rest<'a> {
             (digits, 16)
         } else {
             let letter = self.next()?;
-            // The codes of these control characters start at 7.
+            // A letter's position in the string below, plus 7, is the code of its control character. The dot is only a
+            // placeholder.
             let control = if letter == '.' {
                 None
             } else {

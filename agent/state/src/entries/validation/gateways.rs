@@ -126,7 +126,7 @@ fn gateway_sds(what: &str, tls: &Value) -> Result<(), ValidationError> {
     }
 }
 
-/// Limits and TLS of a service to which a route leads. The SDS cluster may come from the gateway.
+/// Validates the limits and TLS settings of a service that a route leads to. The SDS cluster may come from the gateway.
 fn routed_service(what: &str, service: &Value) -> Result<(), ValidationError> {
     upstream_limits(&format!("{what}.Limits"), service.get("Limits"))?;
     let sds = service.pointer("/TLS/SDS");
@@ -167,7 +167,8 @@ pub(super) fn http_route(fields: &Value) -> Result<(), ValidationError> {
             }
         }
     }
-    // The gateway chooses the certificate by host name, before it sees the request.
+    // A route with certificates needs host names, because the gateway chooses the certificate by host name before it sees the
+    // request.
     if !certificates.is_empty() && list(fields, "Hostnames").is_empty() {
         return Err(ValidationError::SdsWithoutHostnames);
     }

@@ -94,8 +94,8 @@ impl AclToken {
         }
     }
 
-    /// The key of the token's name in an answer's name map: the inverted accessor ID, which does not collide with the IDs of
-    /// policies and roles.
+    /// The key under which an answer's name map stores this token's name. It is the bitwise inverse of the accessor ID, so that
+    /// it does not collide with the IDs of policies and roles.
     fn name_key(&self) -> Uuid {
         Uuid::from_u128(!self.accessor.as_u128())
     }
@@ -270,8 +270,8 @@ pub struct AclMethod {
 }
 
 impl AclMethod {
-    /// The key in `config` for the format of token names. In the API this setting is outside the configuration, but rows keep the
-    /// layout of release 0.1.0, which lacks it.
+    /// The key under which `config` stores the format of token names. In the API, this setting is a separate field. It is stored
+    /// in `config` because rows must keep the layout of release 0.1.0, which has no such field.
     pub const TOKEN_NAME_FORMAT: &str = "TokenNameFormat";
 }
 

@@ -206,8 +206,8 @@ impl Acl {
             roles: index,
             methods: index,
             rules: index,
-            // A restore lowers this value to its own index. A leader of release 0.3.0 looks for the configured management token
-            // only when the value changes.
+            // A restore lowers this value to the restore's own index, so the value changes. That matters because a leader of
+            // release 0.3.0 looks for the configured management token only after such a change.
             bootstrapped: u64::MAX,
         };
         Self::restore(Parts { state, ..parts })
@@ -272,8 +272,8 @@ impl Acl {
         self.bootstrapped
     }
 
-    /// The index that an administrator must supply to allow a bootstrap; 0 if a bootstrap is allowed without one. A former
-    /// secondary datacenter was never bootstrapped, and uses the index of its oldest row.
+    /// The index that an administrator must supply to allow another bootstrap; 0 if none is needed. This is the index of the last
+    /// bootstrap. A former secondary datacenter has ACL rows but was never bootstrapped, so it uses the index of its oldest row.
     pub fn reset_index(&self) -> u64 {
         if self.bootstrapped != 0 {
             return self.bootstrapped;

@@ -38,7 +38,8 @@ impl Checks {
 
     /// Checks that decide an instance's health: the node's, then its own.
     pub(in crate::store) fn concerning(&self, service: &str) -> Vec<Arc<Check>> {
-        // Avoid a lookup: the empty ID sorts first, and `memcmp` can be very slow for the dangling pointer of an empty string.
+        // Take the first entry instead of looking up the empty ID, which sorts first anyway. A lookup would call `memcmp` with
+        // the dangling pointer of an empty string, which can be very slow.
         let first = self.of.get_min().filter(|(id, _)| id.is_empty());
         let node = first.map_or(&[][..], |(_, checks)| checks);
         let own = self.of(service);

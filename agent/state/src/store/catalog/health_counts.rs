@@ -10,8 +10,8 @@ use crate::store::Store;
 use crate::topology::CONNECT_PROXY;
 
 impl Store {
-    /// Counts services, then nodes. A sidecar proxy counts as a part of its service. `sees_service` and `sees_node` say
-    /// which names count.
+    /// Returns the health counts of services and of nodes. A sidecar proxy counts as a part of its service. Only names that
+    /// `sees_service` and `sees_node` accept are counted.
     pub fn health_counts(
         &self,
         sees_service: &dyn Fn(&str) -> bool,

@@ -23,8 +23,8 @@ pub(in crate::store) struct Lookups {
     changed: Changed,
 }
 
-/// Log indexes of the last changes. Snapshots do not store them, so a restored table uses later indexes. That costs a blocking
-/// query at most one early return.
+/// The log indexes at which the lookups last changed. Snapshots do not store them, so a table that is loaded from a snapshot uses
+/// later indexes. As a result, a blocking query may return early, at most once.
 #[derive(Clone, Default)]
 struct Changed {
     names: u64,
@@ -108,7 +108,8 @@ impl Lookups {
         };
     }
 
-    /// Each service name without a tag, and then with every tag that an instance carries. Ascending.
+    /// Yields each service name once without a tag, and then once with each tag that any of its instances has. Sorted in
+    /// ascending order.
     pub(super) fn name_keys(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         let keys = self.names.keys();
         keys.map(|(name, tag)| (&**name, tag.as_deref()))

@@ -33,13 +33,13 @@ impl Store {
         self.tables.catalog.lookups.gossip_nodes.len()
     }
 
-    /// The answer to a [`Query::Services`](crate::Query::Services) without metadata, borrowed: each name without a tag,
-    /// and then with each of its tags. Ascending.
+    /// As [`Query::Services`](crate::Query::Services) without a metadata filter, but borrows from the store. Yields each name
+    /// once without a tag, and then once with each of its tags, in ascending order.
     pub fn service_names(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.tables.catalog.lookups.name_keys()
     }
 
-    /// The answer to a [`Query::Instances`](crate::Query::Instances), borrowed.
+    /// As [`Query::Instances`](crate::Query::Instances), but borrows from the store.
     pub fn instances<'a>(
         &'a self,
         meta: &'a BTreeMap<String, String>,
@@ -52,8 +52,8 @@ impl Store {
         })
     }
 
-    /// Every name, in lower case, that has instances or mesh endpoints, with indexes that change whenever
-    /// [`Store::instances_and_proxies`] does.
+    /// Maps the lower-case name of each service that has instances or mesh endpoints to two indexes. They change whenever the
+    /// result of [`Store::instances_and_proxies`] for that service changes.
     pub fn service_versions(&self) -> BTreeMap<Arc<str>, [u64; 2]> {
         let Catalog { services, mesh, .. } = &self.tables.catalog;
         let own = services

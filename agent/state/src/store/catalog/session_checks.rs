@@ -1,8 +1,8 @@
 //! Checks of type `session`, which show whether their node has a session with a certain name.
 //!
-//! Monitors outside the cluster register them, because no agent checks their nodes. The leader enables them with
-//! [`Command::BeginSessionChecks`](crate::store::Command::BeginSessionChecks), so that replaying an older log gives the
-//! same state as before.
+//! External monitors register these checks for nodes that run no agent. The checks take effect only after the leader has proposed
+//! [`Command::BeginSessionChecks`](crate::store::Command::BeginSessionChecks), so that replaying an older log gives the same
+//! state as before.
 
 use std::sync::Arc;
 
@@ -68,8 +68,8 @@ impl Catalog {
         waiting.iter().any(|id| **id == *check)
     }
 
-    /// Makes the checks that name a session pass when it has started, and critical when it has ended. Returns those that
-    /// became critical, with their node.
+    /// Updates the checks that name a session: they pass when the session has started, and become critical when it has ended.
+    /// Returns the checks that became critical, each with its node.
     pub(in crate::store) fn follow_session(
         &mut self,
         change: &mut Change<'_>,

@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A map by name, in one allocation of its exact size. A `BTreeMap` takes over 500 bytes for its first entry, which
-/// would be a quarter of the catalog's memory. Both are serialised alike.
+/// A map with string keys, stored in one exactly sized allocation. It is serialised like a `BTreeMap`. A real `BTreeMap`
+/// allocates over 500 bytes for its first entry, which would add up to a quarter of the catalog's memory.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SmallMap<V = String>(Box<[(String, V)]>);
 

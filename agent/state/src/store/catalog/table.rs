@@ -55,7 +55,7 @@ pub(in crate::store) struct ServiceRow {
     pub(super) instances: OrdSet<(Arc<str>, Arc<str>)>,
 }
 
-/// The last index that changed each table, and that removed a node or a whole service.
+/// The last index that changed each table, and the last indexes that removed a node and a whole service.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(in crate::store) struct TableIndexes {
     pub(in crate::store) nodes: u64,
@@ -80,7 +80,7 @@ pub(in crate::store) struct NodeDump {
     pub(in crate::store) index: u64,
 }
 
-/// Nodes and checks whose loss ends sessions.
+/// The nodes and checks that a command has removed or made critical. The sessions that depend on them must end.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::store) struct Unhealthy {
     /// Deregistered nodes, in lower case.
@@ -307,7 +307,7 @@ impl Catalog {
         change.changed_topics.nodes();
         self.touch_node(change, name);
         if self.touch_services_of(change, name) {
-            // Instances are shown with their node's address and meta data.
+            // The node's services change too, because each instance is returned with its node's address and metadata.
             self.services_changed(change);
         }
         Ok(())
@@ -325,7 +325,7 @@ impl Catalog {
             .get(SERF_HEALTH)
             .is_some_and(|check| check.status == CheckStatus::Critical);
         if dead {
-            // The machine was replaced under the same name.
+            // The name's current owner is dead, so assume that the machine was replaced, and let the new node take the name.
             return Ok(());
         }
         Err(Outcome::refuse(
@@ -621,7 +621,7 @@ impl Catalog {
     }
 }
 
-/// Removes an instance, and the service's row with the last one. Returns whether the row was removed.
+/// Removes an instance. If it was the last one, also removes the service's row. Returns whether that row was removed.
 fn remove_instance(
     rows: &mut OrdMap<Arc<str>, ServiceRow>,
     name: &str,

@@ -13,7 +13,7 @@ use triomphe::ThinArc;
 use uuid::Uuid;
 
 /// Maximum length in bytes of a value that is stored inline in the entry's row. A longer value keeps its own allocation, so it is
-/// not copied and is freed when it is replaced. A replaced row may stay in memory, see
+/// not copied, and it is freed as soon as it is replaced. An inline value may stay in memory after it is replaced: see
 /// [`OrderedEntries`](super::ordered::OrderedEntries).
 const SHORT_VALUE_MAX: usize = 1024;
 
@@ -147,7 +147,8 @@ impl Row {
             modify_index: meta.modify_index,
             key_len: key.len(),
         };
-        // A row can only be built from one slice. Concatenating key and value first would need another allocation.
+        // Allocate the row with zeros and then fill it in. A row can only be built from one slice, and concatenating key and
+        // value first would need another allocation.
         let zeros = std::iter::repeat_n(0_u8, key.len() + short_value.len());
         let mut row = ThinArc::from_header_and_iter(head, zeros);
         row.with_arc_mut(|shared| {
@@ -267,7 +268,7 @@ fn read_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'de, [u8
 
 impl fmt::Debug for KvEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Values may be secrets and may be large.
+        // Omit the value, which may be secret or large.
         f.debug_struct("KvEntry")
             .field("key", &self.key())
             .field("value_bytes", &self.value().len())

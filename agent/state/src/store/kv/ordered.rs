@@ -11,9 +11,9 @@ use super::entry::{Extra, KvEntry, Row};
 
 /// The entries, ordered by key.
 ///
-/// A row contains its key, so the row itself is the map's key. Inner nodes of the map hold copies of some keys (at most one for
-/// each leaf), and keep them when the entry is replaced or deleted, so a replaced row may stay in memory. Rows are therefore kept
-/// small: a long value is stored in the map's value, which only leaves hold.
+/// A row contains its key, so the row itself is the map's key. The map's inner nodes hold copies of some map keys, at most one
+/// for each leaf. They keep a copy even when its entry is replaced or deleted, so a replaced row may stay in memory. Rows are
+/// therefore kept small: a long value is stored in the map's value instead, which only leaves hold.
 #[derive(Clone, Default)]
 pub(in crate::store) struct OrderedEntries {
     map: OrdMap<ByKey, Option<Arc<Extra>>>,

@@ -52,7 +52,8 @@ pub enum KvStart {
 pub struct KvCursor {
     /// The index of the state.
     pub index: u64,
-    /// A hash of the cluster, the query and the permissions. If any of them differs, the reader has seen other keys.
+    /// A hash of the cluster, the query and the permissions. If one of them has changed, the reader's copy covers a different set
+    /// of keys, so the cursor is not valid.
     pub view: u64,
 }
 
@@ -100,7 +101,7 @@ impl KvPageQuery {
         page
     }
 
-    /// The rows of the page, and [`KvPage::next`].
+    /// Cuts the requested page out of `rows`. Returns the page's rows and the value of [`KvPage::next`].
     fn cut<T>(&self, mut rows: Vec<T>, name: fn(&T) -> &str) -> (Vec<T>, Option<Arc<str>>) {
         if let KvStart::After(after) = &self.start {
             rows.retain(|row| name(row) > after.as_str());
@@ -116,9 +117,9 @@ impl KvPageQuery {
 }
 
 impl Store {
-    /// Answers the query with only the keys that `may_read` accepts. `permissions` identifies that function, and is
-    /// empty if it accepts all. Also returns whether any key with the prefix is hidden: if that depended on the page, a caller
-    /// could search for hidden names.
+    /// Answers the query with only the keys that `may_read` accepts. `permissions` is a fingerprint of `may_read`, and is empty
+    /// if it accepts all keys. Also returns whether any key with the prefix is hidden. That flag covers all pages, because a flag
+    /// for each page would let a caller search for hidden names.
     pub fn kv_page(
         &self,
         query: &KvPageQuery,
@@ -168,8 +169,8 @@ impl crate::store::Tables {
     }
 }
 
-/// FNV-1a, which is stable across releases and machines. A caller that forges a cursor only gets fewer of the keys that it may
-/// read.
+/// Computes the FNV-1a hash, which is stable across releases and machines. It need not be cryptographic: a caller that forges a
+/// cursor only gets fewer of the keys that it may read.
 fn hash(bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)

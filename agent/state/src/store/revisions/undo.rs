@@ -1,4 +1,5 @@
-//! Reverts rows to their state at an earlier index. A row is reverted only if the history proves its earlier version.
+//! Reverts rows to their state at an earlier index. A row is reverted only if the history shows for certain what its earlier
+//! version was.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +13,11 @@ use crate::store::{Change, Store, Tables, TxnOp};
 /// Maximum number of keys in each list of a preview. Config entries are all listed, because clients write them back themselves.
 const LISTED_MAX: usize = 1000;
 
-/// Maximum size in bytes of a transaction that replaces an undo command. Equal to the maximum of `txn_max_req_len`.
+/// Maximum size in bytes of a transaction that the leader proposes in place of an undo command. Equal to the highest allowed
+/// value of `txn_max_req_len`.
 const TXN_BYTES_MAX: usize = 16 << 20;
 
-/// Maximum pause in milliseconds between deletes that count as one change.
+/// Consecutive deletes count as one change only if they are at most this many milliseconds apart.
 const DELETES_PAUSE_MS_MAX: u64 = 5 * 60 * 1000;
 
 /// The state to go back to. Append only.
@@ -63,7 +65,8 @@ pub struct Undo {
 
 /// The command that the leader proposes for an [`Undo`].
 ///
-/// The undo command also restores ephemeral keys. That cannot be changed, because servers of release 0.4.0 apply the command too.
+/// The undo command also restores ephemeral keys, so the leader proposes a transaction instead if there are any. The command
+/// itself cannot be changed, because servers of release 0.4.0 apply it too.
 #[derive(Debug, PartialEq, Eq)]
 pub enum UndoProposal {
     /// Propose the undo command itself, because no key is ephemeral.
@@ -163,8 +166,9 @@ impl Tables {
         names
     }
 
-    /// Adds the deleted rows that were excluded from the history or purged to the plan's unknown rows. Their names come from
-    /// tombstones. Without tombstones, the plan can only report where rows may be missing.
+    /// Finds deleted rows that have no revision, because they were excluded from the history or purged, and adds them to
+    /// `plan.unknown`. Their names come from tombstones. If the tombstones are gone, the plan can only report where rows may be
+    /// missing.
     fn add_unrecorded_deletes(&self, scope: &Scope, plan: &mut UndoPlan) {
         let state = &self.revisions.state;
         let index = plan.index;
