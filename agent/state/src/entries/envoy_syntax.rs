@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_percent_sign_is_doubled_or_begins_a_variable() {
+    fn percent_sign_must_be_doubled_or_begin_a_variable() {
         let found = variables("5%% %A_1% %REQ(:PATH):9% %START_TIME(%s(a))%");
         assert_eq!(found.unwrap(), ["A_1", "REQ(:PATH):9", "START_TIME(%s(a))"]);
         for format in ["50%", "5% to 6%", "a%20b%20c", "%lower%", "%A(%", "%%%"] {

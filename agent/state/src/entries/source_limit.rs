@@ -69,7 +69,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_entry_limits_all_requests_and_those_of_each_category() {
+    fn entry_yields_one_overall_limit_and_one_limit_per_category() {
         let limits = |mode: &str| {
             let entry = read(
                 json!({"Kind": KIND, "Name": "l", "Mode": mode, "ReadRate": 10, "Meta": {"ReadRate": "5"},

@@ -73,7 +73,7 @@ fn zero_durations_are_omitted_but_strings_like_0s_are_kept() {
 }
 
 #[test]
-fn shown_entries_can_be_written_back() {
+fn entries_returned_by_the_api_can_be_written_back() {
     for entry in samples() {
         let once = shown(entry);
         assert_eq!(shown(once.clone()), once);
@@ -123,14 +123,14 @@ fn every_kind_can_be_written() {
 }
 
 #[test]
-fn keys_of_user_data_are_unchanged() {
+fn keys_in_user_defined_maps_are_stored_unchanged() {
     let entry = shown(samples().remove(1));
     assert_eq!(entry["Config"], json!({"local_Key": [1, {"x_y": true}]}));
     assert_eq!(shown(samples().remove(0))["Meta"], json!({"a_B": "c"}));
 }
 
 #[test]
-fn malformed_entries_name_the_field() {
+fn error_for_a_malformed_entry_names_the_field() {
     assert_eq!(
         malformed(json!({"Name": "web"})),
         "Payload does not contain a kind/Kind key at the top level"
@@ -298,7 +298,7 @@ fn intention_for_a_peer_does_not_apply_to_local_services() {
 }
 
 #[test]
-fn intention_is_replaced_and_the_last_one_deletes_the_entry() {
+fn put_replaces_an_intention_and_removing_the_last_intention_deletes_the_entry() {
     let first = IntentionRequest {
         id: "f0000000-0000-0000-0000-000000000000".into(),
         ..wanted("web", "db", "allow")
@@ -341,7 +341,7 @@ fn invalid_intentions_are_refused() {
 proptest! {
     /// Any JSON tree with any kind gives an entry or an error, and an accepted entry round-trips.
     #[test]
-    fn nothing_panics(kind in 0..KINDS.len(), fields in trees()) {
+    fn reading_arbitrary_json_never_panics_and_accepted_entries_round_trip(kind in 0..KINDS.len(), fields in trees()) {
         let mut raw = fields;
         if let Value::Object(raw) = &mut raw {
             raw.insert("Kind".to_owned(), KINDS[kind].name.into());
@@ -480,7 +480,7 @@ fn with_sources_keeps_only_the_selected_sources() {
 }
 
 #[test]
-fn an_intention_that_needs_a_jwt_denies() {
+fn intention_that_requires_a_jwt_denies_the_connection() {
     let jwt = json!({"Providers": [{"Name": "sso"}]});
     let entry = |name: &str, jwt: &Value, sources: Value| {
         let raw =

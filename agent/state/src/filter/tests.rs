@@ -25,7 +25,7 @@ fn refusal(text: &str) -> String {
 }
 
 #[test]
-fn every_operator_and_its_negation() {
+fn every_operator_and_its_negation_give_opposite_results() {
     for text in [
         "Service.Service == web",
         "Service.Service==\"web\"",
@@ -118,7 +118,7 @@ fn any_and_all_evaluate_each_element() {
 }
 
 #[test]
-fn precedence_is_not_then_and_then_or() {
+fn not_binds_tighter_than_and_which_binds_tighter_than_or() {
     let yes = "Service.Service == web";
     let no = "Service.Service == db";
     for (text, wanted) in [

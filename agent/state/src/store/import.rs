@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn services_keep_their_virtual_ips_and_others_get_new_ones() {
+    fn imported_virtual_ips_are_kept_and_other_mesh_services_get_new_ones() {
         let rows = ImportedRows {
             last_index: 9,
             nodes: vec![node("n", proxy_of("old")), node("m", proxy_of("new"))],
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_empty_without_acls_and_ca() {
+    fn acl_and_ca_tables_stay_empty_if_the_import_has_neither() {
         let store = Store::import(ImportedRows::default());
         assert!(store.acl().is_empty());
         assert!(store.ca_config().is_none());

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delay_lasts_a_minute_at_most() {
+    fn lock_delay_is_capped_at_one_minute() {
         let mut delays = LockDelays::default();
         delays.begin(1, u64::MAX, [Arc::from("a")].into_iter());
         assert!(delays.lasting().map(|(_, time)| time.as_secs()).eq([60]));

@@ -755,7 +755,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tombstone_of_a_huge_delete_is_saved_and_loaded_but_not_restored() {
+    fn huge_tombstone_survives_a_raft_snapshot_but_is_refused_by_a_restore() {
         let mut store = crate::Store::default();
         let key: Arc<str> = "k".repeat(1 << 20).into();
         let keys = Arc::new(vec![key; 81]);

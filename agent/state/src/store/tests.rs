@@ -180,7 +180,7 @@ fn an_empty_store_reports_index_1_for_every_query() {
 }
 
 #[test]
-fn the_cluster_id_is_written_once() {
+fn cluster_id_cannot_be_changed_once_it_is_set() {
     let mut f = Fixture::new();
     let a = Uuid::from_u128(1);
     let b = Uuid::from_u128(2);

@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_many_changes_affect_every_topic_and_are_not_kept() {
+    fn too_many_changed_topics_wake_every_query_instead_of_being_recorded() {
         let mut store = Store::default();
         let mut wait_lists = WaitLists::<()>::default();
         wait_lists.join(&Query::Sessions);

@@ -64,7 +64,7 @@ fn http_route(parent: Value, hostnames: &[&str], rule: Value) -> Value {
 }
 
 #[test]
-fn the_oldest_tcp_route_keeps_its_listener_and_the_gateway_names_each_problem() {
+fn oldest_tcp_route_keeps_its_listener_and_gateway_status_reports_each_conflict() {
     let route = |name: &str| {
         let parents = json!([{"Name": "edge"}, {"Name": "edge", "SectionName": "raw"}]);
         json!({"Kind": TCP_ROUTE, "Name": name, "Parents": parents, "Services": [{"Name": "db"}]})
@@ -97,7 +97,7 @@ fn the_oldest_tcp_route_keeps_its_listener_and_the_gateway_names_each_problem() 
 }
 
 #[test]
-fn a_route_is_bound_only_to_a_listener_that_fits() {
+fn route_is_bound_only_to_a_compatible_listener() {
     let to = |section: &str| json!({"Name": "edge", "SectionName": section});
     for (parent, hostname, reason, message) in [
         (to(""), "a.example.com", "Bound", "successfully"),
@@ -169,7 +169,7 @@ fn a_route_that_envoy_could_not_serve_is_not_accepted() {
 }
 
 #[test]
-fn the_narrower_of_two_host_names_applies() {
+fn hostname_intersection_is_the_narrower_of_the_listener_and_route_names() {
     for (listener, route, expected) in [
         ("", &[][..], &["*"][..]),
         ("", &["A.b:80", "a.b"], &["a.b"]),

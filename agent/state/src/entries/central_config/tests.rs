@@ -11,7 +11,7 @@ fn merge_without_entries_changes_nothing() {
 }
 
 #[test]
-fn registration_wins_over_service_defaults_and_those_over_proxy_defaults() {
+fn registration_overrides_service_defaults_which_override_proxy_defaults() {
     let entries = Written::new(&[
         json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "direct", "MeshGateway": {"Mode": "local"},
                "Config": {"protocol": "http", "a": 1, "b": 1, "deep": {"x": 1, "y": 1}},
@@ -80,7 +80,7 @@ fn upstreams_get_central_defaults() {
 }
 
 #[test]
-fn keys_of_config_match_in_any_case() {
+fn proxy_config_keys_are_matched_case_insensitively() {
     let global = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"Protocol": "http", "Bind_Port": 1}});
     let shown = crate::entries::show_whole(&crate::entries::read(global.clone()).unwrap());
     assert_eq!(shown["Config"], global["Config"]);

@@ -85,7 +85,7 @@ fn service_without_entries_has_a_single_default_resolver() {
 }
 
 #[test]
-fn a_router_leads_to_splitters_and_resolvers_and_ends_in_the_service_itself() {
+fn router_leads_to_splitters_and_resolvers_with_a_default_route_to_its_own_service() {
     let chain = compiled(
         "web",
         &[
@@ -239,7 +239,7 @@ fn external_services_have_their_own_sni() {
 }
 
 #[test]
-fn request_can_override_settings() {
+fn chain_request_overrides_the_settings_of_config_entries() {
     let entries = [http("web"), splitter("web", json!([{"Weight": 100}]))];
     let written = Written::new(&entries);
     let asked = ChainRequest {

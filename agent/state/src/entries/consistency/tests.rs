@@ -90,7 +90,7 @@ fn routers_and_splitters_need_an_http_protocol() {
 }
 
 #[test]
-fn protocol_that_a_chain_needs_cannot_change() {
+fn protocol_cannot_change_while_a_discovery_chain_depends_on_it() {
     let mesh = vec![defaults("web", "http"), splitter("web")];
     assert_eq!(refused(&mesh, defaults("web", "tcp")), TCP);
     written(&mesh, defaults("web", "grpc")).unwrap();
@@ -126,7 +126,7 @@ fn protocol_that_a_chain_needs_cannot_change() {
 }
 
 #[test]
-fn leader_checks_chains_that_lead_to_a_service_through_others() {
+fn leader_also_checks_chains_that_reach_the_changed_service_indirectly() {
     let router = json!({"Kind": "service-router", "Name": "web", "Routes": [
         {"Match": {"HTTP": {"PathPrefix": "/a"}}, "Destination": {"Service": "cache"}}]});
     let splitter = json!({"Kind": "service-splitter", "Name": "cache", "Splits": [{"Weight": 100, "Service": "db"}]});
@@ -235,7 +235,7 @@ fn l7_intentions_need_an_http_protocol() {
 }
 
 #[test]
-fn gateway_names_jwt_providers_and_mtls_modes_are_checked() {
+fn duplicate_gateway_name_unknown_jwt_provider_and_forbidden_mtls_mode_are_refused() {
     let ingress = json!({"Kind": "ingress-gateway", "Name": "g", "Listeners": []});
     let terminating = json!({"Kind": "terminating-gateway", "Name": "g", "Services": []});
     assert_eq!(

@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_syntax_is_that_of_re2() {
+    fn check_regex_follows_re2_syntax() {
         let valid = r"/a/[^/]+\.json$ /{id} a{,2} \Q*(\E+ []a-] [[:^alpha:]\d-z] \pL\p{Greek} \012\x41\x{263a}\_ (?i-s:a|)*? (?P<n>a{10}){100} ^*";
         for pattern in valid.split(' ') {
             assert_eq!(check_regex(pattern), Ok(()), "{pattern}");

@@ -27,7 +27,7 @@ fn upstream_defaults(fields: &Value) -> Value {
 
 /// 0 disables ejection, while a missing value stands for Envoy's default.
 #[test]
-fn zero_differs_from_missing_where_consul_distinguishes_them() {
+fn zero_is_stored_as_distinct_from_missing_where_consul_distinguishes_them() {
     let snake = json!({"passive_health_check": {"enforcing_consecutive_5xx": 0,
         "enforcing_consecutive_gateway_failure": 100, "consecutive_5xx": 7,
         "consecutive_gateway_failure": 0, "max_ejection_percent": null}, "limits": {"max_connections": 0}});
@@ -45,7 +45,7 @@ fn zero_differs_from_missing_where_consul_distinguishes_them() {
 }
 
 #[test]
-fn settings_that_envoy_would_refuse_are_refused() {
+fn validation_refuses_settings_that_envoy_would_reject() {
     let check =
         |name: &str, value: i64| upstream_defaults(&json!({"PassiveHealthCheck": {name: value}}));
     let normalization = |name: &str| json!({"Kind": "mesh", "HTTP": {"Incoming": {"RequestNormalization": {name: "none"}}}});
@@ -82,7 +82,7 @@ fn settings_that_envoy_would_refuse_are_refused() {
 }
 
 #[test]
-fn mesh_and_jwt_providers_have_their_newer_fields() {
+fn mesh_request_normalization_and_jwt_provider_use_sni_are_stored() {
     let mesh = stored(
         json!({"kind": "mesh", "validate_clusters": true, "http": {"incoming": {"request_normalization": {
             "insecure_disable_path_normalization": true, "merge_slashes": true,
@@ -106,7 +106,7 @@ fn api_gateway(tls: &Value, listener_tls: &Value) -> Value {
 }
 
 #[test]
-fn api_gateways_have_defaults_and_certificates_from_sds() {
+fn api_gateway_accepts_defaults_and_complete_sds_settings() {
     let sds = json!({"SDS": {"ClusterName": "sds", "CertResource": "cert"}});
     let found = stored(api_gateway(&sds, &sds));
     assert_eq!(found["TLS"]["SDS"], sds["SDS"]);
@@ -142,7 +142,7 @@ fn http_route(hosts: &Value, services: &Value) -> Value {
 }
 
 #[test]
-fn routes_can_limit_their_services_and_choose_certificates() {
+fn routes_accept_limits_and_certificates_for_their_services() {
     let service = |certificate: &str| json!({"Name": "web", "Limits": {"MaxPendingRequests": 0}, "TLS": {"SDS": {"CertResource": certificate}}});
     let hosts = json!(["a.example.com"]);
     let found = stored(http_route(&hosts, &json!([service("c")])));

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_with_other_values_are_not_equal() {
+    fn tables_with_equal_keys_but_different_values_are_not_equal() {
         let mut entries = filled(&"1".into());
         assert!(entries != filled(&"2".into()));
         fill(&mut entries, &"2".into());

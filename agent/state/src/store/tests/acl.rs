@@ -193,7 +193,7 @@ fn check_and_set_refuses_a_changed_row() {
 }
 
 #[test]
-fn references_must_exist_on_write_and_may_be_deleted_later() {
+fn referenced_acl_rows_must_exist_at_write_time_but_may_be_deleted_later() {
     let mut f = Fixture::new();
     let outcome = set_role(&mut f, 21, "r", &[11]);
     is_refused(&outcome, Refusal::InvalidAcl, "No such ACL policy with ID");
@@ -261,7 +261,7 @@ fn deleting_an_auth_method_deletes_its_tokens_and_binding_rules() {
 }
 
 #[test]
-fn tokens_are_filtered() {
+fn token_list_returns_only_tokens_that_match_the_filter() {
     let mut f = Fixture::new();
     set_policy(&mut f, 11, "p", 0);
     set_role(&mut f, 21, "r", &[11]);
@@ -330,7 +330,7 @@ fn tokens_are_filtered() {
 }
 
 #[test]
-fn bootstrap_works_once_and_again_with_the_reset_index() {
+fn second_acl_bootstrap_succeeds_only_with_the_reset_index() {
     let mut f = Fixture::new();
     assert_eq!(bootstrap(&mut f, 31, "one", 0), Outcome::Done);
     let index = f.store.last_index();
@@ -350,7 +350,7 @@ fn bootstrap_works_once_and_again_with_the_reset_index() {
 }
 
 #[test]
-fn token_expires() {
+fn tokens_are_listed_as_expired_after_their_expiration_time() {
     let mut f = Fixture::new();
     for (number, secret, end) in [
         (31, "a", Some(5000)),

@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn a_skipped_command_shows_in_the_canonical_form_if_it_had_an_effect(
+    fn skipping_a_command_changes_the_canonical_form_only_if_the_command_had_an_effect(
         steps in prop::collection::vec((0..KINDS, 0..24_usize, 0..24_usize), 1..60),
     ) {
         let mut store = Store::default();
@@ -242,7 +242,7 @@ proptest! {
 }
 
 #[test]
-fn the_primary_and_retained_virtual_ips_have_their_own_table_names() {
+fn primary_record_and_virtual_ip_retention_are_hashed_under_their_own_table_names() {
     let mut store = Store::default();
     let before = canonical(&store);
     let primary = crate::PrimaryLineage {

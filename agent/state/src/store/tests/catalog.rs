@@ -62,7 +62,7 @@ fn with_id(name: &str, id: u128, address: &str) -> Command {
 }
 
 #[test]
-fn an_equal_registration_changes_nothing() {
+fn repeating_an_identical_registration_changes_nothing() {
     let mut f = Fixture::new();
     let register = |f: &mut Fixture| {
         f.register(
@@ -173,7 +173,7 @@ fn index_does_not_decrease_after_deregistration() {
 }
 
 #[test]
-fn a_service_id_can_change_its_name() {
+fn instance_can_be_registered_again_under_another_service_name() {
     let mut f = Fixture::new();
     f.register("a", vec![service("w", "web", &[])], vec![]);
     f.register("a", vec![service("w", "www", &[])], vec![]);
@@ -208,7 +208,7 @@ fn services_are_listed_with_all_their_tags() {
 }
 
 #[test]
-fn passing_excludes_instances_with_other_checks() {
+fn passing_filter_excludes_instances_with_a_failing_node_or_service_check() {
     let mut f = Fixture::new();
     for (name, node_status, own_status) in [
         ("good", CheckStatus::Passing, CheckStatus::Passing),

@@ -56,7 +56,7 @@ fn leader_changes_do_not_evict_other_entries() {
 }
 
 #[test]
-fn formation_and_current_servers_are_kept_despite_server_churn() {
+fn entries_about_cluster_formation_and_current_servers_survive_server_churn() {
     let mut f = Fixture::new();
     f.happened(HistoryEvent::FormedAlone, 1);
     f.happened(HistoryEvent::Joined, 2);
@@ -93,7 +93,7 @@ fn long_texts_are_truncated() {
 }
 
 #[test]
-fn a_saved_state_has_no_history_and_a_restore_keeps_the_local_history() {
+fn saved_snapshot_omits_the_server_history_and_a_restore_keeps_the_local_one() {
     let mut saved = Fixture::new();
     saved.set("k", "saved");
     let before = saved.store.encode();

@@ -16,7 +16,7 @@ fn writing_keeps_the_create_index_and_moves_the_modify_index() {
 }
 
 #[test]
-fn an_equal_write_changes_nothing() {
+fn writing_an_identical_value_changes_nothing() {
     let mut f = Fixture::new();
     let first = f.set("a", "1");
     f.set("a", "1");
@@ -151,7 +151,7 @@ fn a_deletion_raises_the_prefix_index_and_reaping_does_not_lower_it() {
 }
 
 #[test]
-fn a_tombstone_of_a_server_whose_clock_was_ahead_is_reaped_with_the_next_one() {
+fn tombstone_with_a_future_timestamp_expires_together_with_the_next_tombstone() {
     let mut store = Store::default();
     let mut apply = |unix_ms, op| {
         let key = "a".to_owned();
@@ -192,7 +192,7 @@ fn deleting_an_absent_key_changes_nothing() {
 }
 
 #[test]
-fn old_version_is_unchanged_by_later_writes() {
+fn clone_of_the_store_is_unaffected_by_later_writes() {
     let mut f = Fixture::new();
     f.set("a", "1");
     let old = f.store.clone();

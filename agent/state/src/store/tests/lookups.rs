@@ -68,7 +68,7 @@ fn change(f: &mut Fixture, (kind, node, id, choice): (u8, u8, u8, usize)) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn indexed_answers_equal_a_scan_and_wake_exactly_when_they_change(
+    fn catalog_lookups_match_a_full_scan_and_wake_queries_exactly_on_changes(
         steps in prop::collection::vec((0..9_u8, 0..3_u8, 0..3_u8, 0..9_usize), 1..40),
     ) {
         let mut f = Fixture::new();
@@ -148,7 +148,7 @@ fn cost_of_key_lists_and_deletes_depends_on_the_prefix() {
 }
 
 #[test]
-fn writing_a_config_entry_is_slow_when_many_entries_exist() {
+fn config_entry_write_is_classified_as_slow_when_many_entries_exist() {
     let mut store = Store::default();
     let write = |name: u64| {
         let entry = serde_json::json!({"Kind": "service-resolver", "Name": name.to_string()});

@@ -38,7 +38,7 @@ fn begin() -> Command {
 }
 
 #[test]
-fn an_intention_wakes_no_query_for_a_chain_or_another_kind_of_entry() {
+fn intention_write_does_not_wake_queries_for_chains_or_other_entry_kinds() {
     let entry = |kind: &str| Query::Entry {
         kind: kind.to_owned(),
         name: "web".to_owned(),
@@ -89,7 +89,7 @@ impl Fixture {
 
 /// Only the leader may be stricter: a stricter state machine would change the outcome of old log entries.
 #[test]
-fn leader_refuses_a_config_entry_that_the_state_machine_accepts() {
+fn leader_check_of_config_entries_is_stricter_than_the_state_machine_check() {
     let mut f = Fixture::new();
     let defaults = |name: &str, protocol: &str| {
         set(json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol}))
@@ -237,7 +237,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     /// Every service in the mesh has a unique virtual IP, which its sidecars show. Other services have none.
     #[test]
-    fn virtual_ips_follow_mesh_membership(steps in steps()) {
+    fn virtual_ip_is_assigned_and_released_as_a_service_joins_and_leaves_the_mesh(steps in steps()) {
         let mut f = Fixture::new();
         let mut begun = false;
         let mut instances = BTreeSet::new();
@@ -296,7 +296,7 @@ proptest! {
 }
 
 #[test]
-fn an_instance_or_an_entry_retains_a_virtual_ip() {
+fn virtual_ip_is_retained_while_the_service_has_an_instance_or_a_config_entry() {
     let mut f = Fixture::new();
     f.apply(begin());
     // Each registration replaces the proxy or the instance before it.

@@ -253,7 +253,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn store_matches_the_model_and_indexes_show_every_change(steps in prop::collection::vec(step(), 1..60)) {
+    fn store_matches_a_reference_model_and_every_change_raises_the_query_index(steps in prop::collection::vec(step(), 1..60)) {
         let mut f = Fixture::new();
         let mut model = Model::default();
         // A second server, which is restored from a snapshot half way.
@@ -300,7 +300,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_never_decode_with_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         // Either outcome is fine; a panic is not.
         let _ = Stamped::decode(&bytes);
         let _ = Store::decode(&bytes);

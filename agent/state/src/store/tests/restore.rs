@@ -126,7 +126,7 @@ fn raise(f: &mut Fixture, above: u64) {
 }
 
 #[test]
-fn raised_indexes_continue_and_are_part_of_the_state() {
+fn index_offset_applies_to_later_writes_and_survives_a_raft_snapshot() {
     let mut f = Fixture::new();
     raise(&mut f, 5000);
     assert_eq!(restore(&mut f, 1, &full().store.encode()), Outcome::Done);
@@ -146,7 +146,7 @@ fn raised_indexes_continue_and_are_part_of_the_state() {
 }
 
 #[test]
-fn a_saved_state_has_its_highest_index_and_no_offset() {
+fn saved_snapshot_folds_the_index_offset_into_its_last_index() {
     let mut f = Fixture::new();
     raise(&mut f, 5000);
     f.set("a", "1");

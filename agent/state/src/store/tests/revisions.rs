@@ -69,7 +69,7 @@ impl Fixture {
 }
 
 #[test]
-fn a_delete_keeps_nothing_unless_the_history_is_on() {
+fn deleted_value_is_kept_only_if_the_history_is_enabled_for_its_key() {
     let mut f = Fixture::new();
     f.set("a", "old value");
     f.kv("a", KvOp::Delete);
@@ -150,7 +150,7 @@ fn nested_attributed_commands_do_not_decode() {
 }
 
 #[test]
-fn an_undo_is_refused_after_a_write_to_one_of_its_keys_and_leaves_locks_alone() {
+fn undo_is_refused_after_a_concurrent_write_and_never_changes_locked_keys() {
     let mut f = with_history(1 << 20);
     f.node("n");
     let session = f.session("n", Behavior::Release);
@@ -179,7 +179,7 @@ fn an_undo_is_refused_after_a_write_to_one_of_its_keys_and_leaves_locks_alone() 
 }
 
 #[test]
-fn deletes_of_single_keys_are_one_change_once_they_have_emptied_the_prefix() {
+fn single_key_deletes_that_empty_a_prefix_are_undone_as_one_change() {
     let mut f = with_history(1 << 20);
     for (last, count) in [(&["a/2", "a/3"][..], 3), (&["a/"], 2), (&["a/2"], 1)] {
         for key in ["a/1", "a/2", "a/3"] {
@@ -207,7 +207,7 @@ fn deletes_of_single_keys_are_one_change_once_they_have_emptied_the_prefix() {
 }
 
 #[test]
-fn a_plan_reports_excluded_and_purged_keys_even_without_tombstones() {
+fn undo_plan_reports_excluded_and_purged_keys_even_without_tombstones() {
     let mut f = with_history(1 << 20);
     for key in ["kept", "purged", "secret/a"] {
         f.set(key, "x");
@@ -244,7 +244,7 @@ fn a_frequently_written_key_does_not_evict_the_history_of_a_deleted_folder() {
 }
 
 #[test]
-fn a_delete_of_100000_keys_is_undone_within_the_default_size() {
+fn delete_of_100000_keys_can_be_undone_with_the_default_history_size() {
     let mut f = Fixture::new();
     let apply = |f: &mut Fixture, command| {
         let index = f.store.last_index() + 1;

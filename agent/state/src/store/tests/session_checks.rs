@@ -73,7 +73,7 @@ fn a_check_passes_while_its_session_exists() {
 }
 
 #[test]
-fn a_check_becomes_critical_however_its_session_ends() {
+fn session_check_becomes_critical_for_every_way_that_its_session_can_end() {
     let mut f = Fixture::new();
     f.node("n");
     f.register(
@@ -122,7 +122,7 @@ fn checks_do_not_follow_sessions_before_the_leader_enables_the_feature() {
 }
 
 #[test]
-fn a_saved_state_can_be_restored_by_0_1_0() {
+fn saved_snapshot_omits_the_session_check_flag_so_release_0_1_0_can_restore_it() {
     let mut f = Fixture::new();
     f.register(
         "n",

@@ -15,7 +15,7 @@ fn unlock(session: Uuid, value: &str) -> KvOp {
 }
 
 #[test]
-fn a_lock_is_held_by_one_session_and_counts_fresh_acquisitions() {
+fn lock_has_one_holder_and_lock_index_counts_only_new_acquisitions() {
     let mut f = Fixture::new();
     f.node("n");
     let a = f.session("n", Behavior::Release);
@@ -175,7 +175,7 @@ fn a_warning_or_an_unrelated_check_does_not_end_a_session() {
 }
 
 #[test]
-fn deleting_a_locked_key_frees_its_session() {
+fn deleting_a_locked_key_removes_it_from_the_keys_that_its_session_holds() {
     let mut f = Fixture::new();
     f.node("n");
     let id = f.session("n", Behavior::Delete);
@@ -201,7 +201,7 @@ fn session_json_has_consuls_fields_in_consuls_order() {
 }
 
 #[test]
-fn a_key_whose_session_was_ended_refuses_locks_until_its_delay_is_over() {
+fn key_cannot_be_locked_during_the_lock_delay_after_its_session_ends() {
     for behavior in [Behavior::Release, Behavior::Delete] {
         let mut f = Fixture::new();
         f.node("n");

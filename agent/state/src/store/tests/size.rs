@@ -25,7 +25,7 @@ fn the_grown_folder_is_reported_and_deleting_it_reduces_the_size() {
 }
 
 #[test]
-fn only_new_or_larger_data_is_growth() {
+fn only_new_rows_and_larger_values_count_as_growth() {
     let mut f = Fixture::new();
     f.node("n");
     let session = f.session("n", Behavior::Release);
@@ -136,7 +136,7 @@ fn a_registration_is_bad_news_only_if_it_strictly_worsens_health() {
 }
 
 #[test]
-fn health_changes_are_recognized_alongside_an_unchanged_service() {
+fn health_change_is_classified_even_if_the_registration_resends_the_service() {
     use CheckStatus::{Critical, Passing, Warning};
     let web = |port| Service {
         id: "web".into(),

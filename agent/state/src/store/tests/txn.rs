@@ -65,7 +65,7 @@ fn errors<const N: usize>(wanted: [(usize, &str); N]) -> Vec<(usize, String)> {
 }
 
 #[test]
-fn operations_see_earlier_ones_and_share_one_index() {
+fn transaction_operations_see_earlier_operations_and_share_one_index() {
     let mut f = Fixture::new();
     let outcome = f.txn(vec![
         set("a", "1"),
@@ -109,7 +109,7 @@ fn operations_see_earlier_ones_and_share_one_index() {
 }
 
 #[test]
-fn one_failed_operation_undoes_all_of_them() {
+fn one_failed_operation_rolls_back_the_whole_transaction() {
     let mut f = Fixture::new();
     f.node("n");
     let session = f.session("n", Behavior::Release);
@@ -255,7 +255,7 @@ fn catalog_operations_support_check_and_set() {
 }
 
 #[test]
-fn a_session_that_loses_its_node_in_a_transaction_ends() {
+fn session_ends_when_a_transaction_deletes_its_node() {
     let mut f = Fixture::new();
     f.node("n");
     let session = f.session("n", Behavior::Delete);

@@ -135,7 +135,7 @@ fn drawn(links: &[Link]) -> Vec<(&str, &str, bool)> {
 }
 
 #[test]
-fn a_service_is_a_downstream_of_the_upstreams_in_its_sidecar() {
+fn sidecar_upstreams_list_the_sidecars_service_as_their_downstream() {
     let bench = Bench::default()
         .sidecars("web", to(&["db", "Cache", "absent"]))
         .sidecars("db cache other", json!({}));
@@ -388,7 +388,7 @@ fn ingress_gateway_is_a_downstream_of_its_services() {
 }
 
 #[test]
-fn the_mode_may_come_from_config_entries() {
+fn transparent_mode_may_come_from_proxy_defaults_or_service_defaults() {
     let bench = Bench::default()
         .sidecars("web db", json!({}))
         .sidecars("api", json!({"Mode": "direct"}))

@@ -96,7 +96,7 @@ fn expected(store: &Store, form: &KvForm) -> Copy {
 
 proptest! {
     #[test]
-    fn pages_and_changes_add_up_to_the_readable_keys(rounds in vec(vec(commands(), 0..10), 1..8)) {
+    fn copy_built_from_pages_and_changes_equals_the_readable_keys(rounds in vec(vec(commands(), 0..10), 1..8)) {
         let keys = |separator: &str| KvForm::Keys { separator: separator.to_owned() };
         for form in [KvForm::Entries, keys(""), keys("/")] {
             let (mut store, mut copy, mut cursor) = Default::default();
@@ -112,7 +112,7 @@ proptest! {
 }
 
 #[test]
-fn changes_are_only_listed_for_the_same_permissions_and_an_earlier_index() {
+fn changes_are_listed_only_for_a_cursor_with_the_same_permissions_and_an_earlier_index() {
     let mut store = Store::default();
     apply(&mut store, set("a/old", 1));
     let read = |store: &Store, since, permissions: &[u8]| {
@@ -130,7 +130,7 @@ fn changes_are_only_listed_for_the_same_permissions_and_an_earlier_index() {
 }
 
 #[test]
-fn every_page_reports_a_hidden_key() {
+fn every_page_is_marked_as_filtered_if_any_key_is_hidden() {
     let mut store = Store::default();
     let last_page = query(&KvForm::Entries, KvStart::After("a/d".to_owned()));
     for (key, has_hidden) in [("a/b", false), ("a/c", true)] {
