@@ -25,8 +25,8 @@ pub fn role_config(spec: &ConsulClusterSpec, mode: Mode) -> Option<&Map<String, 
     (!config.is_empty()).then_some(config)
 }
 
-/// The text that a role's own configuration adds to its revision hash. It includes reloadable keys, because reloads are only
-/// tested first on the servers.
+/// The text that a role's own configuration adds to the role's revision hash. Reloadable keys are included, so changing them
+/// restarts the agents. They are not reloaded, because the operator can only test a reload on the servers.
 pub fn role_revision(spec: &ConsulClusterSpec, mode: Mode) -> String {
     role_config(spec, mode).map_or_else(String::new, |config| {
         let mut config = json!(config);
@@ -106,7 +106,7 @@ pub fn field<'a>(block: &'a Value, name: &str) -> Option<&'a Value> {
     }
 }
 
-/// Whether the new spec enforces gossip encryption in one step, which would partition restarted agents from the others.
+/// Whether the new spec adds a gossip key and enforces it at once. Restarted agents could then not gossip with the others.
 pub fn splits_gossip(before: &ConsulClusterSpec, now: &ConsulClusterSpec) -> bool {
     let last = |spec, key| {
         configurations(spec)

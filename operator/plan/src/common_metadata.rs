@@ -31,7 +31,7 @@ impl Record {
     }
 }
 
-/// The common metadata that an object has.
+/// The labels and annotations of an object that were added from `spec.commonMetadata`.
 pub fn recorded(object: &ObjectMeta) -> CommonMetadata {
     let record = Record::of(object);
     CommonMetadata {
@@ -54,7 +54,7 @@ pub fn add(object: &mut ObjectMeta, common: &CommonMetadata) {
     update(object, common, &own);
 }
 
-/// Brings an existing object up to date. The keys in `own` have another source, and stay as they are.
+/// Updates the common metadata of an existing object. The keys in `own` come from another source and are left unchanged.
 pub fn update(object: &mut ObjectMeta, common: &CommonMetadata, own: &PodMetadata) {
     let before = Record::of(object);
     let record = Record {
@@ -101,7 +101,7 @@ fn select(entries: Option<&Entries>, is_kept: impl Fn(&String) -> bool) -> Entri
     entries
 }
 
-/// Replaces the recorded entries with the wanted ones, and returns the keys to record.
+/// Removes the entries that were added earlier (`recorded`) and adds the `wanted` ones. Returns the keys that were added.
 fn replace(
     entries: &mut Option<Entries>,
     recorded: &BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! The Events of a cluster, which document the manual bootstrap in order. Pure.
+//! Builds the Kubernetes Events of a cluster, including one for each step of the manual bootstrap. Pure.
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -37,8 +37,8 @@ pub fn normal(reason: &'static str, note: String) -> ClusterEvent {
     }
 }
 
-/// Evidence of the manual bootstrap that is visible now, in the order of its steps. Empty once no
-/// server runs with `-bootstrap`; [`status_changes`] reports the rest.
+/// The Events for the steps of the manual bootstrap that can be observed now, in order. Empty once no server runs with
+/// `-bootstrap`. [`status_changes`] reports the later steps.
 pub fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEvent> {
     let state = ClusterState::new(desired, observed);
     let mut events = Vec::new();
@@ -65,7 +65,7 @@ pub fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEvent> {
         format!("{} is the leader{cluster}", first.name),
     ));
     if state.stopping(state.server(first), first) {
-        // While the server is leaving, its view of the others proves nothing.
+        // While the first server is leaving, its view of the other servers is unreliable.
         return events;
     }
 
@@ -118,7 +118,7 @@ pub fn exposure(cluster: &operator_api::crd::ConsulCluster) -> Option<ClusterEve
     ))
 }
 
-/// The Event for a status that another operator has written while this one was the leader.
+/// The warning that a second operator has written the status while this operator was the elected leader.
 pub fn second_operator(other: &str, own: &str) -> ClusterEvent {
     warning(
         "SecondOperator",
@@ -164,8 +164,8 @@ pub fn status_changes(
         events.push(normal("DataCopied", copied.message.unwrap_or_default()));
     }
 
-    // Do not warn before the bootstrap is complete, because a single server is unavailable while it restarts, or during a
-    // hibernation, which the user requested.
+    // Unavailability is expected in two cases, so there is no warning: during the bootstrap, in which a single server restarts,
+    // and during a hibernation, which the user requested.
     let promised = holds(before, condition::BOOTSTRAPPED) && !after.is_hibernated();
     if promised && holds(before, condition::AVAILABLE) && !holds(after, condition::AVAILABLE) {
         let note = text(condition::AVAILABLE);
@@ -240,7 +240,7 @@ pub fn repairs(observed: &Observed) -> Vec<ClusterEvent> {
     observed.servers.iter().filter_map(event).collect()
 }
 
-/// The Event of a step, if it changes something or the operator is stalled.
+/// The Event for a step that changes something or reports a stall. None for other steps.
 pub fn step(step: &Step, observed: &Observed) -> Option<ClusterEvent> {
     let reason = match step {
         Step::Reserve { .. } => "BootstrapReserved",

@@ -1,4 +1,4 @@
-//! An agent's diagnosis in the operator's status commands. Pure.
+//! Renders an agent's diagnosis for the operator's status commands. Pure.
 //!
 //! The problems are those of `agent status`. Remedies that would start, stop or configure agents are replaced by the operator's
 //! current step, or by the decision that the operator needs from the user.
@@ -28,7 +28,7 @@ pub struct Findings {
     catalog: Option<CatalogHealth>,
     problems: Vec<Problem>,
     servers: Vec<Server>,
-    /// The servers whose restart the agent reports among its problems. Agents of 0.6.0 report none.
+    /// The servers that the agent already reports as restarting. Always empty for agents of release 0.6.0.
     restarting: Vec<String>,
     /// The servers that the platform is restarting on purpose.
     #[serde(skip)]
@@ -80,7 +80,8 @@ impl Findings {
         }
     }
 
-    /// Marks the output as following the operator's step and the conditions. Only messages with a [`Remedy`] are then repeated.
+    /// Notes that the operator's step and the conditions were already printed. Their messages are then only repeated if they have
+    /// a [`Remedy`].
     #[must_use]
     pub fn after_conditions(self) -> Self {
         Self {
@@ -140,7 +141,7 @@ impl Findings {
             }
         }
 
-        // The status of a local cluster lists no conditions, so only a problem can explain its stall.
+        // A local cluster has no conditions in its status, so its stall has to be shown as a problem.
         let is_local_stall = access.resource.is_none() && status.phase == Some(Phase::Stalled);
         let needs_user = |steps: &Vec<Step>| {
             let has_command = steps.iter().any(|step| !step.command.is_empty());

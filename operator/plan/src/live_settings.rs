@@ -12,7 +12,7 @@ use operator_api::crd::{ConsulCluster, Stage};
 /// The hash is only added if `node_meta` has at most this many pairs. Agents refuse more than 64, and arguments may add some.
 const NODE_META_PAIRS_MAX: usize = 32;
 
-/// `spec.config` in two parts.
+/// `spec.config`, split into settings that need a restart and reloadable settings.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Settings {
     /// Settings that an agent only reads at its start, as they are in the spec.
@@ -22,7 +22,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Divides the configuration. Deprecated names of keys count as settings that need a restart.
+    /// Splits `spec.config`. A key with a deprecated name always needs a restart.
     pub fn of(cluster: &ConsulCluster) -> Self {
         let config = &crate::agent_config::file(&cluster.spec);
         let mut live = Map::new();

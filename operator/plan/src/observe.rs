@@ -41,15 +41,15 @@ pub struct Observed {
     pub servers: BTreeMap<String, Agent>,
     /// Clients by node name.
     pub clients: BTreeMap<String, Agent>,
-    /// The pending check of the spec's configuration or image. Absent if both are approved for the servers, and while the servers
-    /// resume from a hibernation, because they resume with their previous image.
+    /// The pending check of the spec's configuration or image. Absent once the servers may use both. Also absent while the
+    /// servers resume from a hibernation, because they resume with their previous image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_check: Option<ImageCheck>,
-    /// Record of the servers that `spec.hibernate` stopped. Present until they are back.
+    /// Record of the hibernation. Present from when `spec.hibernate` stops the servers until they have resumed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hibernation: Option<Hibernation>,
-    /// Kind and name of a snapshot or restore of this cluster that is running. Only observed before
-    /// a hibernation, which waits for it.
+    /// Kind and name of a running snapshot or restore of this cluster. Only observed before a hibernation, because the
+    /// hibernation waits for it to finish.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
     /// The snapshot that a change of the image or a scale-down waits for. Absent once it is verified.
@@ -64,7 +64,7 @@ pub struct Observed {
     /// Whether the objects of the clients cannot be applied. The planner then ignores the clients.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub clients_refused: bool,
-    /// Whether the leader denies leadership transfer requests. Stopping the leader transfers leadership, too.
+    /// Whether the leader denies leadership transfer requests. The leader is then just stopped, which also transfers leadership.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub transfer_refused: bool,
     /// Whether the platform refuses to change resources in place. Servers restart instead.
@@ -73,8 +73,8 @@ pub struct Observed {
     /// Problems with the servers' advertised addresses.
     #[serde(skip_serializing_if = "Addresses::are_current")]
     pub addresses: Addresses,
-    /// Node names of the agents that cannot be queried because their certificate has expired, and that would start
-    /// with a valid one.
+    /// Node names of the agents that cannot be queried because their certificate has expired. Only lists agents that would get a
+    /// valid certificate by restarting.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<String>,
     /// The lost nodes of servers, by the server's node name. Only observed if the spec allows to replace such servers.
@@ -83,12 +83,13 @@ pub struct Observed {
     /// The other datacenters. Ignored without `spec.federation`.
     #[serde(skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,
-    /// The input of the rollouts.
+    /// The observed state that the rollouts are computed from.
     #[serde(skip_serializing_if = "RolloutInput::is_empty")]
     pub rollout: RolloutInput,
 }
 
-/// The input of the rollouts. Unknown keys are ignored, because release 0.6.0 had the planner's own results here.
+/// The observed state that the rollouts are computed from. Unknown keys are ignored, because release 0.6.0 also stored the
+/// planner's results in this object.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RolloutInput {
@@ -96,9 +97,9 @@ pub struct RolloutInput {
     pub workloads: BTreeMap<Role, Workload>,
     /// The errors with which agents have just refused to reload, by node name.
     pub reload_errors: BTreeMap<String, String>,
-    /// Whether clients have no previous template to start with.
+    /// Whether no previous pod template is available for starting clients.
     pub lacks_client_template: bool,
-    /// Node names of agents with a reverted change. The planner derives them if `workloads` has their role.
+    /// Node names of agents that still run a reverted change. For a role in `workloads`, the planner computes this itself.
     pub abandoned: Vec<String>,
 }
 
@@ -188,15 +189,15 @@ impl CopyState {
     }
 }
 
-/// Record of a hibernation. It is written atomically with stopping the servers, and freezes their number and configuration until
-/// they have resumed.
+/// Record of a hibernation, written in the same request that stops the servers. While it exists, the number and the configuration
+/// of the servers do not change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Hibernation {
     /// Number of servers.
     pub servers: usize,
-    /// Hash of the spec's configuration when the servers were resumed. Absent before that, and on platforms where servers always
-    /// start with the current configuration.
+    /// Hash of the spec's configuration at the time when the servers were resumed. Absent until they are resumed. Always absent
+    /// on platforms where servers start with the current configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub woken_revision: Option<String>,
 }
@@ -231,7 +232,7 @@ pub struct Agent {
     /// Why the agent does not respond. Empty if it responds or has only just started.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub silence: String,
-    /// The last crash of the agent, or of a sidecar that is on trial.
+    /// The last crash of the agent, or of a sidecar that the current rollout adds or changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crash: Option<Crash>,
 }
@@ -249,7 +250,7 @@ pub enum RaftData {
     Present,
 }
 
-/// Answers of an agent about itself and the cluster.
+/// An agent's API responses about itself and the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Answers {
@@ -341,8 +342,8 @@ pub struct Raft {
     pub last_log_index: u64,
     /// `raft.commit_index`.
     pub commit_index: u64,
-    /// `raft.voters_outgoing` and `raft.voters_incoming`: the node IDs in both sets of a joint
-    /// configuration. Empty for any other configuration, and for older agents.
+    /// `raft.voters_outgoing` and `raft.voters_incoming`: the node IDs in each of the two voter sets of a joint configuration.
+    /// Empty if the configuration is not joint, and for older agents.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub joint_voters: Vec<Vec<String>>,
 }

@@ -1,9 +1,11 @@
 //! The planner: chooses the next step. Pure: no clock, no I/O, no memory.
 //!
-//! These rules hold from any observed state: at most one server is ever started with `-bootstrap`,
-//! and none if any server has data of a cluster; servers of another cluster are never joined; only
-//! one server is stopped at a time, and only while the others keep a quorum of caught-up voters,
-//! unless the user asks for no service at all (`hibernation`).
+//! These rules hold from any observed state:
+//!
+//! - At most one server is ever started with `-bootstrap`, and none if any server has data of a cluster.
+//! - Servers of another cluster are never joined.
+//! - Only one server is stopped at a time, and only while the others keep a quorum of caught-up voters. The exception is
+//!   `hibernation`, in which the user asks to stop all agents.
 
 mod bootstrap;
 mod clients;
@@ -93,8 +95,8 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Step {
     Plan::new(desired, observed).step
 }
 
-/// Returns the step of the first stage that has one, so the order of the stages is their priority: no agent is touched before the
-/// cluster's identity is known, repairs come before reports, and only a healthy cluster is changed.
+/// Returns the step of the first stage that has one, so the order of the stages is their priority. The cluster's identity is
+/// established first, then it is repaired, and then unrepairable problems are reported. Only a healthy cluster is changed.
 fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> Step {
     if desired.paused {
         return Step::Wait(Waiting::Paused);
@@ -107,7 +109,8 @@ fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> S
     };
     let step = form(&state)
         .or_else(|| repair(&state))
-        // This wait only occurs while the other servers are healthy, so it hides no problem.
+        // The wait for a lost node can come first: it only occurs while the other servers are healthy, so it hides no other
+        // problem.
         .or_else(|| lost_server::next(&state))
         .or_else(|| heal::report_unrepairable(&state))
         .unwrap_or_else(|| match Healthy::prove(&state) {
@@ -127,21 +130,21 @@ fn form(state: &ClusterState<'_>) -> Option<Step> {
     hibernation::stay_hibernated(state)
         .or_else(|| foreign_volumes::await_confirmation(state))
         .or_else(|| bootstrap::start_first_server(state))
-        // The ID is stored before a second server can have data.
+        // Record the cluster ID before a second server is started and gets data.
         .or_else(|| bootstrap::record_cluster_id(state))
-        // A secondary datacenter needs the primary to resolve the token for the Raft configuration.
+        // A secondary datacenter can only read its Raft configuration once the primary resolves the operator's token.
         .or_else(|| federation::connect(state))
         .or_else(|| heal::await_raft_configuration(state))
 }
 
 /// Brings agents into the cluster. Stops only servers that are down, unreachable or have the wrong data.
 fn repair(state: &ClusterState<'_>) -> Option<Step> {
-    // Damaged data is moved before its server would be started with it.
+    // Move damaged data aside first, so that its server is not restarted with that data.
     recovery::move_aside(state)
         // Starts come before restarts, because they can only strengthen the quorum.
         .or_else(|| heal::restart_dead(state))
         .or_else(|| bootstrap::start_other_servers(state))
-        // Comes before the checks, because a check may be waiting for the lost node.
+        // Replace a lost server before starting any check, because the check's pod may be waiting for the lost node.
         .or_else(|| lost_server::replace(state))
         .or_else(|| check::start(state))
         .or_else(|| rollout::report::start_rollback_check(state))
@@ -154,7 +157,7 @@ fn repair(state: &ClusterState<'_>) -> Option<Step> {
         .or_else(|| reload::roll_back(state))
         .or_else(|| heal::join(state))
         .or_else(|| clients::start_and_join(state))
-        // End the hibernation first: no server gets a new template while it is recorded.
+        // End the hibernation first, because no server gets a new template while the hibernation record exists.
         .or_else(|| hibernation::end(state))
         .or_else(|| reconfigure::replace_stuck(state))
 }
@@ -174,18 +177,18 @@ fn change(healthy: &Healthy<'_>) -> Option<Step> {
         // Try an in-place resize first, because it avoids a restart.
         .or_else(|| reconfigure::resize(healthy))
         .or_else(|| reconfigure::roll(healthy))
-        // Hibernate after the servers' rollout, so that they resume with a revision that they have run, and before the clients'
-        // rollout, which would be wasted.
+        // Hibernate after the servers' rollout, so that the servers resume with a revision that they have already run. Do not
+        // wait for the clients' rollout, because the clients are about to be stopped.
         .or_else(|| hibernation::begin(healthy))
         .or_else(|| clients::roll(healthy))
         .or_else(|| reconfigure::set_min_quorum(healthy))
-        // Last, because an agent that restarts loads all settings.
+        // Reload last, because agents that an earlier stage restarts load all settings anyway.
         .or_else(|| reload::reload(healthy))
 }
 
 /// Reports anything that still keeps the cluster from being ready once the agents match the spec. Changes no agent.
 fn report(state: &ClusterState<'_>) -> Option<Step> {
-    // The check comes first, because it concerns a newer spec than a failed trial does.
+    // Report the check before a failed rollout, because the check is about a newer spec.
     check::result(state)
         .or_else(|| rollout::report::unfinished(state))
         .or_else(|| rollout::report::await_verdict(state, Role::NodeAgents))

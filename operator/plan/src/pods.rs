@@ -1,7 +1,7 @@
 //! Builds pod templates from the spec: identity, security, scheduling, metadata and resources. Pure.
 //!
-//! Every pod template of the operator comes from [`template`]. A spec without a field must give the
-//! same template as before that field existed, because any change restarts the pods.
+//! Every pod template of the operator comes from [`template`]. If a spec omits a field, the template must be the same as before
+//! that field was introduced, because any change restarts the pods.
 
 mod manifest;
 
@@ -40,11 +40,11 @@ pub enum PodKind {
     Client,
     /// A client of the DaemonSet.
     NodeClient,
-    /// A command of the agent, with these resources.
+    /// A Job that runs an `agent` command, with these resources.
     Job(Option<ResourceRequirements>),
 }
 
-/// The parts of a pod that follow from its purpose.
+/// The parts of a pod that the caller provides, because they depend on what the pod is for.
 pub struct Pod {
     /// Decides which fields of the spec apply.
     pub kind: PodKind,
@@ -262,8 +262,8 @@ fn name_of(element: &KubernetesObject) -> &str {
     name.and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Adds the environment variables of `spec.jobs`, and returns those to pass through. Jobs ignore a proxy that the platform
-/// injects, but use a proxy from the spec for everything except the servers.
+/// Adds the environment variables of `spec.jobs`, and returns the ones that are passed through unchanged. Jobs ignore a proxy
+/// that the platform injects. A proxy from the spec is used for all requests except those to the servers.
 fn add_job_variables(env: &mut Vec<EnvVar>, user: Vec<KubernetesObject>) -> Vec<KubernetesObject> {
     let is_named = |entry: &KubernetesObject, name| name_of(entry).eq_ignore_ascii_case(name);
     let (exceptions, user): (Vec<_>, Vec<_>) = user
@@ -323,13 +323,13 @@ fn override_security(spec: &mut PodSpec, pod: PodSecurityContext, container: Sec
     }
     agent.merge_from(container);
 
-    // The kubelet gives a new user access to existing files only if this group changes too.
+    // Set `fsGroup` to the user's ID too. Otherwise the kubelet would not give a new user access to the existing files.
     let shared = spec.security_context.get_or_insert_default();
     shared.fs_group = shared.fs_group.map(|group| user.unwrap_or(group));
     shared.merge_from(pod);
 }
 
-/// Keeps servers on different Kubernetes nodes. Only preferred: a required rule would leave pods
+/// The anti-affinity that spreads servers over Kubernetes nodes. It is only preferred, because a required rule would leave pods
 /// unscheduled in a small Kubernetes cluster.
 fn apart(cluster: &str) -> PodAntiAffinity {
     let term = typed! { WeightedPodAffinityTerm {

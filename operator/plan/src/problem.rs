@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 
 use crate::plan::Step;
 
-/// Maximum length of a message of the API server or an agent. Any webhook can write one.
+/// Maximum length of an error message from the API server or an agent. It needs a limit, because any webhook can supply the text.
 const REFUSAL_CHARS_MAX: usize = 500;
 
 /// An object that cannot be applied, with the cause and the remedy.
@@ -56,8 +56,8 @@ impl ProblemKind {
     }
 }
 
-/// The agents that are neither started nor replaced during a problem, because they would start with a foreign or a permanently
-/// outdated configuration.
+/// The agents that are neither started nor replaced while a problem lasts. They would start with the configuration of another
+/// owner, or with one that stays outdated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Blocks {
     /// None.
@@ -84,7 +84,8 @@ impl Blocks {
     /// Whether this step has to wait.
     pub fn holds(self, step: &Step) -> bool {
         match step {
-            // Reserving the bootstrap leaves a volume behind if the cluster then gets another name.
+            // Reserving the bootstrap has to wait too, because it would leave a volume behind if the user then renames the
+            // cluster.
             Step::Reserve { .. }
             | Step::StartFirst(_)
             | Step::StartServers(_)
@@ -100,9 +101,9 @@ impl Blocks {
             | Step::MoveVolumes { .. }
             | Step::RemoveServer { .. }
             | Step::ReplaceServer { .. }
-            // A policy that refuses the StatefulSet may do so because of these resources.
+            // The new resources may be the reason why a policy rejects the StatefulSet.
             | Step::Resize { .. }
-            // Clients are only stopped for a hibernation, which needs the servers to stop.
+            // `StopClients` only begins a hibernation, which cannot complete unless the servers may stop.
             | Step::StopClients
             | Step::Hibernate { .. } => self.servers(),
             Step::StartClients(_) | Step::StopClient { .. } => self.clients(),
@@ -144,7 +145,7 @@ impl Problem {
         }
     }
 
-    /// A CA ConfigMap cannot be written. The cluster stays ready, because another team may be the cause.
+    /// The problem of a CA ConfigMap that cannot be written. The cluster stays ready, because another team may be the cause.
     pub fn ca_not_published(object: String, why: &str, remedy: &str) -> Self {
         Problem {
             kind: ProblemKind::CaNotPublished,
@@ -156,7 +157,7 @@ impl Problem {
         }
     }
 
-    /// A new server would get the volume of another application.
+    /// The problem of a claim that belongs to another application, and that a new server would use.
     pub fn foreign_claim(claim: &str, label: &str) -> Self {
         Problem {
             kind: ProblemKind::ForeignObject,
@@ -224,7 +225,7 @@ impl Problem {
         }
     }
 
-    /// The API server refuses an object with that message.
+    /// The problem of an object that the API server has rejected with the message `refusal`.
     pub fn refused(object: String, refusal: &str, blocks: Blocks) -> Self {
         Problem {
             kind: ProblemKind::Refused,
@@ -290,7 +291,7 @@ impl Problem {
         }
     }
 
-    /// The spec asks for less than a volume has.
+    /// The problem of a volume that is larger than the size in the spec.
     pub fn volumes_cannot_shrink(claim: &str, size: &str, wanted: &str) -> Self {
         Problem {
             kind: ProblemKind::VolumeCannotShrink,
@@ -303,7 +304,7 @@ impl Problem {
     }
 }
 
-/// One line without a newline: each problem is one line of the condition.
+/// Formats the problem without a newline, because each problem is one line of the condition's message.
 impl Display for Problem {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}; {}", self.object, self.message, self.remedy)

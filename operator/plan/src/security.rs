@@ -38,8 +38,8 @@ use crate::agent_config::{configurations, field};
 use operator_api::crd::{ConsulCluster, Stage};
 use operator_api::names;
 
-// Prefixes of the descriptions of the operator's tokens. They must not change: tokens from before 0.5.0 have no `accessor_in` and
-// are recognised by them.
+// Prefixes of the descriptions of the operator's tokens. They must not change. Tokens created before release 0.5.0 have no
+// accessor ID from `accessor_in`, so they are recognised by their description.
 /// Description of the agents' token.
 pub const AGENT_TOKEN: &str =
     "Agents of this cluster register themselves and their services' checks";
@@ -54,7 +54,7 @@ pub const REPLICATION_TOKEN: &str = "Replication to";
 pub const DNS_POLICY: &str = "consul-operator-dns";
 
 /// Derives the accessor ID of a secondary datacenter's token from its secret ID. All datacenters store their tokens in the
-/// primary, so the immutable accessor ID marks which one owns a token.
+/// primary. An accessor ID cannot be changed, so it reliably shows which datacenter owns a token.
 pub fn accessor_in(datacenter: &str, secret: &str) -> String {
     let input = format!("accessor/{datacenter}/{secret}");
     let digest = ring::digest::digest(&ring::digest::SHA256, input.as_bytes());
@@ -79,8 +79,8 @@ pub fn has_https(cluster: &ConsulCluster) -> bool {
     stages(cluster).tls > Stage::Disabled
 }
 
-/// Whether the servers issue certificates to external agents (`auto_encrypt`). Without ACLs, anybody
-/// could request one.
+/// Whether the servers issue certificates to external agents (`auto_encrypt`). This requires ACLs, because otherwise anybody
+/// could request a certificate.
 pub fn signs_client_certificates(cluster: &ConsulCluster) -> bool {
     let spec = &cluster.spec;
     let disables_ca = |config: &serde_json::Value| {

@@ -175,8 +175,7 @@ fn role(state: &ClusterState<'_>, slot: &Slot) -> Option<MemberRole> {
     })
 }
 
-/// Servers of other clusters in the gossip pool, except those of this resource, which `members`
-/// lists.
+/// Servers in the gossip pool that belong to other clusters. Servers of this resource are excluded, because `members` lists them.
 fn foreign(state: &ClusterState<'_>) -> Vec<Foreign> {
     let Some(cluster) = state.cluster else {
         return Vec::new();
@@ -207,8 +206,8 @@ fn has_data(state: &ClusterState<'_>) -> bool {
     state.slots().iter().any(present)
 }
 
-/// Keeps the phase `Updating` or `Scaling`, instead of `Healing`, while a cluster with a leader waits for a server that the
-/// change has stopped or started.
+/// Keeps the previous phase, such as `Updating` or `Scaling`, while the operator waits for a server that it has stopped or
+/// started for that change. The phase would otherwise be `Healing`. Only applies while there is a leader.
 fn continued(before: Option<Phase>, now: Phase, state: &ClusterState<'_>, step: &Step) -> Phase {
     // A scale-up with a retained volume also uses `StartAgain`, which would otherwise show as `Rotating`.
     if matches!(step, Step::StartAgain(_))

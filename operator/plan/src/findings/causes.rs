@@ -1,6 +1,7 @@
 //! Reduces a diagnosis to one problem for each cause. Pure.
 //!
-//! An agent does not know what the operator has planned. Agents of 0.6.0 also report each consequence of a dead server.
+//! An agent does not know about the operator's planned restarts, so it reports them as problems. Agents of release 0.6.0 also
+//! report each consequence of a dead server as a separate problem.
 
 use agent_types::diagnosis::{Kind, Problem, Severity};
 

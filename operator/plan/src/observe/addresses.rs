@@ -12,7 +12,7 @@ pub struct Addresses {
     /// Why a server that is being added has no external address yet. This does not block the other servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_for_new: Option<String>,
-    /// Node names of the servers that advertise an address of a former spec.
+    /// Node names of the servers that still advertise the address from an earlier version of the spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outdated: Vec<String>,
     /// Node names of the servers that are no longer reachable at their advertised address.
@@ -21,7 +21,7 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// Whether there is no difference.
+    /// Whether all servers advertise their desired addresses.
     pub fn are_current(&self) -> bool {
         *self == Addresses::default()
     }

@@ -43,7 +43,8 @@ struct Member {
 
 impl Member {
     fn cluster(&self) -> Option<Uuid> {
-        // A new server also has the `member_of` tag, but only belongs to the cluster once it has the cluster's data.
+        // Ignore a server's `member_of` tag: a new server has it too, but only belongs to the cluster once it has the cluster's
+        // data.
         let tag = if self.server() {
             "cluster"
         } else {
@@ -85,7 +86,8 @@ fn last_repair(own: &Value) -> Option<Repair> {
 /// no configuration.
 ///
 /// # Errors
-/// The first response with an unexpected format: another program listens at that address.
+/// A response has an unexpected format, which means that another program listens at the agent's address. The first such response
+/// is reported.
 pub fn answers(
     own: &Value,
     members: &Value,
@@ -161,7 +163,7 @@ pub fn live_settings(node: &Value) -> String {
 fn seen(member: Member) -> GossipMember {
     GossipMember {
         address: Address::host_and_port(&member.addr, member.port),
-        // Serf's numbers. 0 ("none") and unknown numbers count as failed, to be on the safe side.
+        // These are Serf's status codes. To be safe, 0 ("none") and unknown codes count as failed.
         status: match member.status {
             1 => GossipStatus::Alive,
             2 => GossipStatus::Leaving,

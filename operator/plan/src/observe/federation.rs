@@ -9,7 +9,7 @@ use serde_json::Value;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Federation {
-    /// Whether a secondary datacenter has once passed all checks. Recorded outside of the cluster.
+    /// Whether this secondary datacenter has passed all federation checks at least once. Stored outside of the cluster.
     pub verified: bool,
     /// Whether gossip encryption, TLS or ACLs are not enforced.
     pub is_unprotected: bool,
@@ -18,7 +18,7 @@ pub struct Federation {
     /// Whether the agents of a secondary datacenter still have the exported certificates, which the
     /// operator cannot renew.
     pub has_exported_certificates: bool,
-    /// Whether the Secret was exported again, with a gossip key that the agents do not have.
+    /// Whether the primary's Secret was exported again and now contains a gossip key that the agents do not have.
     pub has_other_key: bool,
     /// All datacenters known to the leader or the operator, including the local one. Absent if the leader does not report them.
     pub datacenters: Option<BTreeMap<String, Datacenter>>,
@@ -40,7 +40,7 @@ pub struct Datacenter {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Replication {
-    /// This leader has no result yet.
+    /// The current leader has not completed a replication attempt yet.
     #[default]
     Pending,
     /// The last attempt succeeded.
@@ -57,7 +57,7 @@ impl Federation {
         *self == Federation::default()
     }
 
-    /// A datacenter with a server that is alive.
+    /// The datacenter with this name, if at least one of its servers is alive.
     pub fn alive(&self, name: &str) -> Option<&Datacenter> {
         let found = self.datacenters.as_ref()?.get(name);
         found.filter(|datacenter| !datacenter.servers.is_empty())
@@ -87,7 +87,7 @@ impl Replication {
     pub fn of(status: &Value) -> Self {
         let time = |field: &str| {
             let time: k8s_openapi::jiff::Timestamp = status[field].as_str()?.parse().ok()?;
-            // Consul's zero time stands for never.
+            // Consul reports the zero time for an event that has never happened.
             (time.as_second() > 0).then_some(time)
         };
         let message = status["LastErrorMessage"].as_str().unwrap_or_default();

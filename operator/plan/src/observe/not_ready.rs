@@ -1,4 +1,4 @@
-//! Why a server is not ready. `/v1/agent/ready` has only text, which is classified once, here.
+//! Why a server is not ready. `/v1/agent/ready` returns the reason as plain text, and only this module interprets that text.
 
 use agent_types::readiness::{NOT_APPLIED, is_transient};
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ const DISK_FULL: &str = "no room on the disk";
 pub struct NotReady {
     /// The reason as the agent reported it.
     pub text: String,
-    /// Whether the reason also occurs in a planned restart, while writes go on.
+    /// Whether this reason also occurs during a planned restart, in which the cluster still accepts writes.
     pub is_transient: bool,
     /// Whether the server follows the leader, and is applying its log.
     pub is_catching_up: bool,

@@ -44,7 +44,7 @@ pub struct Running {
     /// Why it does not start, as the platform reports it. Empty if no problem is known.
     #[serde(rename = "trouble", skip_serializing_if = "String::is_empty")]
     pub start_problem: String,
-    /// A message that says when the platform lost contact with the machine, and what to do. Empty if the machine is reachable.
+    /// Set if the machine is unreachable: a message that says when the platform lost contact with it, and what to do.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub lost: String,
     /// State of the in-place resize, if the process differs from the desired revision only in its resources.
@@ -73,7 +73,7 @@ pub enum Start {
     Waiting,
     /// Its container exits again and again, or can never be created.
     Failing,
-    /// It runs, and has not opened its ports yet.
+    /// The agent is running, but has not opened its ports yet.
     Loading,
     /// It has started.
     #[default]
@@ -91,7 +91,7 @@ pub enum Resize {
 }
 
 impl Start {
-    /// Whether its pod exists, and its container does not run.
+    /// Whether the pod exists but the agent's container is not running.
     pub fn is_down(self) -> bool {
         matches!(self, Start::Waiting | Start::Failing)
     }

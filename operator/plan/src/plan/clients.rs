@@ -1,4 +1,4 @@
-//! Step 7: clients, after the manual bootstrap.
+//! Step 7 of the manual bootstrap: starts the clients, and keeps them joined and up to date.
 
 use uuid::Uuid;
 
@@ -28,7 +28,7 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
 
     let apart = |slot: &&Slot| {
         let agent = state.client(slot);
-        // Compare the cluster ID too, because the servers of a previous cluster had the same names.
+        // Compare the cluster ID too, because the servers of a previous cluster may have had the same names.
         let apart = |answers: &Answers| {
             !answers.sees_alive(&leader.slot.name) || is_of_other_cluster(answers, state.cluster)
         };
@@ -91,7 +91,7 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
         return Some(Step::stop_client(slot));
     }
 
-    // The client on which the change has failed may never respond.
+    // Do not wait if the rollout is stuck, because the client on which the change failed may never respond.
     if let State::Stuck { .. } = state.rollouts.state(Role::Clients) {
         return None;
     }
@@ -107,7 +107,8 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
                 agent: slot.name.clone(),
                 error: error.to_owned(),
             };
-            // The other agents still get new settings, and a change that is being checked may be the remedy.
+            // Before reporting the stall, reload the other agents, and report a pending check, because the checked change may fix
+            // the client.
             let step = reload::reload(state).or_else(|| check::result(state));
             return Some(step.unwrap_or(Step::Stalled(stall)));
         }

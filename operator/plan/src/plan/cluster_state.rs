@@ -65,7 +65,7 @@ pub struct ClusterState<'a> {
     pub cluster: Option<Uuid>,
     /// The leader, if a server of the cluster says that it leads.
     pub leader: Option<Leader<'a>>,
-    /// The target of each agent.
+    /// The rollouts, which determine the target revision of each agent.
     pub(super) rollouts: &'a Rollouts,
 }
 
@@ -82,7 +82,7 @@ impl<'a> ClusterState<'a> {
         state.cluster = state.our_cluster();
         state.leader = state.our_leader();
         if state.has_lost_quorum() {
-            // A server may still believe that it leads, but it cannot commit anything.
+            // The quorum is lost. A server may still report that it is the leader, but it cannot commit anything.
             state.leader = None;
         }
         state
@@ -102,8 +102,8 @@ impl<'a> ClusterState<'a> {
         quorums.find(|quorum| quorum.is_lost())
     }
 
-    /// The set of voters, or both sets of a joint configuration. A joint configuration lists a peer as a voter only if it is in
-    /// both sets, although a commit may also need the other peers.
+    /// The voter sets that a commit needs a majority of: one set, or two in a joint configuration. The `voter` flag is not enough
+    /// for a joint configuration, because it is only set for peers that are in both sets.
     fn voter_sets(&self) -> Vec<Vec<&'a Peer>> {
         let peers = self.configuration();
         let peer = |id: &String| peers.iter().find(|peer| peer.node_id == *id);
@@ -111,7 +111,8 @@ impl<'a> ClusterState<'a> {
             .most_current()
             .and_then(|answers| answers.raft.as_ref());
         let joint = raft.into_iter().flat_map(|raft| &raft.joint_voters);
-        // The peers were fetched after the joint sets. If a peer is missing, the membership change has completed since.
+        // The peers were fetched after the joint sets. If a set names an unknown peer, the membership change has completed in
+        // between, so the joint sets are ignored.
         let joint: Option<Vec<Vec<_>>> = joint.map(|set| set.iter().map(peer).collect()).collect();
         joint
             .filter(|sets| !sets.is_empty())
@@ -131,7 +132,7 @@ impl<'a> ClusterState<'a> {
             let mut answers = servers.filter_map(|agent| agent.answers.as_ref());
             answers.any(|answers| answers.sees_alive(&slot.name))
         };
-        // A machine may be cut off only from the platform, so gossip must confirm that its server is gone.
+        // A machine may be cut off only from the platform. Its server therefore only counts as gone if gossip agrees.
         let unknown = |slot: &Slot| {
             let agent = self.server(slot);
             let is_gone = agent.lost().is_some() && !is_seen_alive(slot);
@@ -166,7 +167,7 @@ impl<'a> ClusterState<'a> {
         self.desired.wanted().iter()
     }
 
-    /// The server that has this entry in the Raft configuration.
+    /// The server slot that this Raft peer belongs to.
     pub(super) fn slot_of(&self, peer: &Peer) -> Option<&'a Slot> {
         let mut slots = self.slots().iter();
         slots.find(|slot| self.peer(slot) == Some(peer))
@@ -225,7 +226,7 @@ impl<'a> ClusterState<'a> {
         claims.max().map(|claim| claim.3)
     }
 
-    /// A deposed leader may still believe that it leads, so the highest term decides.
+    /// The current leader. A deposed leader may still report that it leads, so the one with the highest term is chosen.
     fn our_leader(&self) -> Option<Leader<'a>> {
         let cluster = self.cluster?;
         let leaders = self.slots().iter().filter_map(|slot| {
@@ -293,7 +294,7 @@ impl<'a> ClusterState<'a> {
             .map_or("", |answers| answers.node_id.as_str())
     }
 
-    /// The reason to wait if the leader failed to return its Raft configuration.
+    /// The wait to report if the leader failed to return its Raft configuration.
     pub fn unknown_voters(&self) -> Option<Waiting> {
         let Leader { slot, answers, .. } = self.leader?;
         let server = slot.name.clone();
@@ -349,8 +350,8 @@ impl<'a> ClusterState<'a> {
             .is_some_and(|own| matches!(own.status, GossipStatus::Leaving | GossipStatus::Left))
     }
 
-    /// Whether a quorum can rely on the server: it runs, responds, votes, has the log, and could
-    /// take part in a write.
+    /// Whether the server counts towards a quorum: it is running, responds, is a voter, has the leader's log, and can take part
+    /// in a write.
     pub fn caught_up(&self, slot: &Slot) -> bool {
         let agent = self.server(slot);
         agent.running().is_some()
@@ -395,8 +396,8 @@ impl<'a> ClusterState<'a> {
         self.slots().iter().find(|slot| self.server(slot).flagged())
     }
 
-    /// Whether the manual bootstrap is complete: it is recorded, no server runs with `-bootstrap`,
-    /// and no server is about to return.
+    /// Whether the manual bootstrap is complete: the cluster ID is recorded, no server runs with `-bootstrap`, and no server is
+    /// still waiting to rejoin as a voter.
     pub fn bootstrapped(&self) -> bool {
         let returning = |slot: &Slot| {
             let agent = self.server(slot);
@@ -424,7 +425,7 @@ impl<'a> ClusterState<'a> {
     }
 }
 
-/// Whether the agent is stopped and another start makes sense.
+/// Whether the agent is stopped and should be started again.
 pub(super) fn startable(agent: &Agent) -> bool {
     match &agent.process {
         Process::Absent => true,

@@ -4,8 +4,8 @@ use super::cluster_state::ClusterState;
 use super::{Stall, Step, Waiting};
 use crate::observe::CopyState;
 
-/// Starts the copy or reports its state. This is the last stage, so the data is written to a complete cluster, and a failing copy
-/// blocks only readiness.
+/// Starts the copy or reports its state. This is the last stage, for two reasons: the data is only written once the cluster is
+/// complete, and a failing copy blocks nothing but readiness.
 pub(super) fn copy(state: &ClusterState<'_>) -> Option<Step> {
     let from = state.desired.copies_from.clone()?;
     state.leader?;

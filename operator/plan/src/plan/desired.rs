@@ -4,10 +4,10 @@ use kube_core::ResourceExt as _;
 use operator_api::crd::{ConsulCluster, Recovery, SERVER_COUNTS, UpdatePolicy};
 use operator_api::names;
 
-/// Highest possible number of servers. All of them are observed.
+/// Maximum number of servers. The operator observes this many slots, whatever `spec.servers` is.
 pub const MAX_SERVERS: usize = SERVER_COUNTS[SERVER_COUNTS.len() - 1] as usize;
 
-/// Name and address of an agent, which exist whether or not the agent does.
+/// The name and address that are reserved for an agent, even if the agent does not exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Slot {
     /// Node name.
@@ -33,8 +33,8 @@ pub struct Desired {
     pub client_revision: String,
     /// Hash of the reloadable settings. Empty if there are none.
     pub live_settings: String,
-    /// Autopilot's `MinQuorum`: `autopilot.min_quorum` of `spec.config`, which agents only read
-    /// when a cluster is formed, or else a majority of the servers.
+    /// The desired value of autopilot's `MinQuorum`. It is `autopilot.min_quorum` of `spec.config` if that is set, and otherwise
+    /// a majority of the servers. Agents only read that key when a cluster is formed.
     pub min_quorum: u32,
     /// `spec.updatePolicy`.
     pub update_policy: UpdatePolicy,
@@ -52,7 +52,7 @@ pub struct Desired {
     pub lacks_token: bool,
     /// Name of the datacenter, in lower case.
     pub datacenter: String,
-    /// Whether the spec configures federation, or datacenters of an earlier federation remain.
+    /// Whether the spec configures federation, or other datacenters are still federated from an earlier spec.
     pub is_federated: bool,
     /// The primary datacenter, if this is a secondary one.
     pub secondary_of: Option<String>,

@@ -40,7 +40,7 @@ impl Stall {
 }
 
 impl Step {
-    /// The wait that becomes this stall if it lasts for `updatePolicy.progressDeadlineSeconds`.
+    /// Wraps a stall in a wait. The stall is only reported if the wait lasts for `updatePolicy.progressDeadlineSeconds`.
     pub fn blocked(stall: Stall) -> Step {
         Step::Wait(Waiting::Blocked(Box::new(stall)))
     }

@@ -26,8 +26,8 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     }
 
     if let Some(first) = state.flagged().filter(|slot| is_lost(state, slot)) {
-        // The other servers cannot catch up with the first server, so it restarts without leaving. Its data already records that
-        // the cluster is formed.
+        // The other servers cannot catch up with the first server, so it restarts without leaving the cluster. That is safe
+        // because its data already records that the cluster is formed.
         let server = first.name.clone();
         let is_recorded = matches!(state.observed.bootstrap, BootstrapState::Done(_));
         return is_recorded.then_some(Step::RestartFirstWithoutBootstrap {
@@ -60,8 +60,8 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     (!is_paused).then(|| Step::replace_server(slot))
 }
 
-/// Whether a responding server is no longer reachable at its advertised address. No quorum depends on such a server, so it may be
-/// replaced even while the cluster resumes from hibernation and accepts no other change.
+/// Whether a server responds to the operator but is no longer reachable at its advertised address. No quorum depends on such a
+/// server. It may therefore be replaced even while the cluster resumes from hibernation, when no other change is applied.
 fn is_lost(state: &ClusterState<'_>, slot: &Slot) -> bool {
     state.observed.addresses.lost.contains(&slot.name) && state.server(slot).answers.is_some()
 }
@@ -72,8 +72,10 @@ fn awaits_turn(state: &ClusterState<'_>, slot: &Slot) -> bool {
         && state.rollouts.target(Role::Servers, &slot.name) != Target::Change
 }
 
-/// Picks a server with a lost address (the leader last) once another server has failed to catch up. Existing connections keep
-/// such servers in the quorum, but a restarted server cannot reach them, so it would never become safe to stop one.
+/// Picks a server with a lost address to replace, once another server has failed to catch up. The leader is picked last.
+///
+/// A server with a lost address stays in the quorum through its existing connections. A restarted server cannot reach it and
+/// never catches up, so the usual quorum check would never allow stopping it.
 fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     let is_cut_off = |slot: &Slot| {
         let had_time = state

@@ -11,17 +11,17 @@ use crate::observe::Replication;
 /// Type of the condition that says whether gossip and requests reach all other datacenters.
 pub const FEDERATED: &str = "Federated";
 
-/// The check of a new secondary datacenter that has not passed yet.
+/// A check that a new secondary datacenter has not passed yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum FederationCheck {
     /// The leader has not listed the WAN pool.
     Members,
-    /// The leader sees no live server of the primary, and is told to join those at these addresses.
+    /// The leader sees no live server of the primary, and is told to join the primary's servers at these addresses.
     Join(Vec<String>),
     /// A request to the primary fails with this error.
     Request(String),
-    /// ACLs are not replicated, because of this error if there is one.
+    /// ACLs are not replicated yet. Holds the replication error, if there is one.
     Replication(Option<String>),
     /// This server is not alive in the WAN pool.
     Server(String),

@@ -41,7 +41,8 @@ pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
     let runs = |agent: &Agent| agent.is(|running| !running.stopping);
     let observed = state.observed;
     let mut agents = observed.servers.values().chain(observed.clients.values());
-    // Leave servers that refuse their data running: they send no traffic, and their pods are the only evidence of the problem.
+    // Do not stop servers that refuse to start with the foreign data. They send no traffic, and their pods are the only evidence
+    // of the problem.
     if !found.refused && agents.any(runs) {
         return Some(Step::StopCopies { from });
     }

@@ -36,8 +36,8 @@ pub(super) fn restart_dead(state: &ClusterState<'_>) -> Option<Step> {
     Some(Step::RestartDead(state.launch(slot, true)))
 }
 
-/// Restarts agents whose certificate has expired, servers one at a time. A reload is impossible, because it is requested over
-/// TLS. Such a server accepts no new connections, so there is no quorum check.
+/// Restarts agents whose certificate has expired. Servers are restarted one at a time. A reload is impossible, because it has to
+/// be requested over TLS. The quorum check is skipped, because such a server accepts no new connections anyway.
 pub(super) fn restart_expired(state: &ClusterState<'_>) -> Option<Step> {
     let has_expired = |slot: &&Slot| state.observed.expired.contains(&slot.name);
     let restarts = |slot: &Slot| {
@@ -171,7 +171,7 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
     // Look at broken servers first, so that a server that is merely waiting does not hide them.
     let broken = state.wanted().filter(|slot| state.server(slot).is_broken());
     if let Some(step) = broken.chain(state.wanted()).find_map(stuck) {
-        // Another image in the spec may be the remedy.
+        // Prefer the result of a pending check, because a new image in the spec may fix the server.
         return Some(check::result(state).unwrap_or(step));
     }
 
@@ -213,8 +213,8 @@ pub(super) fn start_fails(agent: &Agent, slot: &Slot) -> Option<Step> {
     }
 }
 
-/// There is no leader, and too few voters have their data to elect one. Only decided when every
-/// running server responds, or is on a machine that is lost.
+/// Handles a lost quorum: there is no leader, and too few voters have their data to elect one. The quorum only counts as lost
+/// once every running server either responds or is on a lost machine.
 fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
     if state.leader.is_some() {
         return None;
@@ -227,7 +227,7 @@ fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
         return node_lost(state).or_else(|| data_beyond_spec(state));
     }
 
-    // A machine may be cut off only from the platform, and its server may still be the leader.
+    // A machine may be cut off only from the platform. If gossip still sees its server alive, that server may be the leader.
     let lives = |slot: &Slot| {
         state.server(slot).lost().is_some()
             && state
@@ -267,7 +267,7 @@ fn data_beyond_spec(state: &ClusterState<'_>) -> Option<Step> {
     let servers = state.slots().iter().filter(|slot| has_state(slot));
     Some(Step::Stalled(Stall::DataBeyondSpec {
         servers: servers.map(|slot| slot.name.clone()).collect(),
-        // The next odd number: an even one is not allowed.
+        // Round up to an odd number, because `spec.servers` must be odd.
         count: (last + 1) | 1,
     }))
 }

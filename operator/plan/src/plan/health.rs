@@ -64,8 +64,8 @@ impl<'a> ClusterState<'a> {
 
     /// The kind of alarm, if any, that calls for replacing this server's data with that of the other servers.
     ///
-    /// If histories have diverged, the leader's history wins. A server that follows the leader is not damaged, even if the other
-    /// side names it in an alarm.
+    /// If the logs have diverged, the leader's log counts as correct. A server that follows the leader is therefore not damaged,
+    /// even if a diverged server names it in an alarm.
     pub fn damage(&self, slot: &Slot) -> Option<AlarmKind> {
         let leader = self.leader?;
         let is_apart = leader.slot != slot && !self.caught_up(slot);

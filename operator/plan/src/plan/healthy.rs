@@ -22,7 +22,7 @@ impl<'a> Deref for Healthy<'a> {
 }
 
 impl<'a> Healthy<'a> {
-    /// Step 4: every running server responds, votes, has the leader's log and is ready.
+    /// Step 4 of the manual bootstrap: checks that every running server responds, is a voter, has the leader's log and is ready.
     pub(super) fn prove(state: &'a ClusterState<'a>) -> Result<Self, Waiting> {
         for slot in state.slots() {
             if state.stopping(state.server(slot), slot) {
@@ -36,7 +36,7 @@ impl<'a> Healthy<'a> {
             return Err(Waiting::Answer(silent.name.clone()));
         }
         let Some(leader) = state.leader else {
-            // A server that the spec no longer asks for may still have a vote.
+            // Include surplus servers, because they may still be voters.
             let silent = |slot: &&Slot| state.server(slot).is_silent();
             let silent = state.slots().iter().find(silent);
             return Err(silent.map_or(Waiting::Leader, |slot| Waiting::Answer(slot.name.clone())));
@@ -105,7 +105,7 @@ impl<'a> Healthy<'a> {
     /// The step that restarts a server, if that is safe for the quorum.
     pub(super) fn replace(&self, slot: &Slot) -> Result<Step, Unsafe> {
         may_stop(self, slot, StopMode::Stop)?;
-        // A rollback does not wait for the servers to settle, because the last good revision is known to work.
+        // A rollback does not wait for `minReadySeconds`, because the last good revision is known to work.
         if !self.rollouts.is_rolled_back(Role::Servers) {
             settled(self, slot)?;
         }

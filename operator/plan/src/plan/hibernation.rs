@@ -74,7 +74,7 @@ pub(super) fn begin(state: &Healthy<'_>) -> Option<Step> {
 pub(super) fn end(state: &ClusterState<'_>) -> Option<Step> {
     let hibernation = state.observed.hibernation.as_ref()?;
     let stuck = |slot: &Slot| state.stuck(slot).is_some();
-    // Servers that can start were started by an earlier stage.
+    // A server that is not running need not be waited for: an earlier stage would have started it if that were possible.
     let back = |slot: &Slot| {
         state.caught_up(slot) || stuck(slot) || state.server(slot).running().is_none()
     };
@@ -87,8 +87,8 @@ pub(super) fn end(state: &ClusterState<'_>) -> Option<Step> {
     ends.then_some(Step::EndHibernation)
 }
 
-/// Whether servers are replaced if their configuration differs from the spec. False while they resume from a hibernation with
-/// their previous configuration.
+/// Whether servers with an outdated configuration may be replaced now. False while they resume from a hibernation with their
+/// previous configuration.
 pub(super) fn takes_changes(state: &ClusterState<'_>) -> bool {
     let hibernation = state.observed.hibernation.as_ref();
     hibernation.is_none_or(|hibernation| is_changed(hibernation, state.desired))

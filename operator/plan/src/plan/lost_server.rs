@@ -42,8 +42,8 @@ pub(super) fn next(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
-/// The time at which the lost server is replaced. The delay starts no earlier than the latest start of another server, because
-/// after a wider outage this node may simply be the last to boot.
+/// The time at which the lost server is replaced. The delay is counted again whenever another server starts, because after a
+/// wider outage this node may simply be the last one to boot.
 fn due_time(
     state: &ClusterState<'_>,
     slot: &Slot,
@@ -71,7 +71,7 @@ fn can_replace(state: &ClusterState<'_>, slot: &Slot) -> bool {
             .responses()
             .any(|answers| answers.sees_alive(&slot.name));
 
-    // The servers of a scale-up are not started before the cluster is healthy.
+    // Ignore the new servers of a scale-up, because they are only started once the cluster is healthy.
     let takes_part = |other: &&Slot| state.server(other).running().is_some() || state.votes(other);
     let others = state.slots().iter().filter(|other| *other != slot);
     let are_others_healthy = others
@@ -84,7 +84,8 @@ fn can_replace(state: &ClusterState<'_>, slot: &Slot) -> bool {
         && may_stop(state, slot, StopMode::Stop).is_ok()
 }
 
-/// The stall for a loss of most nodes. The network or the control plane is then the likely fault, and all volumes may return.
+/// The stall that is reported instead of a replacement if most nodes are lost. The network or the control plane is then the
+/// likely cause, and all volumes may come back.
 fn widespread_loss(server: String, lost: &LostNode) -> Stall {
     let node = &lost.node;
     Stall::NodeLost {

@@ -1,4 +1,4 @@
-//! The deadlines of waits, repeated steps and failing requests, and the stalls that follow them. Pure.
+//! Reports a stall when a wait, a repeated step or a failing request lasts beyond its deadline. Pure.
 
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
@@ -12,7 +12,7 @@ use operator_api::crd::{ConsulCluster, condition};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Maximum number of remembered steps. A rolling update of 200 clients has as many.
+/// Maximum number of steps that are remembered. Enough for a rolling update of 200 clients.
 const STEPS_MAX: usize = 1000;
 
 /// The result of carrying out a step.
@@ -20,7 +20,7 @@ const STEPS_MAX: usize = 1000;
 pub enum Outcome {
     /// All requests succeeded.
     Applied,
-    /// A transient error, such as a conflict. It neither starts nor ends a failure.
+    /// A transient error, such as a conflict. It does not start a run of failed requests, and does not end one.
     Interrupted,
     /// A request failed.
     Failed(Stall),
@@ -35,7 +35,8 @@ pub struct Report {
     pub deadline: Option<Timestamp>,
 }
 
-/// The time spent in each wait and step since the cluster last made progress towards one generation of its spec.
+/// Tracks how much time was spent in each wait and step since the cluster last made progress. Each generation of the spec is
+/// tracked separately.
 ///
 /// Repeating an earlier step does not count as progress, so a loop of steps and waits becomes overdue like a single wait.
 #[derive(Debug)]
@@ -52,7 +53,7 @@ pub struct Progress {
     daemon_pods: Option<DaemonPods>,
 }
 
-/// The pods of the DaemonSet when it last made progress.
+/// The pod counts of the DaemonSet at the time of its last progress.
 #[derive(Debug, Clone, Copy)]
 struct DaemonPods {
     updated: i32,
@@ -131,7 +132,8 @@ impl Progress {
         }
     }
 
-    /// Adds the time since the last reconcile to its activity. A failure has a deadline of its own.
+    /// Adds the time since the last reconcile to the activity of that reconcile. Time in which requests fail is not counted,
+    /// because failing requests have their own deadline.
     fn count_elapsed_time(&mut self, now: Timestamp) {
         if let Some((activity, since)) = self.last.take()
             && self.failure.is_none()
@@ -191,8 +193,8 @@ impl Progress {
         report
     }
 
-    /// Returns whether the DaemonSet has made progress. A pod that is ready between its crashes counts only once, and
-    /// the pod of a new node does not count.
+    /// Records the pod counts, and returns whether the DaemonSet has made progress. A crash-looping pod only counts as progress
+    /// the first time that it becomes ready. The pod of a newly added node does not count.
     fn record_daemon_pods(&mut self, pods: DaemonPods) -> bool {
         let is_progress = self.daemon_pods.is_none_or(|before| {
             let has_new_template = pods.updated < before.updated && pods.outdated > before.outdated;
@@ -244,7 +246,7 @@ impl Report {
 }
 
 impl Activity {
-    /// None if the operator has nothing to do or to wait for.
+    /// The activity of a step. None if the operator has nothing to do or to wait for.
     fn of(step: &Step) -> Option<Self> {
         Some(match step {
             Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => return None,
@@ -279,7 +281,7 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
     let at_least = |minutes: u32| Some(progress_deadline.max(MINUTE * minutes));
 
     let Step::Wait(waiting) = step else {
-        // A reload is repeated for two minutes.
+        // Some steps are normally repeated: a reload, for example, for two minutes.
         return at_least(10);
     };
     match waiting {
@@ -295,7 +297,7 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
         | Waiting::Replacement { .. }
         | Waiting::ConfigCheck => None,
         Waiting::Snapshot { problem, .. } if problem.is_empty() => None,
-        // Kubernetes has named a cause.
+        // Kubernetes has reported why it is blocked, so the progress deadline applies unchanged.
         Waiting::Blocked(_) | Waiting::Snapshot { .. } | Waiting::Start { .. } => {
             Some(progress_deadline)
         }

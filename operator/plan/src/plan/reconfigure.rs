@@ -32,7 +32,8 @@ fn abandoned<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     })
 }
 
-/// Replaces a server that cannot start because of a reverted change, or the [`abandoned`] server if the quorum allows it.
+/// Replaces a server that cannot start because of a reverted change. Also replaces the [`abandoned`] server, if the quorum allows
+/// it.
 pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     let is_down = |slot: &&Slot| {
         let agent = state.server(slot);
@@ -50,9 +51,11 @@ pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     is_spared.then(|| Step::replace_server(slot))
 }
 
-/// Reports the [`abandoned`] server if an election may need its vote. Safety rule 4 leaves its restart to an administrator.
-/// Requires a failed readiness probe, which takes longer than an ordinary election, and no starting server, which might still
-/// complete the election.
+/// Reports the [`abandoned`] server if an election may need its vote. Without a quorum, safety rule 4 forbids stopping it, so an
+/// administrator has to restart it.
+///
+/// The report waits until the server's readiness probe fails, which takes longer than an ordinary election. It also waits while
+/// any server is starting, because that server might complete the election.
 pub(super) fn report_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     let slot = abandoned(state)?;
     let is_unready = state.server(slot).is(|running| running.unready);
@@ -80,7 +83,8 @@ pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
     };
     let slot = state.wanted().find(silent)?;
 
-    // The only server of a cluster cannot report that it leads if a reverted change has made it unresponsive.
+    // Skip the quorum check for a single server. If a reverted change has made it unresponsive, no leader is known, so the check
+    // would never pass.
     let is_withdrawn = state.is_abandoned(Role::Servers, &slot.name)
         || state.rollouts.is_rolled_back(Role::Servers);
     let running = state.observed.servers.values().filter_map(Agent::running);
@@ -154,7 +158,7 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
         return None;
     }
 
-    // Only the spec's revision has known resources, so any other target needs a restart.
+    // Only a server whose target is the spec's revision can be resized, because the resources of other revisions are unknown.
     let is_due = |slot: &&Slot| {
         outdated(state, slot) && state.rollouts.target(Role::Servers, &slot.name) == Target::Change
     };
@@ -183,8 +187,8 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
 ///
 /// During a rollout, only the server whose turn it is differs from its target. After a rollback or a revert, several may.
 pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
-    // A server that counts as down uses up the disruption budget, so it comes first, even if it leads. The server on
-    // which the change has failed comes next, and the leader last.
+    // Order: first an unready server, even if it is the leader, because it uses up the disruption budget. Then the server on
+    // which the change has failed. Otherwise the leader comes last.
     let leader = state.leader();
     let failed = state.rollouts.failure().map(|failure| &failure.agent);
     let order = |slot: &&Slot| {
@@ -195,8 +199,8 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order)?;
 
     if state.rollouts.target(Role::Servers, &slot.name) == Target::Change {
-        // Wait for the check, or every server would have to restart a second time afterwards. Before a hibernation, restart
-        // anyway, so that the servers do not all resume with an untested configuration.
+        // Wait for the pending check. Otherwise every server would restart twice: now, and after the check. The exception is a
+        // pending hibernation, so that the servers do not all resume with an untested configuration.
         if state.observed.image_check.is_some() && !state.desired.hibernate {
             return None;
         }
@@ -215,8 +219,8 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     Some(step)
 }
 
-/// Autopilot must not remove servers below a majority of the desired number. This only matters once
-/// servers are lost, so everything else comes first.
+/// Sets autopilot's `MinQuorum`, so that autopilot does not remove servers below a majority of the desired number. This only
+/// matters once servers are lost, so the other changes come first.
 pub(super) fn set_min_quorum(state: &Healthy<'_>) -> Option<Step> {
     let leader = state.leader();
     let set = leader.answers.min_quorum?;
@@ -236,8 +240,7 @@ pub(super) fn report_unknown_voter(state: &ClusterState<'_>) -> Option<Step> {
     Some(Step::Stalled(Stall::UnknownVoter { name, address }))
 }
 
-/// Transfers the leadership to the caught-up server with the lowest ordinal, which is replaced
-/// last.
+/// Transfers the leadership to the caught-up server with the lowest ordinal, because a rollout replaces that server last.
 pub(super) fn transfer_leadership(state: &ClusterState<'_>, leader: Leader<'_>) -> Option<Step> {
     let next = state
         .wanted()

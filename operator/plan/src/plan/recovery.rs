@@ -16,7 +16,7 @@ use operator_api::crd::MoveAside;
 /// Recovers the quorum from the server with the most recent log, if the spec confirms this server and this outage.
 ///
 /// # Errors
-/// If the spec does not confirm it: the recovery to offer to the user, or None if no server has survived.
+/// The spec does not confirm the recovery. The error holds the recovery to offer to the user, or None if no server has survived.
 pub(super) fn recover_quorum(state: &ClusterState<'_>) -> Result<Step, Option<RecoveryOffer>> {
     let recovery = survivor(state).ok_or(None)?;
     let code = code(state, &recovery);
@@ -36,8 +36,9 @@ pub(super) fn recover_quorum(state: &ClusterState<'_>) -> Result<Step, Option<Re
     }))
 }
 
-/// The remaining peer with the highest last term, then index. By the rules of Raft it has every entry that any of the others
-/// knows to be committed. Learners count, because they may have the only copy. Voters win ties.
+/// Chooses the server to recover from: the remaining peer with the highest last log term, then index. By the rules of Raft, it
+/// has every entry that any other remaining peer knows to be committed. Learners are included, because they may have the only
+/// copy of an entry. Voters win ties.
 fn survivor(state: &ClusterState<'_>) -> Option<QuorumRecovery> {
     let cluster = state.cluster?;
     let left = state
@@ -82,7 +83,7 @@ fn code(state: &ClusterState<'_>, recovery: &QuorumRecovery) -> String {
     let voters = state.configuration().iter().filter(|peer| peer.voter);
     let mut voters: Vec<_> = voters.map(|peer| (&peer.name, &peer.node_id)).collect();
     voters.sort();
-    // Lost machines may return, and an unused code must not be valid for their next outage.
+    // Include the lost machines in the hash. They may return, and an unused code must not be valid for their next outage.
     let lost: String = state.servers().filter_map(Agent::lost).collect();
     hash(&format!(
         "{} {} {set_at:?} {voters:?}{lost}",
@@ -100,8 +101,8 @@ fn asked<'a>(state: &ClusterState<'a>) -> Option<&'a MoveAside> {
     (!state.slots().iter().any(moved)).then_some(asked)
 }
 
-/// Moves data aside that prevents a server from starting, belongs to another cluster, or differs from
-/// that of the other servers, if the spec asks for it.
+/// Moves a server's data aside if the spec asks for it. The data must prevent the server from starting, belong to another
+/// cluster, or differ from the data of the other servers.
 pub(super) fn move_aside(state: &ClusterState<'_>) -> Option<Step> {
     let MoveAside { server, token } = asked(state)?;
     let slot = state.slot(server)?;

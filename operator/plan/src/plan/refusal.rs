@@ -23,20 +23,21 @@ pub struct Refusal {
     pub is_agent_error: bool,
 }
 
-/// The Kubernetes objects that cannot be applied.
+/// Which Kubernetes objects cannot be applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RefusedObjects {
-    /// They include objects that servers need to start.
+    /// At least one of the objects is needed to start servers.
     OfServers,
-    /// Servers can start without them.
+    /// None of the objects is needed to start servers.
     Others,
 }
 
 /// Maximum number of steps planned from one observation: the first step, and one after each of the six kinds of refusal.
 pub const STEPS_PER_OBSERVATION_MAX: usize = 7;
 
-/// A new observation that includes the refusal of `step`. None if no other step can take its place.
+/// Returns the observation with the refusal of `step` added, so that the planner chooses another step. None if no other step can
+/// take its place.
 pub fn after_refusal(observed: &Observed, step: &Step, refusal: &Refusal) -> Option<Observed> {
     let mut next = observed.clone();
     match (step, refusal.objects) {

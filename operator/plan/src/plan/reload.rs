@@ -30,8 +30,8 @@ pub(super) fn instead_of_waiting(state: &ClusterState<'_>, step: Step) -> Step {
     }
 }
 
-/// Reverts the settings of a failed or interrupted change. They may be why the cluster is not healthy, and no other server should
-/// get a change while this one has untested settings.
+/// Reverts a server's settings after a failed or interrupted change. This does not wait for a healthy cluster, because the
+/// settings may be the cause of the problem. Also, no other server should get a change while this one has untested settings.
 pub(super) fn roll_back(state: &ClusterState<'_>) -> Option<Step> {
     let mut servers = state.slots().iter().rev();
     let server = servers.find(|slot| {

@@ -1,4 +1,4 @@
-//! Rules 19, 22 and 24: a change is checked, reaches one agent at a time, and is rolled back if an agent fails.
+//! Rolls out a change: it is checked, reaches one agent at a time, and is rolled back if an agent fails (rules 19, 22 and 24).
 //!
 //! 1. [`health`] classifies the health of each agent.
 //! 2. [`facts`] collects the health of one role's agents, and the results of the [`check`]s.
@@ -25,7 +25,7 @@ use machine::{Check, Facts};
 pub use machine::{Failure, Obstacle, State, Target, Verdict};
 pub use record::Record;
 
-/// Agents that share a template. A change reaches the servers first.
+/// A group of agents that share a pod template. The servers get a change before the other roles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Role {
@@ -33,7 +33,7 @@ pub enum Role {
     Servers,
     /// The clients of `spec.clients`.
     Clients,
-    /// The clients of the DaemonSet, which Kubernetes replaces.
+    /// The clients of the DaemonSet. Kubernetes replaces their pods, not the operator.
     NodeAgents,
 }
 
@@ -65,11 +65,12 @@ pub struct Workload {
     pub wanted: String,
     /// The stored rollout.
     pub record: Option<Record>,
-    /// Whether the last good template could not be kept, or a new pod would lose the only copy of the data.
+    /// Whether a rollback is impossible: the last good template could not be stored, or a new pod would lose the only copy of the
+    /// data.
     pub is_irreversible: bool,
     /// The check of the last good template. None if it has passed, cannot run, or the platform has no checks.
     pub rollback_check: Option<ImageCheckState>,
-    /// Some of the node agents that have a new template, by pod name. There may be thousands.
+    /// A sample of the node agents that have a new template, by pod name. There may be thousands, so not all are listed.
     pub sample: BTreeMap<String, Agent>,
     /// Whether some node agents lack the wanted template.
     pub is_updating: bool,
@@ -138,7 +139,7 @@ impl Rollouts {
         rollouts
     }
 
-    /// What the driver stores for this role. None if there is no rollout.
+    /// The record that the driver stores for this role. None if there is no rollout.
     pub fn record(&self, role: Role) -> Option<&Record> {
         let record = &self.roles.get(&role)?.record;
         (record.rollout.state != State::Idle).then_some(record)
@@ -283,7 +284,7 @@ impl Rollouts {
         roles.find_map(|role| self.state(*role).failure())
     }
 
-    /// Whether the servers are being updated, and the one whose turn it is has yet to get the new template.
+    /// Whether the servers are being updated, and the next server has not been restarted with the new template yet.
     pub fn awaits_server_restart(&self) -> bool {
         let Some(RoleRollout { record, facts }) = self.roles.get(&Role::Servers) else {
             return false;
@@ -302,7 +303,7 @@ impl Rollouts {
         roles.any(|role| matches!(self.state(*role), State::Updating(_)))
     }
 
-    /// Node names of the agents whose files may have the reloadable settings of the spec. None if all may.
+    /// Node names of the agents whose configuration files may already get the spec's reloadable settings. None means all agents.
     pub fn agents_with_new_settings(&self) -> Option<Vec<&str>> {
         if self.holds_spec() {
             return Some(Vec::new());

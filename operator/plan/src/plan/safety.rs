@@ -34,7 +34,7 @@ pub enum Unsafe {
     QuorumAtRisk {
         /// Server to be stopped.
         server: String,
-        /// Number of voters that a quorum is counted from.
+        /// Number of voters from which the quorum size is computed.
         voters: usize,
         /// Number of caught-up voters that would remain.
         caught_up: usize,
@@ -75,8 +75,7 @@ pub fn may_stop(state: &ClusterState<'_>, slot: &Slot, how: StopMode) -> Result<
         return Ok(());
     }
 
-    // Counted from the Raft configuration: a voter that is not in this resource counts as not
-    // caught up.
+    // The total comes from the Raft configuration, so a voter that this resource does not manage counts as not caught up.
     let others = || state.slots().iter().filter(|other| *other != slot);
     let caught_up = others().filter(|other| state.caught_up(other)).count();
     // The server to be stopped uses up the allowance of one unavailable voter, so all others must be available.

@@ -5,8 +5,8 @@ use super::rollout::Role;
 use super::{Stall, Step, Waiting, reconfigure, reload};
 use crate::observe::{Agent, SafetySnapshot, SafetySnapshotState};
 
-/// Replaces the step that would begin the change. The snapshot is therefore taken after every repair and after
-/// `updatePolicy.pauseBefore`, when it misses the fewest writes.
+/// Takes the snapshot just before the first step of the change, after all repairs and after `updatePolicy.pauseBefore`. Taking it
+/// this late means that it misses the fewest writes.
 pub(super) fn take(state: &Healthy<'_>) -> Option<Step> {
     let SafetySnapshot {
         name,
@@ -20,7 +20,8 @@ pub(super) fn take(state: &Healthy<'_>) -> Option<Step> {
         SafetySnapshotState::Running(problem) => Step::Wait(Waiting::Snapshot { name, problem }),
         SafetySnapshotState::Failed(error) => Step::Stalled(Stall::SnapshotFailed { name, error }),
     };
-    // Resizes and reloads may proceed: they stop no server, and the snapshot may need more memory.
+    // Resizes and reloads need not wait. They stop no server, and the snapshot may only succeed once the servers have more
+    // memory.
     let harmless = reconfigure::resize(state).or_else(|| reload::reload(state));
     Some(harmless.unwrap_or(held))
 }

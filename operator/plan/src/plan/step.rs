@@ -60,8 +60,7 @@ pub struct RecoveryOffer {
     pub expected: Option<String>,
 }
 
-/// The next change. A driver carries it out without any decision of its own, possibly more than
-/// once.
+/// The next action of the operator. A driver carries it out without making decisions of its own, and may do so more than once.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Step {
@@ -145,7 +144,7 @@ pub enum Step {
         /// Node name of the server whose data the new cluster starts with.
         voter: String,
     },
-    /// Continue the cluster of another ConsulCluster, as `spec.recovery` confirms.
+    /// Take over the cluster whose volumes came from another ConsulCluster, as `spec.recovery` confirms.
     MoveVolumes {
         /// `NAMESPACE/NAME` of that ConsulCluster.
         from: String,
@@ -239,7 +238,7 @@ pub enum Step {
     /// Stop all servers at once for `spec.hibernate`, without leaving, and record their number. No
     /// volume is deleted.
     Hibernate {
-        /// Number of servers, counted from the first one.
+        /// Number of servers to resume later, counted from ordinal 0.
         servers: usize,
     },
     /// Remove the hibernation record, so that spec changes are applied again.
@@ -344,7 +343,7 @@ pub enum Waiting {
     ImageCheck(String),
     /// The configuration is being checked.
     ConfigCheck,
-    /// An agent has been updated and is on trial.
+    /// An agent has been updated, and must work for some time before the next one is updated.
     Trial {
         /// Node name.
         agent: String,
@@ -357,15 +356,15 @@ pub enum Waiting {
     },
     /// A change has failed, and the last good revision is being checked.
     RollbackCheck(Box<Failure>),
-    /// A turn has ended without evidence against the change, which is tried again.
+    /// The update of an agent failed without evidence that the change is at fault, so the change will be retried.
     Retry(Box<Failure>),
-    /// The servers match the spec, but gossip encryption, TLS or ACLs do not yet.
+    /// The servers match the spec, but gossip encryption, TLS or ACLs are still being rolled out.
     Security,
     /// Agents of the DaemonSet do not have the settings of the spec yet. Holds the message.
     NodeAgents(String),
     /// Pods of the DaemonSet are outdated or not ready.
     DaemonSet {
-        /// The numbers of pods, and why one does not start.
+        /// A message with the pod counts, and the reason why a pod does not start.
         text: String,
         /// Number of nodes that should have a pod.
         desired: i32,
@@ -392,7 +391,7 @@ pub enum Waiting {
         /// The reason that the platform reports.
         reason: String,
     },
-    /// This snapshot or restore is running, and the agents are stopped after it.
+    /// The snapshot or restore with this name is running. The hibernation begins when it has finished.
     Backup(String),
     /// The snapshot before a change of the image or a scale-down is being taken.
     Snapshot {
@@ -434,7 +433,7 @@ pub enum Stall {
         /// Value of `spec.servers` that includes them.
         count: usize,
     },
-    /// The bootstrap is reserved for a server that this cluster does not have.
+    /// The server that was recorded as the only one allowed to bootstrap is not a server of this cluster.
     ReservedElsewhere {
         /// Recorded node name.
         reserved: String,
@@ -450,7 +449,7 @@ pub enum Stall {
         /// The recovery that can be confirmed. Absent if no survivor exists.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         offer: Option<RecoveryOffer>,
-        /// Node names of the servers whose machines do not report.
+        /// Node names of the servers whose machines are unreachable.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         lost: Vec<String>,
     },
@@ -503,9 +502,9 @@ pub enum Stall {
         /// Error message of the platform or the agent.
         error: String,
     },
-    /// A change has failed its trial.
+    /// A change failed on an agent and was rolled back.
     RolledBack(Box<Failure>),
-    /// A change has failed its trial, and the agents cannot return to the last good revision.
+    /// A change failed on an agent, and the agents cannot return to the last good revision.
     NotRolledBack {
         /// The failure.
         failure: Box<Failure>,

@@ -1,7 +1,7 @@
 //! Chooses the work on certificates, tokens and federation that follows a step.
 //!
-//! The step says how healthy the cluster is, and so how much may change. Within that [`Scope`],
-//! [`security::decide`] chooses the action from evidence that the driver only collects on demand.
+//! The planned step shows how healthy the cluster is, which determines the [`Scope`] of allowed changes. Within that scope,
+//! [`security::decide`] chooses the action. The driver only collects the evidence for that decision when it is needed.
 
 use super::{ClusterState, FederationCheck, Stall, Step, Waiting};
 use crate::observe::Replication;
@@ -29,7 +29,7 @@ pub struct Upkeep<'a> {
 pub enum Task {
     /// Create the Secret of a cluster that has run without one.
     CreateSecrets,
-    /// Create the management token, which the leader does not know.
+    /// Create the management token again, because the leader does not know it.
     RegainAccess,
     /// Revoke the former management tokens that a restore has brought back.
     RevokeFormerTokens,
@@ -52,7 +52,7 @@ pub enum Task {
 pub enum Scope {
     /// Any change.
     All,
-    /// No rotation of the management token, which restarts the servers.
+    /// Any change except a rotation of the management token, because that restarts the servers.
     WithoutRestarts,
     /// Only the renewal of certificates that are due.
     Renewal,
@@ -75,7 +75,8 @@ impl Upkeep<'_> {
                 Waiting::Copy { .. } | Waiting::Federation(FederationCheck::Certificates),
             )
             | Step::Stalled(Stall::CopyFailed { .. }) => self.when_steady(),
-            // The cluster may keep serving in this state for months, but no server can get a new template.
+            // The cluster may keep serving in this state for months, so rotations continue. No server can get a new template, so
+            // rotations that need a restart are excluded.
             Step::Stalled(
                 Stall::ImageRefused { .. }
                 | Stall::ConfigRefused { .. }
@@ -104,7 +105,7 @@ impl Upkeep<'_> {
         tasks.into_iter().flatten().collect()
     }
 
-    /// The message about rotations that are due, and that these tasks do not advance.
+    /// The message that lists the rotations that are due but deferred, because `tasks` do not include them.
     pub fn waiting_rotations(&self, tasks: &[Task]) -> Option<String> {
         let Upkeep {
             cluster,
@@ -150,7 +151,7 @@ impl Upkeep<'_> {
     }
 
     fn when_steady(&self) -> Vec<Option<Task>> {
-        // A second write of the Secret would conflict with this one.
+        // Return only this task, because a second write to the Secret would cause a conflict.
         if let Some(record) = self.record_verification() {
             return vec![Some(record)];
         }
@@ -170,8 +171,8 @@ impl Upkeep<'_> {
         vec![self.revoke(), secure, reload, self.reconnect(), poll]
     }
 
-    /// Only certificates are renewed if there is no leader or a stage change is pending, because a stage change needs restarts
-    /// and precedes any rotation.
+    /// The security task with this scope. It is reduced to certificate renewal if there is no leader or a change of a security
+    /// stage is pending. A stage change needs restarts, and must complete before any rotation.
     fn secure_if_serving(&self, scope: Scope) -> Option<Task> {
         let next_stages = security::next(&self.cluster.spec, self.secrets?.stages);
         if self.state.leader.is_none() || next_stages.is_some() {

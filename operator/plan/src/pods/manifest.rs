@@ -1,4 +1,4 @@
-//! Typed objects whose pods also have JSON from the spec.
+//! Typed Kubernetes objects whose pod spec also contains raw JSON from the user.
 //!
 //! Sidecars, volumes and the like may have fields that `k8s-openapi` does not know. They must reach
 //! the API server and the revision hash as the user wrote them. So each typed list holds one

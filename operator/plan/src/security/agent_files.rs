@@ -1,8 +1,8 @@
 //! The configuration files that pods mount, derived from [`ClusterSecrets`].
 //!
-//! Each stage has its own file, which the command line names. A pod that starts for a new stage can
-//! therefore never read an old copy of the Secret, and a pod of an earlier stage restarts
-//! unchanged.
+//! Each security stage has its own file, which is named on the agent's command line. A pod that starts for a new stage can
+//! therefore never read the settings of an outdated copy of the Secret. A pod that is still at an earlier stage keeps its
+//! settings when it restarts.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ pub fn data(secrets: &ClusterSecrets, server: bool) -> BTreeMap<String, ByteStri
         put(TOKEN, &secrets.tokens.management);
         if let Some(state) = &secrets.tokens.rotation {
             put(OPERATOR_TOKEN, &state.current.operator);
-            // For the rebuild of a lost Secret.
+            // Agents do not need this file. It allows rebuilding the cluster's Secret if that is lost.
             put(token_rotation::FILE, &json!(state).to_string());
         }
     }

@@ -29,7 +29,7 @@ pub fn text(secrets: &ClusterSecrets) -> String {
         .collect()
 }
 
-/// The wait before agents present certificates whose CA an application may not have loaded.
+/// Delays the switch to new certificates until applications have had time to load the new CA.
 pub(super) fn wait_for_applications(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -40,7 +40,7 @@ pub(super) fn wait_for_applications(
     let switches = (secrets.server != next.server || secrets.client != next.client)
         && super::holds_all(&secrets.authorities, &next.authorities);
     let has_one_authority = certificates(&secrets.authorities).len() == 1;
-    // An expired certificate would lock out every application, and the agents too.
+    // Stop waiting shortly before a certificate expires, because that would lock out all applications and agents.
     let is_urgent = secrets.client.iter().chain([&secrets.server]).any(|pair| {
         pem::trusted_until(&secrets.authorities, &pair.cert)
             .is_ok_and(|end| end - evidence.now < SWITCH_SECONDS)

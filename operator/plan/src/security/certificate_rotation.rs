@@ -20,7 +20,7 @@ struct DueRotation<'a> {
     /// The CA that signs the new certificates. None if a new CA is needed, or the user provides the certificates.
     signer: Option<&'a Pair>,
     why: &'static str,
-    /// The requests that it fulfils.
+    /// The rotation requests that this rotation fulfils.
     requests: Vec<(String, String)>,
 }
 
@@ -105,8 +105,8 @@ fn due<'a>(
     })
 }
 
-/// Reloads agents with outdated certificates, and restarts those with expired ones once a valid certificate exists. During a
-/// change, waits for unresponsive agents, unless the change is a renewal that is due.
+/// Reloads agents with outdated certificates. Agents with expired certificates are restarted instead, once a valid certificate
+/// exists. While certificates or the TLS stage are changing, this waits for unresponsive agents, except in a renewal that is due.
 pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> Option<Action> {
     if !evidence.expired.is_empty() {
         let client = secrets.client.as_ref();
@@ -131,7 +131,7 @@ pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> 
         return Some(Action::Reload(behind));
     }
 
-    // An agent with its old certificate is still trusted after a renewal.
+    // A due renewal need not wait for unresponsive agents, because their old certificates remain trusted.
     let is_due = (expires_soon(&secrets.server.cert, evidence.now)
         || has_expired(secrets, &secrets.server.cert, evidence.now))
         && is_renewing(secrets, evidence.now);
@@ -168,14 +168,15 @@ pub(super) fn continue_rotation(secrets: &ClusterSecrets, next: &NextCertificate
     Action::save(updated, why)
 }
 
-/// Whether the certificates are due for renewal, or are being replaced under the same CA. Replacing expired certificates counts
-/// under any CA, because the cluster cannot become steady with them.
+/// Whether the certificates are due for renewal, or are being replaced under the same CA. Replacing expired certificates always
+/// counts as a renewal, even under a new CA, because the cluster cannot become steady until they are replaced.
 pub fn is_renewing(secrets: &ClusterSecrets, now: i64) -> bool {
     match &secrets.next {
         _ if secrets.stages.tls < Stage::Full => false,
         _ if has_expired(secrets, &secrets.server.cert, now) => true,
         Some(next) if drops_expired_authorities(secrets, next, now) => true,
-        // If the user provides several CAs, a different one may have signed the new certificates.
+        // An unchanged CA bundle is not enough: if the user provides several CAs, a different one may have signed the new
+        // certificates.
         Some(next) => {
             next.authorities == secrets.authorities
                 && (next.signer.is_some() || super::certificates(&next.authorities).len() == 1)

@@ -67,8 +67,7 @@ pub enum RebuildState {
     /// The original Secret.
     #[default]
     Original,
-    /// Rebuilt; a gossip key may still be left over, or the certificate authority has to be
-    /// replaced.
+    /// The Secret was rebuilt, but a leftover gossip key may still have to be removed, or the CA has to be replaced.
     InProgress,
     /// Rebuilt and complete.
     Complete,
@@ -90,7 +89,7 @@ pub struct NextCertificates {
 /// Secret IDs of the ACL tokens.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Tokens {
-    /// The operator's own token, and rotations. None in a Secret from before release 0.5.0.
+    /// The operator's own token and the state of token rotations. None in a Secret from before release 0.5.0.
     pub rotation: Option<token_rotation::State>,
     /// Management token of the administrators.
     pub management: String,
@@ -188,7 +187,7 @@ impl SecretData<'_> {
         text.ok_or_else(|| InvalidSecret::Missing(key.to_owned()))
     }
 
-    /// A token, key or name, without the white space around it.
+    /// Reads a token, key or name, and trims the surrounding white space.
     pub(super) fn word(&self, key: &str) -> Result<String, InvalidSecret> {
         Ok(self.text(key)?.trim().to_owned())
     }
@@ -278,8 +277,8 @@ impl ClusterSecrets {
         Ok(secrets)
     }
 
-    /// Checks everything that agents would reject. Expired certificates are valid here, because the
-    /// operator has to replace them.
+    /// Checks for values that agents would reject. Expired certificates are accepted, because the operator must be able to load
+    /// the Secret in order to replace them.
     pub(super) fn check(&self) -> Result<(), InvalidSecret> {
         for (name, pair) in self.pairs() {
             if let Some(Err(why)) = pair.map(pem::check_pair) {

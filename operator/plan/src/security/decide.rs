@@ -124,7 +124,8 @@ pub fn decide(
         return next;
     }
 
-    // Defer a wait for the key rotation: another datacenter may be down for longer than the certificates are valid.
+    // In a federation, a waiting key rotation must not block the certificates: another datacenter may be down for longer than
+    // they are valid.
     let key_wait = match continue_key_rotation(cluster, secrets, evidence) {
         Some(wait @ Action::Wait(_)) if federation::is_active(cluster, Some(secrets)) => Some(wait),
         Some(next) => return next,

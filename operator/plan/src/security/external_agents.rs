@@ -17,8 +17,9 @@ pub(super) const OUTSIDE_READY: &str = "consulcluster.dev/outside-agents-ready";
 /// characters, and the end of the message says what to do.
 const NAMES_BYTES_MAX: usize = 400;
 
-/// Returns a message that names the external agents that the next stages might disconnect. Agents need the gossip key as soon as
-/// others encrypt, and each credential as soon as it is enforced. Disabling a feature never disconnects an agent.
+/// Returns a message that names the external agents that the next stages might disconnect. An agent needs the gossip key as soon
+/// as other agents encrypt, and a certificate or token as soon as TLS or ACLs are enforced. Disabling a feature never disconnects
+/// an agent.
 pub(super) fn at_risk(
     cluster: &ConsulCluster,
     now: Stages,

@@ -33,9 +33,9 @@ pub struct State {
     pub replication_token: Option<String>,
     /// Gossip addresses of the primary's servers.
     pub primary_addresses: Vec<String>,
-    /// Whether a secondary datacenter has once passed all checks.
+    /// Whether this secondary datacenter has passed all federation checks at least once.
     pub verified: bool,
-    /// SHA-256 of the gossip key in the last export whose key matched the agents' key. Empty if unknown.
+    /// SHA-256 of the gossip key in the exported Secret, as of the last time that it matched the agents' key. Empty if unknown.
     pub exported_key: String,
     /// The CAs of the other datacenters.
     pub trusted: BTreeMap<String, Trusted>,
@@ -44,7 +44,7 @@ pub struct State {
 /// The CAs of one datacenter.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trusted {
-    /// [`Record::serial`] of their record.
+    /// [`Record::serial`] of the record that these CAs were read from.
     pub serial: i64,
     /// Certificates in PEM format.
     pub authorities: String,
@@ -72,7 +72,8 @@ impl State {
         }))
     }
 
-    /// Recovers a lost state from the servers' configuration. The rest is recovered from the records.
+    /// Recovers the replication settings of a lost state from the servers' configuration. The trusted CAs are recovered from the
+    /// records.
     pub(super) fn from_server_config(config: &Value) -> Self {
         let token = config["acl"]["tokens"]["replication"].as_str();
         State {
@@ -94,14 +95,15 @@ impl ClusterSecrets {
     }
 }
 
-/// Whether other datacenters depend on this one. Removing `spec.federation` does not end that: their
-/// policies have to be deleted.
+/// Whether other datacenters depend on this one. This stays true after `spec.federation` is removed, until the ACL policies of
+/// those datacenters are deleted.
 pub fn is_active(cluster: &ConsulCluster, secrets: Option<&ClusterSecrets>) -> bool {
     cluster.spec.federation.is_some()
         || secrets.is_some_and(|secrets| !secrets.federation.trusted.is_empty())
 }
 
-/// Adopts outside changes: the CAs of other datacenters and, in a secondary datacenter, the gossip key and the exported Secret.
+/// Applies changes made elsewhere: the CAs of other datacenters. A secondary datacenter also adopts a new gossip key and a
+/// re-exported Secret.
 pub(super) fn follow(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -208,8 +210,8 @@ pub(super) fn publish(
             .map(|record| record.next_key.clone()),
         None => secrets.gossip_next.as_deref().map(digest_of),
     };
-    // Agents that start with the next key cannot gossip until it is in use, so no datacenter stores the key before all have
-    // accepted it.
+    // Announce the new key only after all datacenters have accepted it. Secondaries then store it, and agents that start with it
+    // cannot gossip until it is in use.
     let is_accepted = wait_for_acceptance(cluster, secrets, Some(records)).is_none();
     let key = if is_accepted {
         secrets.gossip_next.as_ref()
@@ -228,7 +230,7 @@ pub(super) fn publish(
     (published != Some(&record)).then_some(Action::Publish(Record { serial, ..record }))
 }
 
-/// The wait before the agents switch to certificates of a CA that another datacenter does not trust yet.
+/// Delays the switch to new certificates until all other datacenters trust their CA.
 pub(super) fn wait_for_trust(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -241,7 +243,8 @@ pub(super) fn wait_for_trust(
         return None;
     }
     let needed = digests(&next.authorities);
-    // An expected datacenter starts with the primary's CA, and reads the records of the others.
+    // A secondary need not wait for a datacenter that has not joined yet. That datacenter starts with the primary's CA, and then
+    // reads the records of the others.
     let is_secondary = cluster.spec.secondary_of().is_some();
     let trusts = |_: &str, record: &Record| {
         record.trusts.is_superset(&needed) || (record.is_expected && is_secondary)
@@ -276,8 +279,7 @@ fn wait_for_acceptance(
         .or_else(|| wait_for_presence(cluster, secrets, records))
 }
 
-/// The wait until all datacenters are alive. A keyring change would otherwise succeed without a datacenter that gossip has
-/// reaped.
+/// Waits until all datacenters are alive. Otherwise a keyring change could succeed but miss a datacenter that gossip has reaped.
 pub(super) fn wait_for_presence(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,

@@ -174,7 +174,8 @@ pub(super) fn user_certificates(
     }))
 }
 
-/// Reissues the certificates in an earlier cluster's Secret if they are for another datacenter or domain. Otherwise None.
+/// Reissues the certificates in a Secret left by an earlier cluster, if they are for another datacenter or domain. Returns None
+/// if they still match.
 ///
 /// # Errors
 /// As for [`issue()`].

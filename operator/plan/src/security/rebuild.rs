@@ -103,7 +103,7 @@ pub fn rebuild(
         gossip_key: servers.gossip_key()?,
         gossip_next: None,
         gossip_old: None,
-        // Unknown, so the key counts as old if the spec limits its age.
+        // The creation time is unknown. With 0, the key is rotated if the spec limits its age.
         gossip_key_created: 0,
         // The two Secrets are not written atomically, so they may differ during a rotation. Trusting both CAs is always correct.
         authorities: match (servers.authorities()?, clients.authorities()?) {
@@ -124,7 +124,7 @@ pub fn rebuild(
             recovery: servers.token(&server_acl, "agent_recovery")?,
             client_recovery: clients.token(&client_acl, "agent_recovery")?,
         },
-        // Unknown, so rotation requests may be applied again.
+        // The completed rotation requests are unknown, so they may be applied again.
         done: BTreeMap::new(),
         rebuild: RebuildState::InProgress,
         federation: if servers.has(federation::FILE) {

@@ -13,7 +13,7 @@ pub struct Stages {
     pub gossip: Stage,
     /// TLS.
     pub tls: Stage,
-    /// ACLs, which have no stage [`Stage::Outgoing`].
+    /// Stage of ACLs. They skip [`Stage::Outgoing`].
     pub acl: Stage,
 }
 

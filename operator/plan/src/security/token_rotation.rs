@@ -11,7 +11,7 @@ use super::decide::{Action, Evidence, rotation_request};
 use super::{ClusterSecrets, OPERATOR_TOKEN, UserSecrets, accessor_in};
 use operator_api::crd::{ConsulCluster, Stage};
 
-/// Key of the [`State`] in the cluster's Secret, and in that of the servers.
+/// Key under which the [`State`] is stored, both in the cluster's Secret and in the Secret that servers mount.
 pub(super) const FILE: &str = "tokens.json";
 
 /// Annotation that requests a new management token.
@@ -23,7 +23,7 @@ const REVOKED_MAX: usize = 16;
 /// The rotation state of the management tokens.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// The tokens in effect. The Secret's key `token` differs from them after a manual edit.
+    /// The tokens that are in effect. After a manual edit of the Secret, its key `token` differs from this management token.
     pub current: Pair,
     /// The tokens that are being created.
     next: Option<Pair>,
@@ -37,7 +37,8 @@ pub struct State {
     pub serial: u32,
 }
 
-/// Secret IDs of the management token and the operator's token. Either can read the other, so they are replaced together.
+/// Secret IDs of the management token and the operator's token. Each token has permission to read the other, so they are replaced
+/// together.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pair {
     management: String,
@@ -105,7 +106,7 @@ impl State {
         }
     }
 
-    /// The secrets that have to exist.
+    /// The secret IDs of the tokens that must exist in the cluster.
     fn needed(&self) -> Vec<&String> {
         match &self.next {
             Some(next) => vec![&next.management, &next.operator],
@@ -120,7 +121,7 @@ impl State {
             .collect()
     }
 
-    /// The changes that create missing tokens, and then revoke former ones. None needs a restart.
+    /// The operations that create missing tokens and then revoke former tokens. They need no restart.
     pub fn repairs(&self, known: &[KnownToken]) -> Vec<TokenOp> {
         let is_missing = |secret: &&String| known.iter().all(|token| token.secret.0 != **secret);
         let missing = self.needed().into_iter().filter(is_missing);
@@ -137,7 +138,7 @@ impl State {
             .collect()
     }
 
-    /// The secrets to look up for [`Evidence::management_tokens`].
+    /// The secret IDs of the tokens to look up for [`Evidence::management_tokens`].
     pub fn watched(&self) -> Vec<&String> {
         self.needed().into_iter().chain(&self.revoked).collect()
     }
@@ -151,7 +152,7 @@ pub fn description(cluster: &ConsulCluster) -> String {
     format!("{OPERATOR_TOKEN} {namespace}/{name} in datacenter {datacenter}")
 }
 
-/// The state of a cluster that enforces ACLs and has former management tokens.
+/// The rotation state, if the cluster enforces ACLs and has revoked management tokens. Otherwise None.
 pub fn after_rotation(secrets: &ClusterSecrets) -> Option<&State> {
     let state = secrets.tokens.rotation.as_ref()?;
     (secrets.stages.acl == Stage::Full && !state.revoked.is_empty()).then_some(state)
@@ -161,7 +162,7 @@ fn given(user_secrets: &UserSecrets) -> Option<&String> {
     user_secrets.management.as_ref()?.as_ref().ok()
 }
 
-/// Whether a rotation was asked for, and has not reached the restart of the servers.
+/// Whether a rotation was requested, and has not restarted the servers yet.
 pub fn is_pending(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -178,7 +179,7 @@ pub fn is_pending(
     is_requested && secrets.stages.acl == Stage::Full
 }
 
-/// Whether `spec.acl.tokenSecretRef` has another token than the management token.
+/// Whether the token in `spec.acl.tokenSecretRef` differs from the management token.
 pub(super) fn is_reference_unused(secrets: &ClusterSecrets, user_secrets: &UserSecrets) -> bool {
     secrets.stages.acl == Stage::Full
         && given(user_secrets).is_some_and(|given| *given != secrets.tokens.management)

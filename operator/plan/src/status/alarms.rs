@@ -9,8 +9,8 @@ use operator_api::crd::{Alarm, ConsulClusterStatus, Remedy, condition};
 
 /// Maximum number of alarms in a status. One wrong join can raise an alarm for each agent of another cluster.
 const ALARMS_MAX: usize = 10;
-/// Limits of the schema. An agent of another cluster chooses its own name, and must not make the
-/// API server reject the status.
+/// Maximum length of a node name in the CRD schema. Longer names are truncated, so that an agent of another cluster cannot make
+/// the API server reject the status.
 const NODE_CHARS_MAX: usize = 253;
 const MESSAGE_CHARS_MAX: usize = 2048;
 
@@ -31,7 +31,7 @@ pub fn kind(name: &str) -> Option<AlarmKind> {
         .find(|kind| reason(*kind) == name)
 }
 
-/// The most severe alarms, in that order, and the remedies for those about damaged servers.
+/// The most severe alarms, sorted by severity, and a remedy for each alarm about a damaged server.
 pub(super) fn alarms(state: &ClusterState<'_>) -> (Vec<Alarm>, Vec<Remedy>) {
     let mut found = BTreeMap::new();
     let damaged = state.slots().iter();
@@ -40,7 +40,7 @@ pub(super) fn alarms(state: &ClusterState<'_>) -> (Vec<Alarm>, Vec<Remedy>) {
         .collect();
 
     for alarm in state.alarms() {
-        // Both sides raise alarms about each other. Report only the damaged side, whose data should be replaced.
+        // Diverged servers raise alarms about each other. Report only the damaged servers, whose data should be replaced.
         if !damaged.iter().any(|(kind, _)| *kind == alarm.kind) {
             let entry = found.entry((alarm.kind, alarm.node));
             entry.or_insert_with(|| (alarm.text.replace('\n', " "), None));

@@ -1,5 +1,5 @@
-//! Computes the conditions. What cannot be observed is `Unknown`, so that a dead cluster does not
-//! keep its last `True`.
+//! Computes the conditions. A condition that cannot be observed is `Unknown`, so that a dead cluster does not keep its last
+//! `True`.
 
 mod federation;
 
@@ -83,7 +83,8 @@ pub(super) fn conditions(
         .collect()
 }
 
-/// None until a leader has reported its quota. The message has no sizes, which would change at each write.
+/// The condition for the state quota. None until a leader has reported its quota. The message has no sizes, because they would
+/// change with each write.
 fn within_quota(state: &ClusterState<'_>, before: &[Condition]) -> Option<ConditionValue> {
     let remedy = "`agent operator usage state` shows what fills it: delete that, or raise the memory limit in spec.resources, or spec.stateQuota";
     let was_reported = before
@@ -215,7 +216,8 @@ fn objects_applied(problems: &[Problem]) -> ConditionValue {
     }
 }
 
-/// The value of `Ready`: that of the first needed condition that is not `True`, or else derived from the step.
+/// The value of `Ready`. It copies the first of the `needed` conditions that is not `True`. If all are `True`, it is derived from
+/// the step.
 fn ready(step: &Step, needed: [&ConditionValue; 4]) -> ConditionValue {
     if let Some(unmet) = needed.into_iter().find(|said| said.status != "True") {
         return unmet.clone();
@@ -266,7 +268,7 @@ fn hibernated(state: &ClusterState<'_>, step: &Step) -> Option<ConditionValue> {
     (state.desired.hibernate && told).then(|| no(condition::HIBERNATED, message))
 }
 
-/// Whether servers run and none of them responds.
+/// Whether servers are running but none of them responds.
 fn silent(state: &ClusterState<'_>) -> bool {
     let running = || state.servers().filter(|agent| agent.running().is_some());
     running().next().is_some() && running().all(|agent| agent.answers.is_none())
@@ -298,8 +300,8 @@ fn available(state: &ClusterState<'_>) -> ConditionValue {
         Some(why) => return unknown("NoAnswer", why.to_string()),
         None => {}
     }
-    // Also counts voters that are about to stop or trail a little: they still accept writes. A new
-    // voter may not know its cluster yet when it is queried before the leader.
+    // Voters that are about to stop or lag slightly also count, because they still accept writes. A new voter may not know its
+    // cluster ID yet, if it was queried before the leader.
     let votes_now = |slot: &&Slot| {
         state.votes(slot) && state.server(slot).answers.is_some() && state.foreign(slot).is_none()
     };
@@ -352,7 +354,7 @@ fn bootstrapped(state: &ClusterState<'_>, before: &[Condition]) -> ConditionValu
     if !matches!(state.observed.bootstrap, BootstrapState::Done(_)) {
         return no("NotFormed", "the cluster does not exist yet");
     }
-    // An outage does not undo a bootstrap.
+    // Once `Bootstrapped` is true, it stays true during an outage.
     if silent(state) && !condition::is_true(before, condition::BOOTSTRAPPED) {
         return unknown("NoAnswer", silence(state));
     }

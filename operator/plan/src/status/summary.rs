@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use crate::plan::{Step, Waiting};
 use operator_api::crd::{ConsulClusterStatus, condition};
 
-/// Length above which a message is given only once. Shorter ones take about one line of a terminal.
+/// Messages longer than this appear in full in only one condition. Shorter ones take about one line of a terminal.
 const LONG_MESSAGE_BYTES: usize = 140;
 
 /// Length to which a long `status.message` is truncated, leaving room for the reference to a condition.
@@ -38,10 +38,11 @@ fn reason<'a>(status: &'a ConsulClusterStatus, step: &Step) -> Option<&'a str> {
     })
 }
 
-/// Cuts a long `status.message`. Its beginning stays, because `kubectl get -o wide` and Argo CD show no condition.
+/// Truncates a long `status.message`. The beginning is kept, because `kubectl get -o wide` and Argo CD do not show conditions.
 fn cut_message(status: &mut ConsulClusterStatus, step: &Step) {
     let source = match step {
-        // These messages are short. Any text appended to them comes from several conditions, so no single reference fits.
+        // These steps have short messages. Any appended text comes from several conditions, so there is no single one to refer
+        // to.
         Step::Steady | Step::Hibernated { .. } => return,
         Step::Stalled(_) => condition::STALLED,
         _ => condition::RECONCILING,
@@ -55,7 +56,7 @@ fn cut_message(status: &mut ConsulClusterStatus, step: &Step) {
     }
 }
 
-/// Replaces each long message that a more important condition contains by a reference to that condition.
+/// If a more important condition already contains a long message, replaces that message with a reference to that condition.
 fn refer_to_repeated_messages(conditions: &mut [Condition]) {
     let mut by_importance: Vec<_> = conditions.iter_mut().collect();
     by_importance.sort_by_key(|found| importance(found));
@@ -77,10 +78,10 @@ fn refer_to_repeated_messages(conditions: &mut [Condition]) {
 /// Which condition keeps a repeated message, the most important first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Importance {
-    /// Helm and Flux show the message of `Stalled` or `Reconciling`, whichever is true. The next reconcile reads the
-    /// lines of `ObjectsApplied`, to publish each Event once.
+    /// Never shortened. Helm and Flux show the message of `Stalled` or `Reconciling`, whichever is true. The next reconcile reads
+    /// the lines of `ObjectsApplied` to avoid publishing an Event twice.
     AlwaysWhole,
-    /// While no server responds, the other conditions about servers repeat this one.
+    /// The condition `Available`. While no server responds, the other conditions about servers repeat its message.
     Available,
     Specific,
     /// `Ready`, and `Reconciling` while it is false, only sum up other conditions.

@@ -1,4 +1,4 @@
-//! Checks a revision in a Job before any agent gets it. If the check cannot run, the trial on the first agent decides.
+//! Checks a revision in a Job before any agent gets it. If the Job cannot run, the revision is only tested on the first agent.
 
 use agent_types::formats::Formats;
 
@@ -28,15 +28,15 @@ pub enum CheckResult {
     Succeeded,
     /// An agent with this revision would not start.
     Refused(String),
-    /// The pod lacks something that only this revision needs, and that may appear: a node, an image, a Secret.
+    /// The pod is waiting for something that only this revision needs, such as a node, an image or a Secret. It may still appear.
     Lacks(String),
     /// The pod is blocked by this obstacle, which may block the pods of all revisions.
     Blocked(Obstacle, String),
-    /// There will be no result, for a reason that has nothing to do with the change.
+    /// The check cannot run, for a reason that is unrelated to the change.
     Impossible(String),
 }
 
-/// The reason why a pod cannot run, in the order in which Kubernetes checks.
+/// The reason why a pod cannot run. The variants are in the order in which Kubernetes checks them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     /// Admission control rejects the pod.
@@ -48,7 +48,7 @@ pub enum Obstacle {
 }
 
 impl CheckResult {
-    /// Whether, given this result of a small pod, a pod with the agents' resources might get further.
+    /// Whether this result of a small pod may be due to its size, so that a pod with the agents' resources should be tried.
     pub fn depends_on_size(&self) -> bool {
         matches!(
             self,
@@ -68,8 +68,8 @@ impl CheckResult {
         )
     }
 
-    /// Compares a blocked check with its control: the same Job with the template that the agents have. If that gets
-    /// further, the checked revision is the cause, and would also stop an agent.
+    /// Compares a blocked check with a control Job, which is the same Job with the agents' current template. If the control Job
+    /// gets further, the checked revision causes the block and would also keep an agent from starting.
     pub fn compared_with(self, control: CheckResult) -> CheckResult {
         let Self::Blocked(obstacle, why) = self else {
             return self;
@@ -87,8 +87,8 @@ impl CheckResult {
     }
 }
 
-/// Starts the check. It stops no agent, so it does not wait for a healthy cluster, and the change may be the fix. If the cluster
-/// is about to hibernate, a new image is checked after the cluster has resumed.
+/// Starts the check without waiting for a healthy cluster, because the check stops no agent and the change may be the fix. If the
+/// cluster is about to hibernate, a new image is only checked after the cluster has resumed.
 pub(crate) fn start(state: &ClusterState<'_>) -> Option<Step> {
     let check = state.observed.image_check.as_ref()?;
     let is_later = state.desired.hibernate && check.subject == CheckSubject::Image;
@@ -98,8 +98,8 @@ pub(crate) fn start(state: &ClusterState<'_>) -> Option<Step> {
     result(state)
 }
 
-/// Delays a hibernation for the check of a new configuration, or of an image that has interrupted a rollout. The servers must
-/// hibernate with a single revision that all of them have run.
+/// Delays a hibernation while a new configuration is being checked. An image check only delays it if the new image has
+/// interrupted a rollout. The servers must hibernate with a single revision that all of them have run.
 pub(crate) fn before_hibernation(state: &ClusterState<'_>) -> Option<Step> {
     let check = state.observed.image_check.as_ref()?;
     let is_interrupted = state
@@ -111,8 +111,10 @@ pub(crate) fn before_hibernation(state: &ClusterState<'_>) -> Option<Step> {
     None
 }
 
-/// The step, wait or stall for a check that has not passed. If the cluster is about to hibernate, an image check is still due. It
-/// is started here when a server fails to start, because the new image may be the fix.
+/// The step, wait or stall for a check that has not passed.
+///
+/// Before a hibernation, [`start`] skips the image check. This function still starts it when a server fails to start, because the
+/// new image may be the fix.
 pub(crate) fn result(state: &ClusterState<'_>) -> Option<Step> {
     let check = state.observed.image_check.as_ref()?;
     let image = check.image.clone();

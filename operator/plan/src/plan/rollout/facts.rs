@@ -15,7 +15,7 @@ use crate::plan::{ClusterState, Slot};
 /// Minimum time for which the first agent must work with a change. Most bad changes crash within seconds.
 const TRIAL_TIME_MIN: Duration = Duration::from_secs(15);
 
-/// The facts about a role.
+/// Collects the [`Facts`] of one role.
 pub(super) fn collect(
     state: &ClusterState<'_>,
     role: Role,
@@ -90,7 +90,7 @@ pub(super) struct Listed<'a> {
     pub unreachable: Option<&'static str>,
 }
 
-/// The agents of a role, by ordinal. Those that were started by hand have no revision, and are left out.
+/// The agents of a role, by ordinal. Agents that were started by hand are left out, because they have no revision.
 pub(super) fn agents<'a>(
     state: &ClusterState<'a>,
     role: Role,
@@ -143,7 +143,7 @@ fn client<'a>(state: &ClusterState<'a>, slot: &'a Slot) -> Listed<'a> {
     }
 }
 
-/// Lists a node agent by its probe results, because there are too many node agents to query.
+/// Describes a node agent by its probe results alone, because there are too many node agents to query each one.
 fn node_agent<'a>(name: &'a str, agent: &'a Agent) -> Listed<'a> {
     let responds = agent.is(|running| running.start == Start::Complete);
     Listed {
@@ -155,7 +155,7 @@ fn node_agent<'a>(name: &'a str, agent: &'a Agent) -> Listed<'a> {
     }
 }
 
-/// Whether a server needs the address of the spec to take part in the cluster.
+/// Whether a server is cut off from the cluster and advertises an outdated address, so that it needs the spec's new address.
 fn is_unreachable(state: &ClusterState<'_>, slot: &Slot) -> bool {
     let addresses = &state.observed.addresses;
     let is_cut_off = addresses.lost.contains(&slot.name) || !state.caught_up(slot);
@@ -168,7 +168,7 @@ fn has_quorum(state: &ClusterState<'_>) -> bool {
     state.majority_responds() && 2 * lost < state.voters()
 }
 
-/// None for an agent that has never been started.
+/// Converts an agent to a [`Member`] of the rollout. None if the agent has never been started.
 fn member(
     state: &ClusterState<'_>,
     workload: &Workload,

@@ -13,8 +13,8 @@ pub struct Member {
     pub name: String,
     /// Hash of the agent's template. None if it matches no template, for example after a partial resize.
     pub template: Option<String>,
-    /// Hash of the reloadable settings that the agent reports. None if it does not respond, or its role gets settings without a
-    /// trial.
+    /// Hash of the reloadable settings that the agent reports. None if the agent does not respond, or if settings are not rolled
+    /// out one agent at a time in its role.
     pub settings: Option<String>,
     /// The agent's health.
     pub health: Health,
@@ -40,8 +40,8 @@ pub enum Health {
     Lost,
     /// Its pod or container is being created, and Kubernetes reports no problem.
     Pending(String),
-    /// Its pod is refused, or lacks a node, an image, a volume or a Secret, possibly only for a sidecar. Or the
-    /// other servers cannot reach its address.
+    /// The agent's pod was rejected, or is waiting for a node, an image, a volume or a Secret, possibly only for a sidecar. Also
+    /// used if the other servers cannot reach the agent's address.
     Blocked(String),
     /// The agent is past its startup time but does not serve, or another container of its pod is not ready.
     Unready(String),
@@ -62,7 +62,7 @@ pub enum Presence {
     Down,
 }
 
-/// The parts of the observation, outside of the agent's own entry, that its health depends on.
+/// The facts about the rest of the cluster that an agent's health depends on.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Context<'a> {
     pub responds: bool,
@@ -84,7 +84,8 @@ impl Member {
         matches!(self.presence, Presence::Serving | Presence::Responding)
     }
 
-    /// Whether the last crash was a sidecar's while the agent is not serving. Many sidecars exit until the agent serves.
+    /// Whether the last crash was that of a sidecar, and the agent is not serving yet. Many sidecars keep exiting until the agent
+    /// serves.
     pub fn sidecar_waits_for_agent(&self) -> bool {
         let crash = self.crash.as_ref();
         let is_of_sidecar = crash.is_some_and(|crash| crash.container != names::CONTAINER);
@@ -168,13 +169,14 @@ impl Health {
         Health::Unready(cause.to_owned())
     }
 
-    /// None if the agent's container runs.
+    /// The health of an agent whose container is not running. None if it is running.
     fn of_stopped_container(agent: &Agent, running: &Running) -> Option<Health> {
         let health = match (running.start, agent.stuck()) {
             (Start::Uncreated | Start::Waiting, Some(cause)) => Health::Blocked(cause.to_owned()),
             (_, Some(cause)) => Health::Broken(cause.to_owned()),
             (Start::Uncreated, None) => Health::Pending("its pod was not created".to_owned()),
-            // The platform reports a failing init container only after several restarts, and only during a back-off.
+            // Use the last crash as the cause, because the platform reports a failing init container only after several restarts,
+            // and only during a back-off.
             (Start::Waiting | Start::Failing, None) => Health::Pending(match &agent.crash {
                 Some(crash) => crash.cause.clone(),
                 None => "its container has not started".to_owned(),

@@ -28,7 +28,8 @@
 //! - A revert needs no turns. The planner still waits for its check before it stops a working agent.
 //! - A retry does not wait for the end of a rollback, because the change may be the only revision that can start.
 //!
-//! `progress.rs` describes the turns within `Updating`.
+//! In `Updating`, the agents take turns: one agent gets the change, and passes its turn by working with it for some time.
+//! `progress.rs` has the details.
 
 #[cfg(test)]
 mod exploration;
@@ -52,13 +53,13 @@ const RETRY_PAUSE_MIN: SignedDuration = SignedDuration::from_mins(2);
 /// Longest pause between automatic retries.
 const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_hours(4);
 
-/// Factor by which the pause grows. It is large, because each attempt may keep an agent down until the deadline.
+/// Factor by which the pause grows after each retry. It is large, because each attempt may keep an agent down until the deadline.
 const RETRY_PAUSE_FACTOR: i32 = 4;
 
 /// Number of automatic retries after which a change that is postponed again counts as overdue.
 const POSTPONEMENTS_MAX: u32 = 2;
 
-/// Number of automatic retries for a single server, where each attempt could be an outage until the deadline.
+/// Maximum number of automatic retries in a single-server cluster, where each attempt could cause an outage until the deadline.
 const SINGLE_SERVER_RETRIES_MAX: u32 = 1;
 
 /// The rollout of one change in one role.
@@ -80,7 +81,7 @@ pub struct Change {
     pub template: String,
     /// Hash of the settings that a running agent can reload.
     pub settings: String,
-    /// A value that the user changes to ask for a retry. That makes it a new change, so `retries` returns to 0.
+    /// A value that the user changes to request a retry. A different value counts as a new change, which resets `retries` to 0.
     pub retry_token: String,
 }
 
@@ -88,17 +89,17 @@ pub struct Change {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum State {
-    /// There is no change, or every agent has passed.
+    /// No change is pending, or all agents have been updated successfully.
     #[default]
     Idle,
     /// No agent gets the change before it has passed its check.
     Checking {
-        /// The agent that was being updated, or had failed, when this change or retry arrived. It is rolled back in `Refused`,
-        /// and is reloaded first if it does not respond.
+        /// The agent that was being updated, or had failed, when this change or retry arrived. If the check fails, this agent is
+        /// rolled back. If the agent does not respond, it is the first to be reloaded.
         interrupted: Option<String>,
     },
-    /// The change has failed its check. The interrupted agent returns to the last good revision once that has passed
-    /// its check. Agents that had passed with an earlier edit keep it.
+    /// The change has failed its check. The interrupted agent is rolled back once the last good revision has passed its own
+    /// check. Agents that were successfully updated to an earlier edit of the spec keep that edit.
     Refused {
         /// As in `Checking`.
         interrupted: Option<String>,
@@ -129,7 +130,7 @@ pub enum State {
     },
 }
 
-/// Why a turn has failed.
+/// Why the update of an agent has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Failure {
@@ -139,7 +140,7 @@ pub struct Failure {
     pub cause: String,
     /// The crash, if the turn failed because of one.
     pub crash: Option<Crash>,
-    /// Whether the agent was only late: its pod was pending or blocked.
+    /// Whether the agent only missed the deadline because its pod was pending or blocked.
     pub was_late: bool,
     /// Whether the change is to blame.
     pub verdict: Verdict,
@@ -153,8 +154,8 @@ pub struct Failure {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Verdict {
-    /// There is evidence against the change: the agent crashed, refused it, or ran and stayed unready. The cluster is
-    /// `Stalled` until a person edits the spec or asks for a retry.
+    /// There is evidence against the change: the agent crashed, rejected the change, or ran but stayed unready. The cluster is
+    /// `Stalled` until the user edits the spec or requests a retry.
     Broken,
     /// There is no evidence against the change, but the deadline has passed, or the change was postponed too often. The cluster
     /// is `Stalled` until the automatic retry. A single server gets only one such retry.
@@ -167,7 +168,7 @@ pub enum Verdict {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Obstacle {
-    /// See [`Facts::can_restore_template`].
+    /// The last good template is lost, or an agent's data would be lost or unreadable. See [`Facts::can_restore_template`].
     Irreversible,
     /// The last good revision has failed its check, for this reason.
     CannotStart(String),
@@ -189,7 +190,7 @@ pub enum Target {
 pub enum Check {
     /// There is no result yet.
     Pending,
-    /// The revision may be used. That includes a check that cannot run at all, which is reported.
+    /// The revision may be used. A check that cannot run at all also counts as passed, and is reported to the user.
     Passed,
     /// An agent with the revision would not start now, for this reason.
     Failed(String),
@@ -204,8 +205,8 @@ pub struct Facts {
     pub good: Revision,
     /// What the spec asks for.
     pub change: Change,
-    /// The check of the change. For clients and node agents, it includes the rollout of the servers.
-    /// It always refers to the current spec, but does not yet reflect an automatic retry that starts in this call.
+    /// The result of the change's check. For clients and node agents, it only passes once the servers have been updated. It
+    /// always refers to the current spec, but does not yet reflect an automatic retry that starts in this call.
     pub check: Check,
     /// The check of the last good revision.
     pub rollback_check: Check,
@@ -213,8 +214,8 @@ pub struct Facts {
     pub can_restore_template: bool,
     /// The agents, from the lowest ordinal to the highest.
     pub members: Vec<Member>,
-    /// Whether agents that are not among the members lack the change: node agents that Kubernetes has yet to replace, or
-    /// agents that have not been started.
+    /// Whether agents outside of `members` still lack the change: node agents that Kubernetes has not replaced yet, or agents
+    /// that have not been started.
     pub awaits_other_agents: bool,
     /// Whether the members are servers, and whether they have a quorum.
     pub quorum: Quorum,
@@ -222,8 +223,8 @@ pub struct Facts {
     pub first_trial_time: Duration,
     /// How long each further agent must work with it.
     pub later_trial_time: Duration,
-    /// `updatePolicy.progressDeadlineSeconds`. It limits two times separately: how long an agent is pending or blocked,
-    /// and how long it runs without passing. The time in which it is starting, stopping or lost does not count.
+    /// `updatePolicy.progressDeadlineSeconds`. It applies separately to the time that an agent is pending or blocked, and to the
+    /// time that it runs without passing its turn. Time in which the agent is starting, stopping or lost does not count.
     pub deadline: Duration,
 }
 
@@ -286,13 +287,13 @@ impl Rollout {
         };
 
         match self.state {
-            // The agent has kept the change, and has started with it after all.
+            // No rollback has happened yet, so retry if the agent was only late and now works with the change.
             State::CheckingRollback { .. } | State::Stuck { .. } => {
                 let is_working = matches!(member.health, Health::Working(_));
                 failure.was_late && is_working && facts.has_spec_template(member)
             }
-            // The rollback check cannot always run, so the old revision may be blocked, too. In an outage, retry even a failed
-            // change.
+            // The last good revision may be unable to start too, because its check cannot always run. If that causes an outage,
+            // retry the change although it has failed.
             State::RollingBack { .. } => {
                 let is_blocked = matches!(member.health, Health::Blocked(_));
                 let has_paused = facts.now.duration_since(failure.at) >= self.retry_pause();
@@ -388,7 +389,7 @@ impl Rollout {
 
         match &facts.rollback_check {
             Check::Passed => State::RollingBack { failure },
-            // A rollout that is `Stuck` stays so while an expired check is repeated.
+            // Keep the state, so that a `Stuck` rollout stays `Stuck` while an expired check is repeated.
             Check::Pending => self.state.clone(),
             Check::Failed(cause) => State::Stuck {
                 failure,
@@ -423,8 +424,8 @@ impl Rollout {
     }
 }
 
-/// Whether the rollback starts without a passed check, because the quorum needs the failed server. All targets become `Good`, but
-/// the planner stops no working server until the failed server is back, so its start serves as the check.
+/// Whether the rollback starts without waiting for its check, because the quorum needs the failed server. The planner stops no
+/// working server until the failed one is back, so restarting the failed server takes the place of the check.
 fn skips_rollback_check(failure: &Failure, facts: &Facts) -> bool {
     let Some(member) = facts.member(&failure.agent) else {
         return false;
@@ -433,11 +434,11 @@ fn skips_rollback_check(failure: &Failure, facts: &Facts) -> bool {
         return false;
     }
 
-    // A crash loop does not end by itself, so without a quorum it is rolled back whatever the check says. A blocked pod
-    // may still start, so it keeps the change if the check fails.
+    // Without a quorum, a crash-looping server is rolled back whatever the check says, because a crash loop does not end by
+    // itself. A blocked pod may still start, so it keeps the change if the check fails.
     let has_nothing_to_lose =
         matches!(member.health, Health::Broken(_)) && facts.quorum == Quorum::Missing;
-    // Another server is down. The check's pod may be on the node that has failed, so it may never give a result.
+    // If another server is down, do not wait for the check. Its pod may be on the failed node and never produce a result.
     let cannot_wait =
         facts.other_server_down(member).is_some() && facts.rollback_check == Check::Pending;
     has_nothing_to_lose || cannot_wait
@@ -477,7 +478,7 @@ impl State {
         }
     }
 
-    /// The failure, in the states that follow one.
+    /// The failure that ended the update. None in states without a failure.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
             State::Idle | State::Checking { .. } | State::Refused { .. } | State::Updating(_) => {
@@ -511,7 +512,8 @@ impl Facts {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// Whether the agent has the spec's template. True for a not yet updated agent if only the settings change.
+    /// Whether the agent has the spec's template. If only reloadable settings change, this is true even before the agent is
+    /// updated.
     pub(super) fn has_spec_template(&self, member: &Member) -> bool {
         member.template.as_ref() == Some(&self.change.template)
     }
@@ -525,7 +527,7 @@ impl Facts {
         member.template.as_ref() == Some(&self.good.template)
     }
 
-    /// Whether the agent has the last good template, and reports no other settings than the last good ones.
+    /// Whether the agent has the last good template, and reports either the last good settings or none.
     fn has_good_revision(&self, member: &Member) -> bool {
         let has_good_settings = member.settings.is_none() || member.settings == self.good.settings;
         self.has_good_template(member) && has_good_settings

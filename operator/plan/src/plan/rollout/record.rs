@@ -18,7 +18,7 @@ use crate::plan::ClusterState;
 pub struct Record {
     /// The state machine.
     pub rollout: Rollout,
-    /// When the workload last began an update or a rollback. Older Events are about another template.
+    /// When the workload last began an update or a rollback. Kubernetes Events from before that time concern another template.
     pub since: Timestamp,
     pub(super) baseline: Baseline,
 }
@@ -29,7 +29,7 @@ pub struct Record {
 pub(super) struct Baseline {
     /// Version of the agents, and the data formats that were in use.
     release: Option<(String, Formats)>,
-    /// Whether another version has reported a format since then that the former version may not read.
+    /// Whether an updated agent has reported a data format that the previous version may be unable to read.
     pub has_newer_data: bool,
     /// Whether all agents served in pods that were not ready, for example because of a sidecar.
     pub were_pods_unready: bool,
@@ -55,7 +55,8 @@ impl Record {
 }
 
 impl Baseline {
-    /// Records the baseline from agents that are not updated yet, and whether an updated agent has written a newer format.
+    /// Records the baseline from the agents that are not updated yet. Also records whether an updated agent has written a newer
+    /// format.
     pub(super) fn update(&mut self, state: &ClusterState<'_>, role: Role, workload: &Workload) {
         let agents = facts::agents(state, role, workload);
         let is_unchanged = |running: &Running| running.revision == workload.good.template;

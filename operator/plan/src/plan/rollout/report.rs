@@ -28,7 +28,7 @@ pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Option<Step> {
     Some(Step::CheckRollback { role })
 }
 
-/// Waits while an agent of this role has the change, and has neither passed nor been rolled back.
+/// Waits while an agent of this role is running the change on trial, until it has passed or has been rolled back.
 pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step> {
     let RoleRollout { record, facts } = state.rollouts.roles.get(&role)?;
     match &record.rollout.state {
@@ -68,9 +68,9 @@ pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step
     }
 }
 
-/// Whether the agent has yet to be started, restarted or resized for its turn, or is to be removed.
+/// Whether the planner still has to start, restart, resize or remove the agent, so that there is no trial to wait for.
 fn awaits_step(state: &ClusterState<'_>, role: Role, member: &Member) -> bool {
-    // A surplus server may never join, so it would fail a good change at the deadline.
+    // Do not wait for a surplus server. It may never join, and a good change would then fail at the deadline.
     let mut surplus = state.desired.unwanted().iter();
     if surplus.any(|slot| slot.name == member.name) {
         return true;
@@ -105,7 +105,7 @@ pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Op
     await_verdict(state, Role::Servers).or_else(|| failure_of(state, Role::Servers))
 }
 
-/// Reports a change that has been rolled back, or cannot be, or is about to be checked for its retry.
+/// Reports an unfinished change: one that was rolled back, cannot be rolled back, or is waiting for the check before a retry.
 pub(crate) fn unfinished(state: &ClusterState<'_>) -> Option<Step> {
     let mut roles = state.rollouts.roles.keys();
     roles.find_map(|role| match state.rollouts.state(*role) {

@@ -38,7 +38,8 @@ impl<'a> ClusterState<'a> {
             && (is_rolled_back || !agent.has_template(&change.template))
     }
 
-    /// Hash of the reloadable settings that this agent's files have. None if a reload would not bring it to its target.
+    /// Hash of the reloadable settings in this agent's configuration files. None if a reload would not bring the agent to its
+    /// target.
     pub(crate) fn target_settings(&self, role: Role, name: &str) -> Option<&'a str> {
         if self.is_outdated(role, name) {
             return None;
@@ -53,7 +54,7 @@ impl<'a> ClusterState<'a> {
             };
         }
 
-        // These agents share their files, which get new settings after the servers have tried them.
+        // The agents of this role share their files. The files only get new settings after the servers have tested them.
         let has_files = self.rollouts.agents_with_new_settings().is_none()
             && self.rollouts.target(role, name) == Target::Change;
         has_files.then_some(&self.desired.live_settings)
@@ -87,7 +88,8 @@ impl<'a> ClusterState<'a> {
             && agent.is(|running| running.uptime_seconds > failure_age)
     }
 
-    /// None for a node agent, which the planner never restarts, and for an agent that was not observed.
+    /// The observed agent with this name. None if it was not observed, or is a node agent, because the planner never restarts
+    /// those.
     pub(crate) fn agent_of(&self, role: Role, name: &str) -> Option<&'a Agent> {
         match role {
             Role::Servers => self.observed.servers.get(name),

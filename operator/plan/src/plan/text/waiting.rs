@@ -216,7 +216,7 @@ impl Display for Unsafe {
 }
 
 impl FederationCheck {
-    /// Advice for the user if this check stays failed.
+    /// Advice for the user if this check keeps failing.
     fn remedy(&self) -> &'static str {
         match self {
             FederationCheck::Join(_) => {

@@ -1,5 +1,5 @@
-//! The Secret that the primary exports for one secondary datacenter. It has certificates for the first
-//! start, and not the private key of the primary's CA.
+//! The Secret that the primary exports for one secondary datacenter. It contains certificates for the secondary's first start,
+//! but not the private key of the primary's CA.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -175,10 +175,11 @@ impl Export {
         })
     }
 
-    /// The certificates of the first start: the exported ones, or else `own` if the primary trusts them.
+    /// The certificates that a new secondary datacenter starts with. These are the exported ones. If none were exported, they are
+    /// `own`, provided that the primary trusts them.
     ///
     /// # Errors
-    /// The primary would refuse the servers.
+    /// The primary would reject the servers' certificate.
     pub(in crate::security) fn first_certificates(
         &self,
         cluster: &ConsulCluster,
@@ -222,8 +223,8 @@ impl Export {
         state
     }
 
-    /// Whether this is a later export with a gossip key that the agents do not have. Their keyrings can only get a new key from
-    /// the primary, over gossip.
+    /// Whether the Secret was exported again with a gossip key that the agents do not have. Such agents are locked out, because
+    /// their keyrings can only get a new key from the primary, over gossip.
     pub fn has_other_key(&self, secrets: &ClusterSecrets) -> bool {
         let known = &secrets.federation.exported_key;
         !known.is_empty()
@@ -231,7 +232,8 @@ impl Export {
             && self.gossip_key != secrets.gossip_key
     }
 
-    /// Sets the token and the addresses, which a later export may change. Returns whether it did.
+    /// Copies the replication token and the addresses to `state`, because a later export may change them. Returns whether
+    /// anything changed.
     pub fn update(&self, state: &mut State) -> bool {
         let token = state
             .replication_token

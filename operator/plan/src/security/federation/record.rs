@@ -29,8 +29,8 @@ service_prefix "" { policy = "read" intentions = "read" }
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Record {
-    /// Increases with each change, and is at least the time of the change in seconds since 1970. It keeps an older record from a
-    /// restored snapshot from removing a trusted CA.
+    /// Version of the record. It increases with each change, and is at least the time of the change in seconds since 1970. Lower
+    /// versions are ignored, so an old record from a restored snapshot cannot remove a trusted CA.
     pub serial: i64,
     /// The CAs of its servers' certificates, in PEM format.
     pub authorities: String,
@@ -38,9 +38,10 @@ pub struct Record {
     pub trusts: BTreeSet<String>,
     /// SHA-256 of the gossip key that the datacenter starts agents with. For the primary, the key that it is about to use.
     pub gossip_key: String,
-    /// SHA-256 of the key that the primary proposes, which a secondary datacenter repeats. Empty if there is none.
+    /// SHA-256 of the next gossip key. The primary proposes it, and a secondary datacenter accepts it by publishing the same
+    /// value. Empty if there is none.
     pub next_key: String,
-    /// Whether it only describes an exported Secret, because the datacenter has not joined yet.
+    /// Whether this is a placeholder for a datacenter whose Secret was exported, but that has not joined yet.
     pub is_expected: bool,
 }
 
@@ -50,7 +51,7 @@ pub fn policy_name(datacenter: &str) -> String {
 }
 
 impl Record {
-    /// The datacenter and the ID of each policy with a record in the answer of `/v1/acl/policies`.
+    /// The datacenter name and policy ID of each record policy in the response of `/v1/acl/policies`.
     pub fn listed(policies: &Value) -> impl Iterator<Item = (&str, &str)> {
         let policies = policies.as_array().into_iter().flatten();
         policies.filter_map(|policy| {

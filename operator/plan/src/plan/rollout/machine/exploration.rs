@@ -121,7 +121,7 @@ impl World {
     fn events(&self) -> Vec<Event> {
         let mut events = vec![Event::Nothing, Event::Minute];
         for (ordinal, server) in self.servers.iter().enumerate() {
-            // At least one server always works, so a total outage is left to the simulations.
+            // The model always keeps one server working. Total outages are covered by the simulations.
             let pods: &[Pod] = match server.pod {
                 Pod::Working if self.count(Pod::Working) > 1 => &[Pod::Starting, Pod::Lost],
                 Pod::Working | Pod::CrashLoop => &[],
@@ -191,7 +191,7 @@ impl World {
         if self.rollout.retries > before.retries {
             self.has_passed_check = None;
         }
-        // A longer pause would add states, but no behaviour.
+        // Reset the retry count, because longer pauses would add states but no new behaviour.
         self.rollout.retries = 0;
         if !self.rollout.state.needs_rollback_check() {
             self.can_former_start = None;
@@ -199,7 +199,8 @@ impl World {
         self.apply_one_target(&facts);
     }
 
-    /// A server that cannot start is replaced at any time, and a working one only while all servers work.
+    /// Brings one server to its target. A server that cannot start is replaced at any time, and a working server only while all
+    /// servers work.
     fn apply_one_target(&mut self, facts: &Facts) {
         let are_all_working = self.count(Pod::Working) == 3;
         for (server, member) in self.servers.iter_mut().zip(&facts.members) {
@@ -294,7 +295,8 @@ impl World {
                 State::Idle => true,
                 State::Updating(_) => self.has_passed_check == Some(true),
                 State::Refused { .. } => self.can_former_start == Some(true),
-                // With one working server, the planner stops none until the failed one has proven the former revision.
+                // The rollback may skip its check if only one server works. The planner then stops no server until the failed one
+                // has started with the last good revision.
                 State::RollingBack { .. } | State::Failed { .. } => {
                     was_rolling_back
                         || !facts.changes_template()

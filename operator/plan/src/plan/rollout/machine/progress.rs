@@ -1,4 +1,5 @@
-//! The state `Updating`: which agent has its turn, and which agents have passed.
+//! The state `Updating`: tracks which agent is being updated (has its "turn"), and which agents were updated successfully
+//! ("passed").
 //!
 //! At most one agent has a turn. [`Turn::judge`] decides how that turn ends.
 
@@ -39,7 +40,8 @@ impl Progress {
             progress.excuse_crash(member);
         }
 
-        // A reload skips unresponsive agents, except one that the interrupted change may have broken.
+        // A reload normally skips unresponsive agents. The interrupted agent gets the first turn anyway, because the earlier
+        // change may have broken it.
         if !facts.changes_template()
             && let Some(member) = interrupted.and_then(|agent| facts.member(agent))
             && !member.responds()
@@ -49,7 +51,7 @@ impl Progress {
         progress
     }
 
-    /// The progress that an earlier release has stored.
+    /// Restores the progress that an earlier release of the operator has stored.
     pub(in crate::plan::rollout) fn resume(
         passed: BTreeSet<String>,
         excused_crashes: BTreeMap<String, Timestamp>,
@@ -61,12 +63,12 @@ impl Progress {
         }
     }
 
-    /// The agent that has its turn.
+    /// The agent that is being updated.
     pub fn agent(&self) -> Option<&str> {
         Some(&self.turn.as_ref()?.agent)
     }
 
-    /// Whether this agent has its turn, or has passed.
+    /// Whether this agent is being updated, or has been updated successfully.
     pub fn has_reached(&self, agent: &str) -> bool {
         self.agent() == Some(agent) || self.passed.contains(agent)
     }
@@ -76,7 +78,7 @@ impl Progress {
         self.excused_crashes.values().any(|at| *at == crashed_at)
     }
 
-    /// How long the agent that has its turn must work without a break.
+    /// How long the agent that is being updated must work without interruption.
     pub(in crate::plan::rollout) fn trial_time(&self, facts: &Facts) -> Duration {
         if self.passed.is_empty() {
             facts.first_trial_time
@@ -148,13 +150,14 @@ impl Progress {
             return true;
         }
 
-        // An agent that was crashing before its reload goes on crashing until the kubelet has updated its files.
+        // Do not blame the change if the agent was failing before its reload: it keeps crashing until the kubelet has updated its
+        // files.
         facts.has_spec_template(member)
             && self.has_reached(&member.name)
             && self.purpose_for(member) == Purpose::Trial
     }
 
-    /// The purpose of this agent's turn. An agent that has passed is judged as in a trial.
+    /// The kind of this agent's turn. For an agent that has already passed, this is [`Purpose::Trial`].
     fn purpose_for(&self, member: &Member) -> Purpose {
         match &self.turn {
             Some(turn) if turn.agent == member.name => turn.purpose,
@@ -168,7 +171,7 @@ impl Progress {
         }
     }
 
-    /// Fails the change on any crash that is not excused, even if the agent has already passed.
+    /// Returns a failure if the agent has had a crash that is attributed to the change, even if the agent has already passed.
     fn judge_crash(&self, member: &Member, facts: &Facts) -> Option<Failure> {
         let crash = member.crash.as_ref()?;
         let excused_until = self.excused_crashes.get(&member.name);
@@ -208,7 +211,8 @@ impl Progress {
             return true;
         }
 
-        // A reload needs an agent that responds. If no agent responds, the former settings may be the cause.
+        // Only an agent that responds can be reloaded. But if no agent responds, the old settings may be the cause, so an agent
+        // that cannot start also gets a turn.
         let is_everyone_silent = !facts.members.iter().any(Member::responds);
         member.responds() || (is_everyone_silent && member.health.cannot_start())
     }
@@ -226,9 +230,9 @@ impl Progress {
 enum Urgency {
     /// The agent's node is unreachable, so its pod cannot be replaced now.
     Lost,
-    /// No other case applies, so the ordinal decides. A StatefulSet can only give a template to its highest ordinals.
+    /// The default, where the highest ordinal goes first. A StatefulSet partition can only update the highest ordinals.
     Ordinary,
-    /// It has the revision of an earlier edit, and only needs a reload, or a restart with the last good template.
+    /// The agent runs an earlier edit of the spec, and only needs a reload, or a restart with the last good template.
     EarlierEdit,
     /// The agent cannot start, or serves in an unready pod. No other agent can be stopped now, and the change may be the fix.
     Impaired,

@@ -1,4 +1,5 @@
-//! One agent's turn, from the moment at which its target becomes the change until it passes or fails.
+//! The update of one agent, called its turn. It begins when the agent is to get the change, and ends when the agent passes or
+//! fails.
 //!
 //! A crash ends a turn, too. [`super::progress`] handles that, because it also applies to agents that have passed.
 
@@ -13,7 +14,8 @@ use crate::plan::rollout::health::{Health, Member};
 /// Time in which Kubernetes usually creates a pod and starts its containers.
 const CREATION_TIME: Duration = Duration::from_secs(10);
 
-/// Time for which an agent must refuse a reload. Until the kubelet has updated its files, it may refuse older settings.
+/// How long an agent must keep rejecting a reload before its turn fails. Until the kubelet has updated its files, it may be
+/// rejecting older settings.
 const REFUSAL_TIME: Duration = Duration::from_secs(60);
 
 /// The turn of one agent.
@@ -25,9 +27,9 @@ pub(super) struct Turn {
     pub purpose: Purpose,
     /// How long the pod has been pending or blocked since the agent last worked.
     waiting: Stopwatch,
-    /// How long the agent has had the chance to work since it was last stopped.
+    /// How long the agent has been running, and so could have become healthy, since it was last stopped.
     running: Stopwatch,
-    /// Start of the unbroken series of observations in which the agent worked with the change.
+    /// Since when every observation has shown the agent working with the change.
     working_since: Option<Timestamp>,
     /// The time of the agent's first refusal to reload, and its latest error.
     refusal: Option<(Timestamp, String)>,
@@ -37,13 +39,13 @@ pub(super) struct Turn {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Purpose {
-    /// The agent was working, and keeps nothing of an earlier edit, or it had the change already. A failure is due to the
-    /// change.
+    /// A failure is blamed on the change. Either the agent already had the change, or it was working and retains nothing from an
+    /// earlier edit of the spec.
     Trial,
     /// The agent was not working, or had the revision of an earlier edit. A failure may have that older cause.
     Correction,
-    /// As `Correction`, in an outage that no rollback would end: the agent was down with the last good template, and
-    /// another server was down, too.
+    /// Like `Correction`, but during an outage that a rollback would not end: the agent was already down with the last good
+    /// template, and another server was down too.
     LastResort,
 }
 
@@ -53,8 +55,8 @@ impl Purpose {
             && !facts.reports_other_settings(member)
             && (facts.changes_template() || member.responds());
         let has_earlier_edit = member.template.is_some() && !facts.has_good_revision(member);
-        // A new pod with the last good template has nothing left of an earlier edit. Another new template may arrive by
-        // a resize, which keeps the process that the earlier edit has harmed.
+        // Returning to the last good template creates a new pod, which retains nothing from an earlier edit. Any other template
+        // may be applied by an in-place resize, which keeps a process that the earlier edit may have harmed.
         let returns_to_good_template =
             !facts.changes_template() && !facts.has_good_template(member);
         let was_sound = matches!(member.health, Health::Working(_))
@@ -63,7 +65,8 @@ impl Purpose {
             return Purpose::Trial;
         }
 
-        // A silent agent may have the settings of an earlier edit. That cannot explain the silence of all agents.
+        // An unresponsive agent may have been broken by the settings of an earlier edit. That is ruled out if no agent responds
+        // at all.
         let may_have_earlier_settings =
             !facts.changes_template() && facts.members.iter().any(Member::responds);
         let is_outage = !member.responds() && facts.other_server_down(member).is_some();
@@ -93,7 +96,8 @@ impl Purpose {
 
 /// Result of [`Turn::judge`].
 pub(super) enum Judgement {
-    /// The agent has not been touched. The turn is offered anew, possibly to a more urgent agent or with another purpose.
+    /// The agent has not been changed yet. The next turn is chosen again, and may go to a more urgent agent or have another
+    /// purpose.
     NotBegun,
     Open(Turn),
     /// The next agent may get the change.
@@ -114,7 +118,7 @@ impl Turn {
         }
     }
 
-    /// Decides whether the turn goes on. The agent passes after `trial_time` of work without a break.
+    /// Decides whether the turn continues, passes or fails. The agent passes after working for `trial_time` without interruption.
     pub(super) fn judge(
         mut self,
         member: &Member,
@@ -145,15 +149,15 @@ impl Turn {
 
         match &member.health {
             Health::Working(unbroken) => {
-                // `unbroken` comes from the platform, and also covers interruptions between two observations.
+                // Also use `unbroken`, which the platform reports, because it reveals interruptions between two observations.
                 let observed = self.working_since.map(|since| age(since, facts.now));
                 if observed.is_some_and(|observed| observed.min(*unbroken) >= trial_time) {
                     return Judgement::Passed;
                 }
             }
             Health::Starting => {
-                // In a total outage, a server passes as soon as it responds. It can only work once a server that cannot
-                // start has got the change, too.
+                // In a total outage, a server passes as soon as it responds. It cannot become healthy without a quorum, and the
+                // quorum needs another server that only starts once it has the change too.
                 let lacks_only_quorum =
                     facts.quorum == Quorum::Missing && member.responds() && !awaits_reload;
                 let mut members = facts.members.iter();
@@ -169,7 +173,7 @@ impl Turn {
                 }
             }
             Health::Unready(cause) | Health::Broken(cause) => {
-                // The agent may have spent up to `trial_time` working.
+                // Extend the deadline by `trial_time`, because the agent may have spent that long working.
                 if self.running.elapsed(facts.now) >= facts.deadline + trial_time {
                     let verdict = self.purpose.verdict_at_deadline();
                     return self.fail(missed_deadline(cause, facts), verdict, facts);
@@ -177,7 +181,7 @@ impl Turn {
             }
         }
 
-        // Rolling this server back could restore the quorum.
+        // If another server is down too, fail early, because rolling this server back could restore the quorum.
         if self.is_down_for_long(member, facts.now)
             && self.purpose != Purpose::LastResort
             && let Some(other) = facts.other_server_down(member)
@@ -199,7 +203,7 @@ impl Turn {
         is_late && !member.responds()
     }
 
-    /// Updates the stopwatches, the start of the agent's work, and its refusal to reload.
+    /// Updates the stopwatches, `working_since` and `refusal` from this observation.
     fn observe(&mut self, member: &Member, awaits_reload: bool, now: Timestamp) {
         let is_working = matches!(member.health, Health::Working(_)) && !awaits_reload;
         let is_waiting = matches!(member.health, Health::Pending(_) | Health::Blocked(_));
@@ -250,7 +254,7 @@ fn age(since: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(since)).unwrap_or_default()
 }
 
-/// Adds up periods of time. Its value only changes when it is started or stopped, so it causes few writes.
+/// Adds up periods of time. The stored value only changes on a start or a stop, so the record is rarely rewritten.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Stopwatch {
