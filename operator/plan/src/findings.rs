@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn only_alarms_with_a_remedy_become_commands_and_get_a_new_token() {
+    fn alarm_with_a_remedy_is_rendered_as_a_patch_command_with_a_new_token() {
         let status = json!({
             "conditions": [said("Consistent", "False", "StateMismatch", "in other words")],
             "alarms": [

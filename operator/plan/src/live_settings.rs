@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn live_settings_are_separated_in_every_block() {
+    fn reloadable_settings_are_split_from_the_others_in_nested_blocks() {
         let found = settings(&json!({
             "Log_Level": "DEBUG",
             "limits": {"kv_max_value_size": 1, "rpc_rate": 5, "request_limits": {"mode": "enforcing"}},
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_without_room_for_the_hash_needs_restarts() {
+    fn all_settings_need_a_restart_if_node_meta_has_no_room_for_the_hash() {
         let meta = |pairs: usize| {
             let pairs = (0..pairs).map(|number| (format!("k{number}"), json!("v")));
             json!({"node_meta": pairs.collect::<Map<String, Value>>(), "log_level": "INFO"})
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_that_deny_the_request_to_reload_need_restarts() {
+    fn all_settings_need_a_restart_if_agents_deny_reload_requests() {
         let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"default": "t"}});
         let config = json!({"acl": acl, "log_level": "INFO"});
         assert_eq!(Value::Object(settings(&config).restart), config);

@@ -193,7 +193,7 @@ impl Problem {
             is_permanent: true,
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!(
-                "an earlier ConsulCluster left it with the StorageClass \"{class}\", and it was never bound to a volume"
+                "it was left by an earlier ConsulCluster with the StorageClass \"{class}\", and it was never bound to a volume"
             ),
             remedy,
             blocks: Blocks::Servers,
@@ -212,7 +212,7 @@ impl Problem {
             ),
             None => (
                 "its load balancer has no address yet".to_owned(),
-                "if that lasts, read the Events of the Service",
+                "if this persists, read the Events of the Service",
             ),
         };
         Problem {
@@ -285,7 +285,7 @@ impl Problem {
             kind: ProblemKind::VolumeCannotGrow,
             is_permanent: false,
             object: format!("PersistentVolumeClaim {claim}"),
-            message: format!("its volume still has {size}: {}", one_line(why)),
+            message: format!("the size of its volume is still {size}: {}", one_line(why)),
             remedy: remedy.to_owned(),
             blocks: Blocks::Nothing,
         }
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_cannot_grow_names_the_remedy() {
+    fn the_message_for_a_volume_that_cannot_grow_includes_a_remedy() {
         let claims = ["data-web-server-0", "data-web-server-1"].map(str::to_owned);
         let text = |back, class, refusal| {
             Problem::volumes_cannot_grow(&claims, "20Gi", back, class, refusal).to_string()
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn only_steps_that_start_or_stop_blocked_agents_wait() {
+    fn a_problem_blocks_only_steps_that_start_or_stop_the_affected_agents() {
         let server = Step::StartServers(Vec::new());
         let client = Step::StartClients(Vec::new());
         let join = Step::Join {

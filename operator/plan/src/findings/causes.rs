@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_server_is_one_problem() {
+    fn a_dead_server_is_reported_as_a_single_problem() {
         assert_eq!(remaining(dead_server(), Phase::Healing), [Kind::ServerDown]);
     }
 

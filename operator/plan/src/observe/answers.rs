@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn alarms_and_the_cluster_of_a_client_are_read() {
+    fn parses_the_alarms_and_the_cluster_id_of_a_client() {
         let mut own = own();
         let id = Uuid::from_u128(7);
         own["Member"]["Tags"] = json!({"role": "node", "member_of": id});
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn the_live_settings_are_in_the_metadata_of_the_node() {
+    fn parses_the_live_settings_hash_from_node_metadata() {
         let mut own = own();
         let read = |own: &Value| answers(own, &json!([]), None).unwrap().live_settings;
         assert_eq!(read(&own), "");

@@ -186,7 +186,7 @@ fn node_lost(state: &ClusterState<'_>) -> Option<Step> {
         let mut remedy = state.server(slot).lost()?.to_owned();
         if state.observed.lost_nodes.contains_key(&slot.name) {
             remedy = format!(
-                "it is only replaced once the other servers are healthy, have a quorum, and have lost contact with it; {remedy}"
+                "the server is only replaced once the other servers are healthy, have a quorum, and have lost contact with it; {remedy}"
             );
         }
         let server = slot.name.clone();

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn current_unresponsive_stopping_and_outdated_agents_are_not_reloaded() {
+    fn up_to_date_unresponsive_stopping_or_soon_restarted_agents_are_not_reloaded() {
         let desired = desired();
         let mut observed = observed(&desired, "new", "new");
         assert_eq!(told(&desired, &observed), [""; 0]);

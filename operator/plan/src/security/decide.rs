@@ -236,7 +236,7 @@ pub fn unapplied(
         && rotation_request(cluster, secrets, ROTATE_KEY).is_some()
     {
         Some(format!(
-            "all datacenters have the gossip key of {primary}: remove the annotation {ROTATE_KEY}, and set it there"
+            "all datacenters use the gossip key of {primary}: remove the annotation {ROTATE_KEY} here, and set it in the primary datacenter"
         ))
     } else if gossip.is_some_and(|gossip| !gossip.enabled)
         && secrets.stages.gossip > Stage::Disabled

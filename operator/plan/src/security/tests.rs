@@ -279,7 +279,7 @@ impl World {
 }
 
 #[test]
-fn new_clusters_are_protected_and_old_ones_unchanged() {
+fn new_clusters_enable_all_security_features_and_existing_ones_keep_their_stages() {
     let spec = |text: &str| cluster(text).spec;
     assert_eq!(Stages::initial(&spec("{}")), all(Stage::Full));
     let off = "{gossip: {enabled: false}, tls: {mode: Disabled}, acl: {enabled: false}}";
@@ -289,7 +289,7 @@ fn new_clusters_are_protected_and_old_ones_unchanged() {
 }
 
 #[test]
-fn stages_change_one_at_a_time() {
+fn security_features_advance_one_stage_at_a_time() {
     use Stage::{Disabled, Full, Outgoing, Prepared};
 
     let way = |text: &str, from: Stages| {
@@ -317,7 +317,7 @@ fn stages_change_one_at_a_time() {
 }
 
 #[test]
-fn a_damaged_secret_names_the_key_without_its_value() {
+fn the_error_for_a_damaged_secret_names_the_key_but_not_its_value() {
     let secrets = made(&cluster("{}"), all(Stage::Full));
     assert_eq!(read(&secrets), Ok(secrets.clone()));
     let (annotations, data) = written(&secrets);

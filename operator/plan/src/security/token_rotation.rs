@@ -217,7 +217,7 @@ pub(super) fn next(
             .tokens
             .management
             .clone_from(&state.current.management);
-        "the management token stays, because the requested one exists without global-management"
+        "the management token is not replaced, because the requested token already exists without the policy global-management"
     } else if let Some(next) = state.next.take() {
         let old = std::mem::replace(&mut state.current, next);
         state.revoked.splice(..0, [old.management, old.operator]);
@@ -258,7 +258,7 @@ pub(super) fn next(
                 .tokens
                 .management
                 .clone_from(&state.current.management);
-            "the management token stays, because the requested one is in use or was revoked"
+            "the management token is not replaced, because the requested token is in use or was revoked"
         }
     } else {
         let left = *state.left_over(known).first()?;

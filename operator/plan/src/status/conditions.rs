@@ -86,7 +86,7 @@ pub(super) fn conditions(
 /// The condition for the state quota. None until a leader has reported its quota. The message has no sizes, because they would
 /// change with each write.
 fn within_quota(state: &ClusterState<'_>, before: &[Condition]) -> Option<ConditionValue> {
-    let remedy = "`agent operator usage state` shows what fills it: delete that, or raise the memory limit in spec.resources, or spec.stateQuota";
+    let remedy = "`agent operator usage state` shows what uses the space: delete data, or raise the memory limit in spec.resources, or spec.stateQuota";
     let was_reported = before
         .iter()
         .any(|old| old.type_ == condition::WITHIN_QUOTA);
@@ -94,7 +94,7 @@ fn within_quota(state: &ClusterState<'_>, before: &[Condition]) -> Option<Condit
         Some(QuotaUse::Low) => yes("WithinQuota", "the state is well below its quota"),
         Some(QuotaUse::High) => no(
             "StateLarge",
-            format!("the state has more than three quarters of its quota; {remedy}"),
+            format!("the state uses more than three quarters of its quota; {remedy}"),
         ),
         Some(QuotaUse::Full) => no(
             "StateFull",

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_sets_the_reason_and_objects_applied_keeps_its_full_message() {
+    fn a_stall_sets_status_reason_and_does_not_shorten_the_objects_applied_message() {
         let cause = stuck().to_string();
         let status = summarized(
             &Step::Stalled(stuck()),
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn only_available_keeps_the_full_message_if_no_server_responds() {
+    fn only_the_available_condition_keeps_the_full_message_if_no_server_responds() {
         let silence = "no server responds; ".repeat(10);
         let conditions = ["Ready", "SingleCluster", "Available", "Consistent"]
             .map(|name| [name, "Unknown", "NoAnswer", &silence]);

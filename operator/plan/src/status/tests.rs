@@ -90,7 +90,7 @@ fn said<'a>(status: &'a ConsulClusterStatus, name: &str) -> (&'a str, &'a str) {
 }
 
 #[test]
-fn a_healthy_cluster_is_ready_and_counted() {
+fn a_healthy_cluster_is_ready_and_reports_its_voters_and_leader() {
     let status = of(&healthy());
     assert_eq!(said(&status, "Ready"), ("True", "UpToDate"));
     assert_eq!(said(&status, "Reconciling"), ("False", "UpToDate"));
@@ -112,7 +112,7 @@ fn a_healthy_cluster_is_ready_and_counted() {
 }
 
 #[test]
-fn waiting_for_the_restarted_first_server_is_not_healing() {
+fn the_phase_is_not_healing_while_the_first_server_restarts() {
     let mut observed = healthy();
     observed.servers.get_mut("d-server-2").unwrap().answers = None;
     let step = Step::Wait(Waiting::Answer("d-server-2".to_owned()));
@@ -210,7 +210,7 @@ fn a_foreign_server_in_gossip_is_reported() {
 }
 
 #[test]
-fn a_stall_shows_in_three_conditions() {
+fn a_stall_sets_stalled_and_clears_ready_and_reconciling() {
     let mut observed = healthy();
     observed.servers.clear();
     let status = of(&observed);
@@ -223,7 +223,7 @@ fn a_stall_shows_in_three_conditions() {
 }
 
 #[test]
-fn problems_show_in_objects_applied_and_only_a_refusal_clears_ready() {
+fn problems_are_listed_in_objects_applied_and_only_a_rejected_object_clears_ready() {
     let refuse = |object: &str| Problem::refused(object.into(), "no", Blocks::Nothing);
     let with = |before: Option<&ConsulClusterStatus>, problems: Option<&[Problem]>| {
         let mut status = of(&healthy());
@@ -314,7 +314,7 @@ fn only_servers_that_can_write_count_as_ready_and_available() {
 }
 
 #[test]
-fn diverged_histories_offer_to_move_aside_only_the_server_that_left_the_leader() {
+fn move_aside_is_offered_only_for_the_server_that_diverged_from_the_leader() {
     let mut observed = healthy();
     for (by, about) in [(0, 2), (1, 2), (2, 0), (2, 1)] {
         let key = format!("diverged_history.d-server-{about}");
@@ -368,7 +368,7 @@ fn alarms_are_truncated_to_the_schema_and_keep_the_most_severe() {
 
 /// Scripts read the tokens in these messages.
 #[test]
-fn a_stall_that_needs_a_confirmation_has_the_token_in_its_remedy_and_its_message() {
+fn a_stall_that_needs_confirmation_shows_the_recovery_token_in_remedy_and_message() {
     use crate::plan::{RecoveryOffer, Stall};
     let offer = RecoveryOffer {
         survivor: "a".into(),

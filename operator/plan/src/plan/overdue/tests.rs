@@ -62,7 +62,7 @@ fn failed() -> Outcome {
 }
 
 #[test]
-fn the_deadline_of_an_agent_does_not_depend_on_the_cause() {
+fn the_deadline_for_a_down_agent_is_not_reset_when_the_cause_changes() {
     let mut operator = Operator::new();
     let silent = Step::Wait(Waiting::Answer("a".to_owned()));
     for (minute, step) in [
@@ -180,7 +180,7 @@ fn a_failed_request_does_not_hide_a_stall() {
 }
 
 #[test]
-fn a_restarted_operator_keeps_a_stall_with_the_same_generation_and_reason() {
+fn a_stall_survives_an_operator_restart_if_generation_and_reason_are_unchanged() {
     let restarted = |reason: &str, generation: i64| {
         let stalled = json!({
             "type": "Stalled", "status": "True", "reason": reason, "message": "",
@@ -203,7 +203,7 @@ fn a_restarted_operator_keeps_a_stall_with_the_same_generation_and_reason() {
 }
 
 #[test]
-fn a_new_daemon_set_makes_progress_after_its_empty_status() {
+fn a_daemon_set_whose_first_status_is_empty_is_not_overdue_while_pods_become_ready() {
     let mut operator = Operator::new();
     for (minute, desired, ready) in [(0, 0, 0), (1, 9, 0), (9, 9, 3), (18, 9, 6)] {
         let step = Step::Wait(Waiting::DaemonSet {
@@ -217,7 +217,7 @@ fn a_new_daemon_set_makes_progress_after_its_empty_status() {
 }
 
 #[test]
-fn progress_of_the_daemon_set_restarts_its_clock() {
+fn daemon_set_progress_resets_the_deadline_but_a_crash_loop_does_not() {
     let mut operator = Operator::new();
     for (minute, updated, ready, expected) in [
         (0, 9, 9, None),

@@ -38,13 +38,13 @@ pub fn explain(step: &Step) -> &'static str {
             "spec.recovery.moveAside requests it, and the server does not start, or its data differs from that of the others; no data is deleted"
         }
         Step::ReplaceLostServer { .. } => {
-            "spec.recovery.replaceLostServerAfterSeconds have passed, and all other servers are healthy voters with all data"
+            "the delay of spec.recovery.replaceLostServerAfterSeconds has passed, and all other servers are healthy voters with all data"
         }
         Step::RecoverQuorum(_) => {
             "too few voters are left to elect a leader, and spec.recovery confirms this survivor"
         }
         Step::StopCopies { .. } => {
-            "the agents have the node IDs and peer addresses of another cluster's agents"
+            "the agents would use the same node IDs and peer addresses as the agents of another cluster"
         }
         Step::CloneVolumes { .. } => {
             "spec.recovery confirms that the volumes are a copy; no data is deleted"
@@ -68,10 +68,10 @@ pub fn explain(step: &Step) -> &'static str {
             "no server is stopped for an image that cannot be pulled, rejects the configuration, or does not support the data format"
         }
         Step::CheckConfig { .. } => {
-            "no agent is stopped for a change with which it could not start"
+            "an agent is only stopped for a change once it is known to start with that change"
         }
         Step::CheckRollback { .. } => {
-            "no working agent is stopped for a revision that can no longer start"
+            "a working agent is only rolled back if the former revision can still start"
         }
         Step::ReplaceServer { .. } => {
             "this server has an outdated configuration, and the others form a quorum of caught-up voters or cannot reach it"
@@ -89,7 +89,7 @@ pub fn explain(step: &Step) -> &'static str {
             "all servers are healthy, and the data has not been copied yet; nothing is written to the other cluster"
         }
         Step::TakeSnapshot { .. } => {
-            "an image change or a scale-down is next, and the cluster has a schedule with a destination"
+            "an image change or a scale-down is next, and the cluster has a snapshot schedule with a destination"
         }
         Step::StartClients(_) => {
             "the manual bootstrap is complete: the first server is back, and none runs with -bootstrap"
@@ -101,7 +101,7 @@ pub fn explain(step: &Step) -> &'static str {
             "all servers are caught-up voters, so the cluster can hibernate; clients leave while there is a leader to record it"
         }
         Step::Hibernate { .. } => {
-            "every acknowledged write is on the disks of a majority, and the voters stay the same, so the order does not matter"
+            "every acknowledged write is on the disks of a majority, and the voters stay the same, so the servers can stop in any order"
         }
         Step::EndHibernation => {
             "the servers have resumed with their previous configuration, or cannot start with it"
@@ -126,7 +126,7 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::NotReady { .. } => "a server is ready only while it can take part in a write",
         Waiting::Token { .. } => "a rejected token does not prove that the quorum is lost",
         Waiting::RaftConfiguration { .. } => {
-            "a failed request does not prove that there are no voters"
+            "the voters are unknown until the leader returns its Raft configuration"
         }
         Waiting::Exit(_) => "one server is taken down at a time",
         Waiting::FlagInGossip { .. } => {
@@ -138,7 +138,9 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::RollbackCheck(_) => {
             "the agents keep their current revision until the former revision is known to start"
         }
-        Waiting::Retry(_) => "each attempt may keep an agent down, so the pauses between them grow",
+        Waiting::Retry(_) => {
+            "each attempt may keep an agent down, so the delay between attempts increases"
+        }
         Waiting::ConfigCheck => "no agent gets a configuration before its check has passed",
         Waiting::Security | Waiting::NodeAgents(_) | Waiting::DaemonSet { .. } => {
             "the servers match the spec, but security settings or node agents do not yet"
@@ -146,7 +148,7 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::ImageCheck(_) => "the servers keep running their current image meanwhile",
         Waiting::Replacement { .. } => "the node may only be rebooting",
         Waiting::Resize { .. } => {
-            "servers are resized one at a time, and restart if that takes too long"
+            "servers are resized one at a time, and a server is restarted instead if its resize takes too long"
         }
         Waiting::Unsafe(_) => {
             "a server is only stopped while the others form a quorum of caught-up voters"
@@ -155,7 +157,9 @@ fn wait(waiting: &Waiting) -> &'static str {
             "a new secondary datacenter is ready when its federation is verified"
         }
         Waiting::Blocked(_) => "the problem may resolve on its own before the progress deadline",
-        Waiting::Address(_) => "a server advertises its external address from its start",
+        Waiting::Address(_) => {
+            "a server needs its external address before it starts, in order to advertise it"
+        }
         Waiting::Snapshot { .. } => "the change begins when the snapshot is verified",
         Waiting::Backup(_) => "a snapshot or restore needs the cluster until it is complete",
         Waiting::Copy { .. } => "the cluster is ready for applications when it has all the data",

@@ -171,9 +171,9 @@ impl Display for NextTry<'_> {
         match self.0.retry_at {
             Some(at) => write!(
                 f,
-                "the change is tried again automatically at {at:.0}; request an earlier try"
+                "the change is tried again automatically at {at:.0}; request an earlier retry"
             )?,
-            None => f.write_str("correct the spec, or request another try")?,
+            None => f.write_str("correct the spec, or request a retry")?,
         }
         write!(
             f,
@@ -286,7 +286,7 @@ impl Display for Cause<'_> {
             ),
             Stall::SnapshotFailed { name, error } => write!(
                 f,
-                "the servers are not changed, because the snapshot before that failed: {error}; \
+                "the servers are not changed, because the snapshot before the change failed: {error}; \
                  delete ConsulSnapshot {name} to try again, or set \
                  spec.updatePolicy.snapshotBeforeChange to false to continue without it"
             ),
@@ -296,7 +296,7 @@ impl Display for Cause<'_> {
             Stall::NotRolledBack { failure, obstacle } => {
                 write!(
                     f,
-                    "{failure}; it was stopped, but not rolled back, because "
+                    "{failure}; the update was stopped, but not rolled back, because "
                 )?;
                 match obstacle {
                     Obstacle::Irreversible => f.write_str(
@@ -304,7 +304,7 @@ impl Display for Cause<'_> {
                     )?,
                     Obstacle::CannotStart(cause) => write!(
                         f,
-                        "the former revision cannot start: {cause}; the rollback follows when it can"
+                        "the former revision cannot start: {cause}; the rollback begins once that revision can start"
                     )?,
                 }
                 write!(f, "; {}", NextTry(failure))

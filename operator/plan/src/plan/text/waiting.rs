@@ -86,7 +86,7 @@ impl Display for Waiting {
                 have,
                 want,
                 missing,
-            } => write!(f, "{have} of {want} voters, {missing} is not one yet"),
+            } => write!(f, "{have} of {want} voters, {missing} is not a voter yet"),
             Waiting::Replication { server, behind } => {
                 write!(f, "{server} is {behind} log entries behind the leader")
             }
@@ -125,11 +125,11 @@ impl Display for Waiting {
             } => match problem.as_str() {
                 "" => write!(
                     f,
-                    "{agent} has the change, and must be ready for {seconds} s without a break"
+                    "{agent} has been updated, and must stay ready for {seconds} s"
                 ),
                 _ => write!(
                     f,
-                    "{agent} is not ready with the change, which is rolled back if that lasts for {deadline_seconds} s: {problem}"
+                    "{agent} is not ready with the change; the change is rolled back if this lasts for {deadline_seconds} s: {problem}"
                 ),
             },
             Waiting::RollbackCheck(failure) => write!(
@@ -149,19 +149,22 @@ impl Display for Waiting {
                 minutes_left,
             } => write!(
                 f,
-                "{server} has lost its node {node}; unless that returns, the server is replaced within {minutes_left} min, at {at}"
+                "{server} has lost its node {node}; unless the node returns, the server is replaced within {minutes_left} min, at {at}"
             ),
             Waiting::Resize { server, reason } => {
                 write!(f, "{server} is not resized yet: {reason}")
             }
             Waiting::Backup(name) => {
-                write!(f, "{name} is running, and the agents are stopped after it")
+                write!(
+                    f,
+                    "{name} is running, and the agents are stopped when it has finished"
+                )
             }
             Waiting::Snapshot { name, problem } if problem.is_empty() => {
                 write!(f, "the snapshot {name} is being taken")
             }
             Waiting::Snapshot { name, problem } => {
-                write!(f, "the snapshot {name} is not taken yet: {problem}")
+                write!(f, "the snapshot {name} has not been taken yet: {problem}")
             }
             Waiting::Copy { from, problem } => {
                 write!(f, "the data of the cluster at {from} is being copied")?;

@@ -320,7 +320,7 @@ fn no_datacenter_stores_a_new_gossip_key_until_all_have_accepted_it() {
 }
 
 #[test]
-fn the_old_key_is_kept_while_a_datacenter_that_confirmed_is_missing() {
+fn the_old_gossip_key_is_kept_while_a_datacenter_is_down_after_accepting_the_new_one() {
     let mut world = World::with_secondary();
     let old = world.keys[0].clone();
     world.request(0, "gossip-key");

@@ -9,7 +9,7 @@ fn world(spec: &str, outside: &[&str]) -> World {
 }
 
 #[test]
-fn enabling_waits_for_external_agents() {
+fn enabling_security_waits_until_external_agents_are_confirmed() {
     let mut world = world("{gossip: {}, tls: {}, acl: {}}", &["db-1", "Web-7"]);
     let said = world.waits().unwrap();
     // Up to this stage all agents understand each other.
@@ -39,7 +39,7 @@ fn enabling_waits_for_external_agents() {
 }
 
 #[test]
-fn enforcing_waits_for_a_new_external_agent() {
+fn enforcing_security_waits_for_a_newly_joined_external_agent() {
     let mut world = world("{gossip: {}}", &["db-1"]);
     world.annotate(crate::security::external_agents::OUTSIDE_READY, "db-1");
     while world.secrets.stages.gossip < Stage::Outgoing {
@@ -55,7 +55,7 @@ fn enforcing_waits_for_a_new_external_agent() {
 }
 
 #[test]
-fn disabling_does_not_wait_for_external_agents() {
+fn disabling_security_does_not_wait_for_external_agents() {
     // Nothing is being enabled.
     assert_eq!(world("{}", &["db-1"]).waits(), None);
     // Features are being disabled.
@@ -67,7 +67,7 @@ fn disabling_does_not_wait_for_external_agents() {
 }
 
 #[test]
-fn many_external_agents_fit_into_the_status() {
+fn the_message_about_many_external_agents_fits_into_the_status() {
     let names: Vec<_> = (0..500)
         .map(|n| format!("{}-{n}", "x".repeat(59)))
         .collect();

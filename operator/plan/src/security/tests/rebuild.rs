@@ -106,7 +106,7 @@ fn losing_the_secret_during_any_rollout_stage_is_repaired() {
 }
 
 #[test]
-fn a_rebuild_needs_all_values() {
+fn a_rebuild_fails_if_a_mounted_secret_or_file_is_missing_or_invalid() {
     let cluster = cluster("{}");
     let secrets = made(&cluster, all(Stage::Full));
     let servers = rendered(&secrets, true);
@@ -165,7 +165,7 @@ fn a_rebuild_needs_all_values() {
 }
 
 #[test]
-fn arguments_contain_the_stages() {
+fn security_stages_can_be_parsed_back_from_the_agent_arguments() {
     use Stage::{Disabled, Full, Outgoing, Prepared};
     const STAGES: [Stage; 4] = [Disabled, Prepared, Outgoing, Full];
     for spec in ["{}", "{tls: {httpsOnly: false}}"] {

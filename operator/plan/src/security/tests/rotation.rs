@@ -55,7 +55,7 @@ fn old_keys_and_certificates_are_rotated() {
 }
 
 #[test]
-fn node_agents_with_an_expired_certificate_restart_when_there_is_a_valid_one() {
+fn node_agents_with_an_expired_certificate_restart_only_once_a_valid_one_exists() {
     let world = World::settled("{tls: {certificateDays: 90}}");
     let pods = vec!["c-client-agent-x".to_owned()];
     for (days, restarts) in [(0, true), (91, false)] {
@@ -76,7 +76,7 @@ fn node_agents_with_an_expired_certificate_restart_when_there_is_a_valid_one() {
 }
 
 #[test]
-fn certificates_of_a_hibernated_cluster_are_replaced_without_its_agents() {
+fn certificates_are_renewed_while_the_cluster_is_hibernated() {
     let world = World::settled("{tls: {certificateDays: 90}}");
     let before = world.secrets.clone();
     let next = |secrets: &ClusterSecrets, now: i64| {
@@ -177,7 +177,7 @@ fn certificates_whose_ca_has_expired_are_replaced_although_no_agent_responds() {
 }
 
 #[test]
-fn certificates_follow_the_cluster_domain() {
+fn certificates_are_reissued_when_the_cluster_domain_changes() {
     let mut world = World::new("{}", all(Stage::Full));
     world.cluster = cluster("{tls: {clusterDomain: k8s.example}}");
     world.settle();

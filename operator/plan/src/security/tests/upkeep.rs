@@ -40,7 +40,7 @@ fn upkeep(world: &World, step: &Step) -> (Vec<Task>, String) {
 }
 
 #[test]
-fn the_step_limits_rotations_and_the_message_lists_the_deferred_ones() {
+fn rotations_are_deferred_and_reported_while_the_cluster_is_not_steady() {
     let mut world = World::new("{}", all(Stage::Full));
     assert_eq!(upkeep(&world, &WAIT), (vec![], String::new()));
 
@@ -61,7 +61,7 @@ fn the_step_limits_rotations_and_the_message_lists_the_deferred_ones() {
 }
 
 #[test]
-fn only_a_pause_blocks_revocation_and_renewal() {
+fn token_revocation_and_certificate_renewal_run_unless_the_cluster_is_paused() {
     // A stage change is pending as well.
     let mut world = World::new("{acl: {enabled: false}}", all(Stage::Full));
     world.secrets.tokens.rotation.as_mut().unwrap().revoked = vec!["old".to_owned()];
