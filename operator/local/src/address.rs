@@ -4,10 +4,10 @@ use std::net::Ipv4Addr;
 
 use operator_plan::plan::{MAX_SERVERS, Mode};
 
-/// Default address of the first server, as in the manual.
+/// Default address of the first server, as in Consul's manual bootstrap guide.
 pub const BASE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 1);
 
-/// Offset of the first client's address. All possible servers have lower ones.
+/// Offset of the first client's address from the base. The lower addresses are reserved for servers.
 const CLIENTS_FROM: u32 = 10;
 const _: () = assert!(CLIENTS_FROM as usize >= MAX_SERVERS);
 

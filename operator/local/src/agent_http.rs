@@ -19,7 +19,7 @@ use operator_plan::observe::Answers;
 /// delay the others.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Clients of one agent, which may need different tokens.
+/// The two HTTP clients for one agent. They may send different tokens.
 #[derive(Debug, Clone)]
 pub(super) struct AgentClient {
     /// For paths below `/v1/agent/`, except `force-leave`.
@@ -59,8 +59,8 @@ impl Clients {
         Ok(client)
     }
 
-    /// Queries agents, given by name and address, and returns the answers of those that respond. The leader is queried first, so
-    /// a server that has the leader's last entry has every write that was acknowledged at that time.
+    /// Queries agents, given by name and address, and returns the responses of those that respond. The leader is queried first. A
+    /// follower that then has the leader's last entry therefore has every write that was acknowledged before the query.
     pub(super) async fn ask_all(
         &mut self,
         asked: Vec<(String, String)>,

@@ -22,7 +22,7 @@ const STATE: &str = "state.json";
 /// Name of the lock file in a cluster's directory.
 pub const LOCK: &str = "lock";
 
-/// Prefix of a `raft/` directory that was moved aside. A token may follow, then the time.
+/// Name prefix of a `raft/` directory that was moved aside. It is followed by an optional `moveAside` token and a timestamp.
 const ASIDE: &str = "raft.aside-";
 /// Separates the token from the time. No token contains it.
 const TOKEN_END: char = '@';
@@ -50,7 +50,7 @@ pub struct State {
     /// The resource as last used, with its status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ConsulCluster>,
-    /// The changes that have not reached all agents.
+    /// The rollouts in progress, by role.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rollouts: BTreeMap<Role, Rollout>,
 }
@@ -188,8 +188,8 @@ impl ClusterDir {
         write_atomic(&RealDisk, path, text).map_err(disk("write", path))
     }
 
-    /// Records that the process was told to stop, because a second signal would interrupt its
-    /// leave. Not synced, as the process does not survive a crash of the machine either.
+    /// Records that the process was told to stop, so that it gets no second signal, which would interrupt its leave. The file is
+    /// not synced, because the process does not survive a crash of the machine either.
     ///
     /// # Errors
     /// The marker file cannot be written.
@@ -212,7 +212,7 @@ impl ClusterDir {
             return RaftData::Absent;
         }
         match RaftIdentity::read(&self.data(name)) {
-            // A server stores the cluster ID before the first log entry of that cluster.
+            // A server stores the cluster ID before its first log entry, so a directory without that ID has no data.
             Some(RaftIdentity {
                 cluster_id: None,
                 promised_to: None,
@@ -231,7 +231,7 @@ impl ClusterDir {
         self.agents("").iter().filter_map(id).collect()
     }
 
-    /// Whether `agent clone` has moved data of that cluster aside here.
+    /// Whether this directory was cloned from that cluster, that is, `agent clone` has moved that cluster's data aside here.
     pub fn is_clone_of(&self, cluster: Uuid) -> bool {
         let names = self.agents("");
         // Only the `before-clone-TIME` directories of `agent clone` contain a `raft/` directory.
@@ -328,7 +328,7 @@ impl ClusterDir {
         let entries = fs::read_dir(&self.dir).and_then(Iterator::collect);
         let mut entries: Vec<fs::DirEntry> = entries.map_err(disk("list", &self.dir))?;
         entries.retain(|entry| is_cluster_file(&entry.file_name().to_string_lossy(), prefix));
-        // The state goes last, so that the command can be repeated after a failure.
+        // Delete `state.json` last, so that the command can be repeated after a failure.
         entries.sort_by_key(|entry| entry.file_name() == STATE);
         for path in entries.iter().map(fs::DirEntry::path) {
             let removed = if path.is_dir() {

@@ -140,7 +140,8 @@ impl Local {
             let text = serde_json::to_vec_pretty(content).expect("plain data always encodes");
             self.cluster_dir.config(name, &text)
         };
-        // The hash is written last and read first, so an agent that has it also has the settings.
+        // Write the file with the settings hash after the settings, and have agents read it before them. An agent that reports
+        // the new hash has then also loaded the new settings.
         let config = write(revision, &Value::Object(config))?;
         let live = write(&format!("{revision}-live"), &live)?;
         Ok([live, config])
@@ -186,7 +187,7 @@ impl Local {
         Ok(())
     }
 
-    /// Stops a server and moves its `raft/` directory aside, if its state is still as observed.
+    /// Stops a server and moves its `raft/` directory aside, unless a fresh observation shows that its state has changed.
     pub(super) async fn move_aside(
         &mut self,
         name: &str,

@@ -81,7 +81,7 @@ pub enum Error {
         /// The error.
         source: agent_client::Error,
     },
-    /// The state changed since it was observed. The next observation sees the new one.
+    /// The cluster has changed since it was observed. The next reconcile sees the new state.
     #[error("{0}")]
     Changed(String),
 }
@@ -96,7 +96,7 @@ pub struct Local {
     agents: BTreeMap<String, TrackedProcess>,
     /// Child processes that have to be waited for.
     children: Vec<Child>,
-    /// Child processes that were ended by SIGKILL, which is not a failed start.
+    /// PIDs of child processes that were ended by SIGKILL. Such an exit does not count as a failed start.
     killed: BTreeSet<i32>,
     /// The rollouts of the plan that is being applied.
     rollouts: Rollouts,
@@ -141,7 +141,8 @@ impl Local {
         local.search();
         match local.state.cluster.clone() {
             Some(before) if !local.agents.is_empty() => local.keep_as_good(&before),
-            // A cluster that is down starts with an edited spec, which may be impossible to roll out.
+            // If the spec was edited while the cluster was down, start with it directly, because it may be impossible to roll
+            // out.
             Some(before) if before.spec != local.cluster.spec => local.state.rollouts.clear(),
             _ => {}
         }
@@ -299,8 +300,8 @@ pub fn desired_state(cluster: &ConsulCluster, base: Ipv4Addr) -> Desired {
     let desired = Desired::new(&restart, |mode, number| {
         address::address(base, mode, number).to_string()
     });
-    // Hash again, so that the revision differs from that of release 0.1.0 agents and they restart once. They cannot reload,
-    // because they do not read the files of `Local::write_config`.
+    // Hash the revision again, so that it differs from that of release 0.1.0 and agents started by that release restart once.
+    // They cannot be reloaded, because they do not read the files of `Local::write_config`.
     let revision = |mode| {
         hash(&format!(
             "reloads {}{}",
@@ -431,7 +432,7 @@ impl Local {
                 for name in agents {
                     self.write_config(self.resource_of(name), self.mode(name))?;
                     let told = self.client(name)?.agent.reload().await;
-                    // The agents share the file, so it must not keep a refused value.
+                    // Restore the last good settings after a failed reload, because the other agents read the same file.
                     if let (Err(_), Some(rollout)) =
                         (&told, self.state.rollouts.get(&Role::Servers))
                     {

@@ -9,7 +9,7 @@ use super::cluster_dir::ClusterDir;
 use super::slots;
 use operator_plan::plan::{Desired, Slot};
 
-/// Log lines that the manual refers to, and warnings.
+/// The log lines to show: those that Consul's manual bootstrap guide quotes, and warnings.
 const LINES: [&str; 9] = [
     "cluster leadership acquired",
     "EnableSingleNode disabled, and no known peers. Aborting election.",

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-/// Environment variable with the hash of the configuration, which is read again from `/proc`.
+/// Environment variable with the hash of an agent's configuration. The operator reads it back from `/proc`.
 pub const REVISION: &str = "CONSULCLUSTER_REVISION";
 
 /// Environment variable with the socket on which systemd awaits messages of a unit with
@@ -45,9 +45,8 @@ pub struct Found {
     pub bind: Option<String>,
 }
 
-/// Finds running agents with a data directory in `dir`, by the name of that directory. `program` is
-/// the file name of the agent binary, so that a shell or tracer with the same arguments is not
-/// taken for an agent.
+/// Finds the running agents whose data directory is in `dir`, keyed by the name of the data directory. `program` is the file name
+/// of the agent binary. It is compared so that a shell or tracer with the same arguments is not mistaken for an agent.
 pub fn find(dir: &Path, program: &OsStr) -> BTreeMap<String, Found> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -134,7 +133,7 @@ fn started(pid: i32) -> Option<u64> {
 }
 
 impl Identity {
-    /// Identity of a child that was not waited for yet, so its PID cannot be reused.
+    /// Identity of a child process. The child must not have been reaped yet, so that its PID cannot have been reused.
     pub fn of(child: &Child) -> Option<Self> {
         let pid = i32::try_from(child.id()).ok()?;
         Some(Identity {
@@ -203,7 +202,7 @@ fn agent_command(program: &Path, args: &[String], revision: &str) -> Command {
     command
         .args(args)
         .env(REVISION, revision)
-        // The systemd unit is the operator, so an agent must not report readiness on its behalf.
+        // The operator is the main process of the systemd unit, so an agent must not report readiness on its behalf.
         .env_remove(NOTIFY_SOCKET)
         .stdin(Stdio::null())
         .process_group(0);

@@ -12,14 +12,14 @@ use super::{Local, log_evidence};
 use operator_plan::observe::{Crash, Exited, Process, Running, Start};
 use operator_plan::plan::MAX_FAILED_STARTS;
 
-/// Interval for finding agents that somebody else started.
+/// Interval between searches for agents that this operator did not start.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for retrying an agent that failed to start, after the operator has stalled.
 const START_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// An unrequested exit within this time counts as a failed start, even if the agent responded.
 const SHORT_LIFE: Duration = Duration::from_secs(1);
 
-/// Time in which an agent loads its state, as in the startup probe of a pod.
+/// Time that an agent may take to load its state. The startup probe of a pod allows the same.
 const LOAD_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// The state of an agent's process that is kept between observations.
@@ -103,7 +103,7 @@ impl Local {
         }
         for (name, agent) in &mut self.agents {
             let Some(found) = &agent.found else { continue };
-            // Told to stop by an earlier operator: the time limit starts now.
+            // An earlier operator process told the agent to stop. Count the time limit from now.
             if agent.stop_since.is_none() && self.cluster_dir.is_stopping(name, found.identity) {
                 agent.stop_since = Some(Instant::now());
             }

@@ -1,4 +1,4 @@
-//! Steps that the spec has to confirm.
+//! Carries out the recovery steps that the user has confirmed in `spec.recovery`.
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
@@ -20,7 +20,7 @@ impl Local {
         if let Some(aside) = aside {
             tracing::info!(node = name, aside = %aside.display(), "moved the Raft directory aside");
         }
-        // The cause of its failed starts is gone.
+        // Forget the server's failed starts, because the data that caused them is gone.
         if let Some(agent) = self.agents.get_mut(name) {
             agent.failed_starts = 0;
             agent.failed_at = None;

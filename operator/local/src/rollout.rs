@@ -71,9 +71,9 @@ impl Local {
         workloads
     }
 
-    /// Sets the rollouts whose targets the following steps carry out. They are saved with the status.
+    /// Sets the rollouts that determine which revision each agent gets in the following steps. They are saved with the status.
     pub fn set_rollouts(&mut self, rollouts: Rollouts) {
-        // Clients keep the good spec until the servers have passed.
+        // Keep the last good spec of the clients until the servers have been updated.
         let keeps_good = rollouts.record(Role::Servers).is_some() || self.desired.paused;
         self.state.rollouts.retain(|role, stored| {
             stored.trial = rollouts.record(*role).cloned();
@@ -89,7 +89,8 @@ impl Local {
             return &self.cluster;
         };
 
-        // The spec of an earlier edit is not stored, so an agent that ran with it returns to the last good spec.
+        // An agent that ran an intermediate edit of the spec returns to the last good spec, because intermediate edits are not
+        // stored.
         let has_change = self.rollouts.target_at_start(role, agent) == Target::Change;
         if has_change && !self.rollouts.holds_spec() {
             &self.cluster

@@ -63,8 +63,8 @@ impl Tokens {
         })
     }
 
-    /// Checks a change while agents are running: they are replaced one by one, and must know the
-    /// tokens before the first one denies requests.
+    /// Checks a spec change for running agents. Agents are replaced one by one, so all of them must already accept the tokens
+    /// before the first one denies anonymous requests.
     ///
     /// # Errors
     /// The running agents do not have the new tokens yet.
