@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_have_the_addresses_of_the_manual() {
+    fn servers_get_the_addresses_from_the_manual_bootstrap_guide() {
         assert_eq!(address(BASE, Mode::Server, 0), Ipv4Addr::new(127, 0, 0, 1));
         assert_eq!(address(BASE, Mode::Server, 2), Ipv4Addr::new(127, 0, 0, 3));
         assert_eq!(address(BASE, Mode::Client, 0), Ipv4Addr::new(127, 0, 0, 11));

@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn states_of_the_raft_directory_are_distinguished() {
+    fn raft_directory_is_classified_as_absent_blank_or_present() {
         let (_dir, cluster_dir) = cluster_dir();
         assert_eq!(cluster_dir.raft_data("a"), RaftData::Absent);
         let raft = cluster_dir.data("a").join("raft");
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn moved_data_keeps_its_content() {
+    fn moving_the_raft_directory_aside_preserves_its_files() {
         let (_dir, cluster_dir) = cluster_dir();
         let raft = cluster_dir.data("a").join("raft");
         fs::create_dir_all(&raft).unwrap();
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_is_recorded_for_one_process() {
+    fn a_recorded_stop_does_not_apply_to_another_process_with_the_same_pid() {
         let (_dir, cluster_dir) = cluster_dir();
         let process = Identity { pid: 7, started: 1 };
         cluster_dir.note_stopping("a", process).unwrap();

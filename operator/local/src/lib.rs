@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_of_a_role_restarts_only_that_role() {
+    fn changing_the_configuration_of_a_role_restarts_only_that_role() {
         let plain = desired("{}");
         let restarts = |spec| {
             [Mode::Server, Mode::Client]
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_enabled_mesh_restarts_the_agents() {
+    fn mesh_settings_restart_agents_only_if_the_mesh_is_enabled() {
         let revision = |spec| desired(spec).revision;
         assert_eq!(revision("{mesh: {enabled: false}}"), revision("{}"));
         assert_ne!(revision("{mesh: {}}"), revision("{}"));

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn evidence_has_no_timestamp() {
+    fn timestamps_are_stripped_from_evidence_lines() {
         let dir = tempfile::tempdir().unwrap();
         let cluster_dir = ClusterDir::open(dir.path()).unwrap();
         let desired = crate::tests::desired("{}");
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_error_is_found() {
+    fn last_words_returns_the_last_error_or_else_the_last_line() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("a.log");
         fs::write(

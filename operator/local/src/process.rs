@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_does_not_inherit_the_socket_of_the_service_manager() {
+    fn an_agent_does_not_inherit_the_systemd_notify_socket() {
         let command = agent_command(Path::new("agent"), &[], "r");
         let mut changes = command.get_envs();
         assert!(changes.any(|change| change == (OsStr::new(NOTIFY_SOCKET), None)));

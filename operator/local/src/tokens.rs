@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_tokens_are_named() {
+    fn the_error_names_the_missing_tokens() {
         let read = |tokens: Value| {
             let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
             Tokens::read(&spec(json!({ "acl": acl })))
