@@ -53,7 +53,7 @@ fn format(logs: &Value) -> Result<Value, Error> {
         let line = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
         return Ok(json!({"text_format_source": {"inline_string": line}}));
     }
-    // The fields of the listeners' default format that apply to a request without an upstream.
+    // The default format is that of the listeners, without the fields that only apply to upstreams.
     Ok(json!({"json_format": {
         "start_time": "%START_TIME%",
         "method": "%REQ(:METHOD)%",

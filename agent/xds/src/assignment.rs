@@ -27,13 +27,13 @@ pub struct Assignment {
     /// The [`Need::Instances`] that supply the endpoints; `None` if they could not be determined.
     pub(crate) instances: Option<Vec<Need>>,
     pub(crate) network: Network,
-    /// The worst status with which an instance of the service gets traffic.
+    /// The worst health status that an instance may have and still receive traffic.
     pub(crate) worst: CheckStatus,
     /// If `instances` are mesh gateways, the service behind them. The gateways count as unhealthy while that service has no
     /// healthy instance.
     pub(crate) behind: Option<Box<Need>>,
-    /// Whether the cluster resolves host names instead of using EDS. A proxy may still wait for the endpoints of an earlier
-    /// version of the cluster, and processes no further clusters until it has them.
+    /// Whether the cluster now resolves host names instead of using EDS. Endpoints are still sent, because a proxy may be waiting
+    /// for those of the cluster's earlier EDS version, and processes no further clusters until it has them.
     pub(crate) is_superseded: bool,
 }
 
@@ -73,12 +73,13 @@ impl Assignment {
             .is_some_and(|needs| needs.iter().all(is_known))
     }
 
-    /// The worst status with which an endpoint gets traffic; `None` if none does.
+    /// The worst health status that an endpoint may have and still receive traffic; `None` if no endpoint may receive traffic.
     fn worst_endpoint(&self, facts: &dyn Facts) -> Option<CheckStatus> {
         let Some(behind) = &self.behind else {
             return Some(self.worst);
         };
-        // Treat an unknown service as healthy: the gateways may reach a datacenter that the local servers cannot reach.
+        // Treat the service as healthy if its instances are unknown: the gateways may reach a datacenter that the local servers
+        // cannot.
         let is_up = instances(facts, behind).is_none_or(|found| {
             found
                 .all
@@ -100,7 +101,8 @@ impl Assignment {
                 is_placeholder: true,
                 ..self.encode(cluster, &[], None)
             }),
-            // There may be no instances with an IP address, and an empty list must not replace the proxy's current endpoints.
+            // Send only a placeholder: the list is empty if all instances have host names, and must not replace the proxy's
+            // current endpoints.
             (Some(found), _) if self.is_superseded => Arc::new(Resource {
                 is_placeholder: true,
                 ..self.encode(cluster, found, worst)

@@ -48,11 +48,11 @@ pub struct Built {
 pub struct Config {
     /// Secrets, clusters, listeners and routes.
     pub resources: Vec<Arc<Resource>>,
-    /// The endpoints, by the name of their cluster. They change without a new configuration.
+    /// The endpoints, by the name of their cluster. They can change without the configuration being rebuilt.
     pub assignments: Vec<(Arc<str>, Assignment)>,
     /// Whether `Expose.Checks` is set, in the registration or centrally.
     pub exposes_checks: bool,
-    /// The subsets that a gateway serves, without the removed ones.
+    /// The service subsets that a gateway serves, excluding removed subsets that are in their grace period.
     pub subsets: Subsets,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct Builder<'a> {
     pub(crate) assignments: BTreeMap<String, Assignment>,
 }
 
-/// The service whose identity a proxy has, and to which its token needs write access; `None` if the service is not a proxy.
+/// The service that a proxy acts as. The proxy's token needs write access to it. `None` if the service is not a proxy.
 pub fn identity(service: &Service) -> Option<&str> {
     match service.kind.as_str() {
         "connect-proxy" => Some(&service.mesh.as_ref()?.destination),
@@ -162,8 +162,8 @@ impl Config {
                     if endpoints.as_ref().is_some_and(|(_, assignment)| {
                         !assignment.is_superseded && !assignment.is_known(view.facts)
                     }) {
-                        // The proxy's current version of this cluster may contain host names, and replacing it would lose those
-                        // endpoints.
+                        // Send the cluster only as a placeholder. The proxy's current version may contain host names as inline
+                        // endpoints, which replacing it would lose.
                         resource = Arc::new(Resource {
                             is_placeholder: true,
                             ..Resource::clone(&resource)

@@ -10,7 +10,7 @@ use prost::Message;
 pub const METHOD: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
 
-/// A change of subscriptions, or the reply to a response.
+/// A request from a proxy. It changes subscriptions, or acknowledges or rejects a response.
 #[derive(Clone, PartialEq, Message)]
 pub struct DeltaDiscoveryRequest {
     /// Identifies the proxy. Required only in the first request of a stream.

@@ -47,7 +47,8 @@ pub struct Resource {
     /// A hash of the content, which is the same on every agent.
     pub(crate) version: u128,
     pub(crate) bytes: Bytes,
-    /// Whether the real content is unknown. A placeholder must not replace a version that the proxy already has.
+    /// Whether this resource stands in for content that is unknown. A placeholder must not replace a version that the proxy
+    /// already has.
     pub(crate) is_placeholder: bool,
     /// Whether the resource contains intention rules. Changes to those are sent without waiting for other resources.
     pub(crate) has_intentions: bool,
@@ -83,7 +84,7 @@ pub struct Encoder(Mutex<Known>);
 #[derive(Default)]
 struct Known {
     by_version: BTreeMap<u128, Weak<Resource>>,
-    /// The size at which unused entries are removed next.
+    /// The number of entries at which the next cleanup removes unused entries.
     cleanup_at: usize,
 }
 
@@ -136,7 +137,7 @@ pub(crate) fn descriptor(type_url: &str) -> Option<MessageDescriptor> {
 pub(crate) fn to_json(message: &DynamicMessage) -> Result<Value, Error> {
     let options = SerializeOptions::new().use_proto_field_name(true);
     let mut json = message.serialize_with_options(serde_json::value::Serializer, &options)?;
-    // Maps have a random order, which would change the version.
+    // Sort the keys, because protobuf maps have a random order, which would change the resource's version.
     json.sort_all_objects();
     Ok(json)
 }
@@ -204,12 +205,13 @@ impl Encoder {
     }
 }
 
-/// A name for a filter chain that changes with `content`. Envoy then drains the connections of the old chain.
+/// A filter chain name that includes a hash of `content`. When the content changes, so does the name, and Envoy drains the
+/// connections of the old chain.
 pub(crate) fn chain_name(prefix: &str, content: &Value) -> String {
     format!("{prefix}~{:032x}", hash(content.to_string().as_bytes()))
 }
 
-/// A cryptographic hash, because a crafted collision would give one proxy the resource of another.
+/// Hashes a resource. The hash is cryptographic, because a crafted collision would give one proxy the resource of another.
 fn hash(content: &[u8]) -> u128 {
     let digest = Sha256::digest(content);
     let first = digest.iter().take(16);

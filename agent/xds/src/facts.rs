@@ -92,7 +92,7 @@ impl Fact {
         Self::Intentions(entries.map(|entry| Read::from_json(&entry)).collect())
     }
 
-    /// Whether replacing this fact changes more than the endpoints of clusters.
+    /// Whether replacing this fact with `new` requires rebuilding the configuration, rather than only updating endpoints.
     pub fn changes_config(&self, new: &Self) -> bool {
         match (self, new) {
             (Self::Instances(old), Self::Instances(new)) => old.shape != new.shape,
@@ -101,13 +101,13 @@ impl Fact {
     }
 }
 
-/// The facts that are known.
+/// A source of the facts that have been read so far.
 pub trait Facts {
     /// The answer to a need; `None` while it is being read.
     fn get(&self, need: &Need) -> Option<&Fact>;
 }
 
-/// Reads facts, and records which were asked for.
+/// Reads facts, and records which facts were requested.
 ///
 /// A fact that is not known yet reads as empty, so that one pass finds as many needs as possible. The resources of such a
 /// pass are discarded.
@@ -133,7 +133,8 @@ impl<'a> View<'a> {
         self.is_complete.get()
     }
 
-    /// Reports a setting that is not applied. Nothing is reported while a fact is missing, because that may be the only cause.
+    /// Warns about a setting that is not applied. No warning is given while a fact is missing, because the missing fact may be
+    /// the only cause.
     pub(crate) fn warn(&self, warning: impl Into<String>) {
         if self.is_complete() {
             self.warnings.borrow_mut().insert(warning.into());
@@ -215,7 +216,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// For the merge with central configuration, which reads these two kinds.
+/// Provides `proxy-defaults` and `service-defaults` for the merge with central configuration.
 impl EntryLookup for View<'_> {
     fn find(&self, kind: &str, name: &str) -> Option<Value> {
         let kinds = ["proxy-defaults", "service-defaults"];

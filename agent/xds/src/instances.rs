@@ -58,15 +58,15 @@ pub struct Instances {
     pub(crate) encoded: crate::assignment::Cache,
 }
 
-/// The properties of the instances that listeners and clusters may depend on. They usually stay the same when an instance fails
-/// or is added.
+/// The properties of a service's instances that listeners and clusters may depend on. They usually stay the same when an instance
+/// fails or is added.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Shape {
     /// The service identity of the instances. It differs from the selection's name only for a prepared query.
     pub(crate) service: String,
     pub(crate) datacenter: String,
-    /// All instances if any of them has a host name, otherwise empty. Envoy resolves host names only when they are inline in a
-    /// cluster.
+    /// All instances if any of them has a host name, otherwise empty. They must then be listed in the cluster itself, because
+    /// Envoy does not resolve host names from EDS.
     pub(crate) with_host_names: Vec<Instance>,
     /// ClusterIPs on Kubernetes.
     pub(crate) virtual_ips: BTreeSet<IpAddr>,
@@ -143,7 +143,7 @@ impl Instances {
     }
 }
 
-/// The service in the certificate of a sidecar or of a native instance.
+/// The service name in the mesh certificate of a sidecar or of a Connect-native instance.
 fn mesh_name(row: &ServiceHealth) -> Option<&str> {
     let mesh = row.service.mesh.as_deref()?;
     match mesh.destination.as_str() {

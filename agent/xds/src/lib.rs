@@ -1,4 +1,4 @@
-//! Envoy's resources as a function of the state, and the state machine of the stream that delivers them. Pure.
+//! Builds Envoy's xDS resources from the cluster's state, and decides how to deliver them on a stream. Pure.
 //!
 //! [`Config::build`] turns the registration of a proxy and [`Facts`] into resources in Envoy's JSON form, and reports which facts
 //! it needs. An [`Encoder`] turns the resources into protobuf. A [`Stream`] decides what to send, and when.
@@ -38,5 +38,5 @@ pub use stream::{Rejection, Stream, TooManyNames};
 pub use subsets::Subsets;
 pub use warnings::entry_warnings;
 
-/// The versions of Envoy that are supported, newest first. Nomad takes the first as the tag of its image.
+/// The supported versions of Envoy, newest first. Nomad uses the first one as the tag of its Envoy image.
 pub const ENVOY_VERSIONS: [&str; 5] = ["1.40.2", "1.39.3", "1.38.3", "1.37.0", "1.36.2"];

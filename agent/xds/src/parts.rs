@@ -78,8 +78,8 @@ impl Builder<'_> {
         json!({"ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": timeout})
     }
 
-    /// The config source for routes, which has no fetch timeout unless one is configured. After a timeout, a listener that
-    /// responds with 404 would replace a working one.
+    /// The config source for routes. It has no fetch timeout unless one is configured. After a timeout, Envoy would replace a
+    /// working listener with one that has no routes and responds with 404.
     fn source_of_routes(&self) -> Value {
         let mut source = self.source();
         if source["initial_fetch_timeout"].is_null() {

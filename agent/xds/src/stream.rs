@@ -33,7 +33,7 @@ const OTHER_NAMES_BYTES_MAX: usize = 16 << 20;
 pub struct Stream {
     /// One subscription per resource type, indexed by [`Kind`].
     types: [Subscription; 5],
-    /// Whether the resources are known. Until then a proxy keeps those of an earlier stream.
+    /// Whether the proxy's resources have been built yet. Until then, the proxy keeps the resources from an earlier stream.
     is_configured: bool,
     /// Whether the proxy has initialised its first clusters.
     is_running: bool,
@@ -98,8 +98,8 @@ impl Stream {
         self.want(resource);
     }
 
-    /// Resends rejected clusters and listeners that have no active fallback, because the cause, such as a busy port or a missing
-    /// file, may be gone. Secrets are resent only if a fallback has replaced them.
+    /// Resends rejected clusters and listeners that no fallback has replaced. The cause of the rejection, such as a busy port or
+    /// a missing file, may be gone. For secrets the rule is reversed: they are only resent if a fallback has replaced them.
     pub fn retry_rejected(&mut self) {
         self.types[Kind::Secret as usize].retry_replaced();
         self.types[Kind::Cluster as usize].retry();
@@ -135,8 +135,8 @@ impl Stream {
         let rejection = self.types[kind as usize].receive(kind, request);
         let is_reply = !request.response_nonce.is_empty();
         self.has_replied |= is_reply;
-        // Envoy requests listeners once its clusters are initialised. If the bootstrap has no LDS, infer that from its other
-        // replies.
+        // The proxy is running once its clusters are initialised, which it shows by requesting listeners. If its bootstrap has no
+        // LDS, infer this from its other replies.
         self.is_running = self.is_running
             || kind == Kind::Listener
             || is_reply && kind != Kind::Cluster && self.has_endpoints_and_secrets();
@@ -190,14 +190,14 @@ impl Stream {
         clusters.backlog(is_relevant)
     }
 
-    /// Whether any cluster lacks endpoints that are now known but have never been sent.
+    /// Whether the endpoints of any cluster have become known but have never been sent.
     fn lacks_endpoints(&self) -> bool {
         let mut unsent = self.of(Kind::Endpoints).unsent();
         unsent.any(|(slot, _)| !slot.is_sent())
     }
 
-    /// Whether no resource can refer to a removed cluster any more: the proxy runs the current listeners and routes, and has
-    /// rejected no cluster.
+    /// Whether it is safe to remove clusters, because nothing in the proxy can still refer to them. That is the case if the proxy
+    /// runs the current listeners and routes, and has rejected no cluster.
     fn are_references_current(&self) -> bool {
         let listeners = self.of(Kind::Listener);
         let parts = [Kind::Listener, Kind::Route, Kind::Secret];
@@ -209,13 +209,13 @@ impl Stream {
     }
 
     /// Whether the proxy's subscriptions of a type are known. On a new stream, the first request of a type may still be in
-    /// flight, but it always arrives before the proxy's first reply.
+    /// flight. Once the proxy has replied to any response, all first requests have arrived.
     fn is_known(&self, subscription: &Subscription) -> bool {
         subscription.is_started || subscription.slots().is_empty() || self.has_replied
     }
 
-    /// Whether a new listener could start with a stale route. A filter chain that drains keeps its route subscribed, so
-    /// a listener that names this route again does not wait for it.
+    /// Whether a new listener could start with a stale route. A draining filter chain stays subscribed to its route, so a new
+    /// listener with the same route name uses the old content instead of waiting for new content.
     fn may_have_stale_route(&self) -> bool {
         let routes = self.of(Kind::Route);
         !self.is_known(routes) || routes.unsent().any(|(slot, _)| slot.is_stale)
@@ -256,8 +256,8 @@ impl Stream {
                 is_due &= backlog.is_empty() && !self.of(Kind::Cluster).awaits_first_response();
                 if kind == Kind::Listener && !unsent.is_empty() && self.may_have_stale_route() {
                     unsent.retain(|(slot, listener)| listener.has_intentions && is_needed(slot));
-                    // If nothing else has been sent, send an empty response to prompt a reply, after which the route
-                    // subscriptions are known.
+                    // If nothing has been sent yet, send an empty response. The proxy's reply shows that its route subscriptions
+                    // are known.
                     is_due = self.responses == 0 && !self.is_known(self.of(Kind::Route));
                 }
             }
@@ -273,7 +273,8 @@ impl Stream {
                 .find(|(slot, resource)| slot.is_troubled() || is_doubtful(resource))
         });
         if let Some(alone) = alone {
-            // Removals go first: a listener may have been rejected because another one still has its address.
+            // Send removals before the retried resource, because a listener may have been rejected only because an old listener
+            // still holds its address.
             unsent = removed.is_empty().then_some(*alone).into_iter().collect();
         }
         let resources: Vec<_> = unsent

@@ -1,5 +1,5 @@
-//! The subsets that a gateway serves. Calling proxies learn of a removal with some delay, so the gateway serves a removed subset
-//! for a grace period.
+//! The service subsets that a gateway serves. Downstream proxies learn of a subset's removal with some delay, so the gateway
+//! keeps serving it for a grace period.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,13 +10,12 @@ use crate::model::{ServiceResolver, Subset};
 /// How long a gateway serves a removed subset. Calling proxies normally catch up within a second.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
 
-/// Subsets by service and name, each with the end of its grace period if it was removed. Times are relative to an arbitrary fixed
-/// epoch.
+/// Subsets by service and name. A removed subset also has the end of its grace period, relative to an arbitrary fixed epoch.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Subsets(BTreeMap<(String, String), (Subset, Option<Duration>)>);
 
 impl Subsets {
-    /// Takes the subsets of a new configuration, and starts the grace period of all others.
+    /// Records the subsets of a new configuration, and starts the grace period of the subsets that it no longer has.
     pub fn advance(&mut self, current: Self, now: Duration) {
         for (_, end) in self.0.values_mut() {
             end.get_or_insert(now + GRACE_PERIOD);

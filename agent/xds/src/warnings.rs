@@ -27,7 +27,8 @@ const NO_EXTENSIONS: &str = "has no effect, because Envoy extensions are not sup
 const ONLY_API_GATEWAYS: &str = "has no effect outside API gateways: move it out of Limits";
 const NOT_BOUND: &str = "keeps the route from being bound, because namespaces and partitions are features of Consul Enterprise";
 
-/// Kind, path and effect of fields. In a path, `*` is each item of a list or map, and `A|B` is either field.
+/// The unsupported fields, as (entry kind, path, effect). In a path, `*` stands for each item of a list or map, and `A|B` for
+/// either field.
 #[rustfmt::skip]
 const FIELDS: &[(&str, &str, &str)] = &[
     ("service-defaults", "RateLimits.InstanceLevel.RequestsPerSecond|RequestsMaxBurst|Routes", ENTERPRISE),

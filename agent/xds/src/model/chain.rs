@@ -16,7 +16,7 @@ records! {
         protocol: String,
         /// Whether no router, splitter or resolver applies.
         default: bool,
-        /// Identifies the overrides of the upstream that had an effect.
+        /// A hash of the upstream's overrides, if any of them changed the chain.
         customization_hash: Option<String>,
         auto_virtual_ips: Vec<String>,
         manual_virtual_ips: Vec<String>,

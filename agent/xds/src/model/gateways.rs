@@ -57,8 +57,8 @@ records! {
         services: Vec<LinkedService>,
     }
 
-    /// A service of a terminating gateway. The other fields are read from the gateway's service list, in which the wildcard is
-    /// expanded.
+    /// A service in a `terminating-gateway` entry. Its remaining fields are not read here, but from the gateway's service list,
+    /// where the wildcard is already expanded.
     pub(crate) struct LinkedService {
         name: String,
         ca_file: String,
@@ -208,7 +208,7 @@ impl ApiGateway {
             tls_max_version: tls.max_version.clone(),
             cipher_suites: tls.cipher_suites.clone(),
         };
-        // As in Consul, a listener with parameters has TLS even without a certificate.
+        // As in Consul, setting a TLS version or a cipher suite enables TLS, even without a certificate.
         own.enabled = own.has_parameters();
         own.or(&self.tls)
     }

@@ -7,7 +7,7 @@ use super::{HttpMatch, Read};
 use agent_state::entries::intentions::is_local;
 
 records! {
-    /// The intentions that have one destination.
+    /// All intentions for one destination service.
     pub struct ServiceIntentions {
         name: String,
         sources: Vec<Source>,
@@ -44,7 +44,7 @@ pub(crate) enum Action {
     Deny,
 }
 
-/// Whether a source names services of this cluster, or those of a peer, namespace or partition.
+/// Whether an intention's source is a service of this cluster, or one of a peer, namespace or partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) enum Scope {
     Local,

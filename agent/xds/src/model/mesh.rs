@@ -1,5 +1,5 @@
-//! The entries `mesh`, `proxy-defaults` and `service-defaults`. Most fields of the last two reach a proxy through the merge
-//! with its registration.
+//! The config entries `mesh`, `proxy-defaults` and `service-defaults`. Most fields of the last two are not read here, because
+//! they are merged into the proxy's registration.
 
 use super::read::records;
 use super::{AccessLogs, Entry, Extension, Settings, Tls};

@@ -155,7 +155,7 @@ impl Proxy {
 }
 
 impl Upstream {
-    /// The upstream of a service, without settings.
+    /// An upstream to this service, with default settings.
     pub(crate) fn to(service: &str) -> Self {
         Self {
             destination_name: service.to_owned(),
@@ -169,7 +169,7 @@ impl Upstream {
 }
 
 impl Limits {
-    /// For each limit, the lowest of `own` that is above 0, or else the default.
+    /// Combines limits. Each limit is the lowest non-zero value in `own`, or the value in `defaults` if there is none.
     pub(crate) fn lowest(own: &[&Self], defaults: &Self) -> Self {
         let lowest = |limit: fn(&Self) -> Option<u32>| {
             let set = |of: &Self| limit(of).filter(|most| *most > 0);
@@ -204,7 +204,7 @@ impl PassiveHealthCheck {
 }
 
 impl ExposedPath {
-    /// The path of a health check, which only the agent may use. `protocol` is `http` or `http2`.
+    /// The exposed path for a health check. Only the agent may connect to it. `protocol` is `http` or `http2`.
     pub fn of_check(listener_port: u16, path: &str, local_port: u16, protocol: &str) -> Self {
         Self {
             listener_port: listener_port.into(),
@@ -217,7 +217,7 @@ impl ExposedPath {
 }
 
 impl Extension {
-    /// Whether a service must not run without this extension.
+    /// Whether this extension is mandatory, so that the service must not accept connections without it.
     pub(crate) fn is_needed(&self) -> bool {
         self.required || self.name == EXTERNAL_AUTHORIZATION
     }

@@ -37,7 +37,7 @@ pub(crate) trait Read: Sized {
     }
 }
 
-/// Declares structs whose fields are read from the keys with their names.
+/// Declares structs that implement [`Read`]. Each field is read from the JSON key of the same name.
 macro_rules! records {
     ($($(#[$doc:meta])* $vis:vis struct $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* })*) => {$(
         $(#[$doc])*

@@ -1,4 +1,4 @@
-//! The parts of routers, splitters and resolvers. Intentions and gateways have some of them, too.
+//! The building blocks of routers, splitters and resolvers. Intentions and gateways reuse some of them.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -36,7 +36,7 @@ records! {
         methods: Vec<String>,
     }
 
-    /// Matches a header or a query parameter by its value, or else by its presence.
+    /// Matches a header or a query parameter by its value. If no value is given, it matches by presence.
     pub(crate) struct ValueMatch {
         name: String,
         exact: Option<String>,
@@ -67,7 +67,7 @@ records! {
         retry_on_status_codes: Vec<u32>,
     }
 
-    /// The changes of headers in a route, a split or a service of an ingress gateway.
+    /// The header modifications of a route, a split or a service of an ingress gateway.
     pub(crate) struct Headers {
         request_headers: HeaderChanges,
         response_headers: HeaderChanges,

@@ -118,7 +118,7 @@ pub(crate) fn of_subset(all: Selection, subset: &Subset, network: Network) -> As
 }
 
 impl Builder<'_> {
-    /// Adds a cluster whose endpoints follow the catalog, unless there is one with its name.
+    /// Adds a cluster whose endpoints come from the catalog. Does nothing if a cluster with that name exists.
     pub(crate) fn add_cluster(&mut self, mut cluster: Value, mut assignment: Assignment) {
         let name = cluster.text("name").to_owned();
         if self.has_cluster(&name) {
@@ -169,7 +169,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Which addresses reach the instances in a datacenter.
+    /// Whether instances in this datacenter are reached by their LAN or their WAN addresses.
     pub(crate) fn network(&self, datacenter: &str) -> Network {
         if datacenter == self.datacenter() {
             Network::Lan
@@ -178,7 +178,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Returns the healthy endpoints if any instance has a host name. Always records the needs of the assignment.
+    /// Returns the healthy endpoints if any instance has a host name, otherwise `None`. In both cases, records that the
+    /// configuration depends on these instances.
     fn with_host_names(&self, assignment: &Assignment) -> Option<Vec<Value>> {
         let network = assignment.network;
         let mut instances = Vec::new();
@@ -218,7 +219,8 @@ impl Builder<'_> {
 /// Which addresses of a host name become endpoints.
 #[derive(PartialEq)]
 enum Addresses {
-    /// Only the first address. Connections stay open when it changes, which suits large services on the internet.
+    /// Only the first address. Existing connections stay open when that address changes, which suits large services on the
+    /// internet.
     First,
     All,
 }

@@ -21,7 +21,7 @@ pub(crate) fn resource(view: &View<'_>, key: &str, text: &str, kind: Kind) -> Op
     Some(resource)
 }
 
-/// The tracing of connection managers, if it is set and valid.
+/// The user-defined tracing configuration for HTTP connection managers, if it is set and valid.
 pub(crate) fn tracing(view: &View<'_>, settings: &Settings) -> Option<Value> {
     let text = settings.envoy_listener_tracing_json.as_ref()?;
     parse(view, "envoy_listener_tracing_json", text, TRACING)

@@ -36,7 +36,8 @@ impl Builder<'_> {
             ];
             return json!({"filters": filters, "transport_socket": tls});
         }
-        // A WebSocket or gRPC stream is checked only once, so new rules must drain its connection.
+        // Name the chain after the rules, so that new rules drain its connections. A WebSocket or gRPC stream is only authorized
+        // when it opens.
         let name = chain_name(inbound.routes, &inbound.intentions.rules(Layer::Requests));
         json!({"name": name, "filters": [self.inbound_http(inbound)], "transport_socket": tls})
     }
@@ -85,9 +86,9 @@ impl Builder<'_> {
         manager["http_filters"] = filters.collect();
     }
 
-    /// Moves the inline routes of a user-defined connection manager into a named route configuration that also carries the
-    /// intentions, so that changes apply to open connections. Does nothing if the user has an RBAC filter, whose rules would be
-    /// overridden.
+    /// Moves the inline routes of a user-defined connection manager into a named route configuration, and adds the intentions to
+    /// it. Changed intentions then apply to open connections. Does nothing if the user has an RBAC filter, because the intentions
+    /// would override its rules.
     pub(crate) fn move_routes(
         &mut self,
         manager: &mut Value,
@@ -152,7 +153,8 @@ impl Builder<'_> {
         let manager = &mut filter["typed_config"];
         self.guard_requests(manager, json!({"action": "ALLOW"}));
         let hides_client = self.mesh.http.sanitize_x_forwarded_client_cert;
-        // The certificates would exceed the 8 KiB of metadata that many gRPC servers accept.
+        // Do not forward the client's certificates to gRPC services: they would exceed the 8 KiB of metadata that many gRPC
+        // servers accept.
         if !hides_client && inbound.protocol != Protocol::Grpc {
             manager["forward_client_cert_details"] = "APPEND_FORWARD".into();
             manager["set_current_client_cert_details"] =
@@ -162,7 +164,7 @@ impl Builder<'_> {
     }
 }
 
-/// Overrides the rules of the RBAC filter.
+/// The per-route configuration that replaces the RBAC filter's rules with these intentions.
 fn rules_of_routes(intentions: &Intentions<'_>, layer: Layer) -> Value {
     let rbac = json!({"rbac": {"rules": intentions.rules(layer)}});
     typed("filters.http.rbac.v3.RBACPerRoute", rbac)

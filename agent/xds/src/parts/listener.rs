@@ -46,7 +46,7 @@ const LOG_FIELDS: [(&str, &str); 24] = [
     ("x_forwarded_for", "REQ(X-FORWARDED-FOR)"),
 ];
 
-/// Whether connections come to the proxy's service, or go to others.
+/// Whether a listener handles inbound connections to the proxy's service, or outbound connections to other services.
 #[derive(Clone, Copy, serde::Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub(crate) enum Direction {
@@ -71,7 +71,7 @@ impl<'a> Builder<'a> {
         direction: Direction,
         mut chains: Vec<Value>,
     ) -> Value {
-        // Envoy ignores the case of server names, and rejects a listener that has one twice.
+        // Drop duplicate server names, ignoring case, because Envoy rejects a listener that has a name twice.
         let mut matches = BTreeSet::new();
         chains.retain(|chain| {
             let matcher = &chain["filter_chain_match"];
@@ -93,7 +93,7 @@ impl<'a> Builder<'a> {
             "traffic_direction": direction,
         });
         if !self.proxy.access_logs.disable_listener_logs {
-            // Connections that match a filter chain are logged by its filter.
+            // Log only unmatched connections here, because a filter chain logs its own connections.
             let unmatched = json!({"response_flag_filter": {"flags": ["NR"]}});
             let log = self.access_log("Consul Listener Log", &unmatched);
             extend(&mut listener, json!({"access_log": log}));

@@ -8,8 +8,8 @@ use super::mistakes;
 use crate::model::{AccessLogs, Read as _};
 use agent_state::entries::envoy_syntax::variables;
 
-/// Variables without an argument that every supported Envoy version has. Envoy may have more, so listeners are sent with any
-/// format.
+/// Variables without an argument that every supported Envoy version knows. The list may be incomplete, so a listener is sent even
+/// if its format has other variables.
 const PLAIN: &str = "\
     ACCESS_LOG_TYPE BYTES_RECEIVED BYTES_RETRANSMITTED BYTES_SENT CONNECTION_ID CONNECTION_TERMINATION_DETAILS \
     CUSTOM_FLAGS DURATION EMIT_TIME EMIT_TIME_LOCAL FILTER_CHAIN_NAME GRPC_STATUS GRPC_STATUS_NUMBER HOSTNAME \
@@ -38,7 +38,7 @@ const WITH_ARGUMENT: &str = "\
     CLUSTER_METADATA DYNAMIC_METADATA EMIT_TIME EMIT_TIME_LOCAL ENVIRONMENT FILTER_STATE GRPC_STATUS QUERY_PARAM \
     START_TIME START_TIME_LOCAL UPSTREAM_FILTER_STATE UPSTREAM_METADATA";
 
-/// Why Envoy may reject the `AccessLogs` of a proxy, if so.
+/// The reason why Envoy may reject the `AccessLogs` of a proxy, if there is one.
 pub fn access_log_problem(logs: &Value) -> Option<String> {
     problem(&AccessLogs::from_json(logs))
 }

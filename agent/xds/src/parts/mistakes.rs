@@ -1,4 +1,4 @@
-//! Values of config entries for which Envoy would reject a whole resource, which other services may share.
+//! Detects config entry values that would make Envoy reject a whole resource, including the parts that serve other services.
 //!
 //! Such values are omitted. The functions that return messages are used both for warnings when an entry is written and for the
 //! proxy's log.
@@ -30,7 +30,7 @@ const COMMON_VARIABLES: [&str; 10] = [
     "UPSTREAM_REMOTE_ADDRESS",
 ];
 
-/// Why Envoy would reject a match, if so.
+/// The reason why Envoy would reject this match, if there is one.
 pub(crate) fn in_match(http: &HttpMatch) -> Option<String> {
     let values = || http.header.iter().chain(&http.query_param);
     let mut patterns = values()
@@ -49,7 +49,7 @@ pub(crate) fn in_match(http: &HttpMatch) -> Option<String> {
     })
 }
 
-/// Why a route of a router is left out, if so.
+/// The reason why this route of a router has to be omitted, if there is one.
 pub(crate) fn in_route(route: &Route) -> Option<String> {
     if route
         .destination
@@ -75,7 +75,8 @@ pub(crate) fn is_address(address: &str) -> bool {
         || !address.is_empty() && !address.contains(['*', ':']) && is_one_line(address)
 }
 
-/// Whether Envoy interprets a resource name as a wildcard or a URL, and then rejects the other resources of that type.
+/// Whether Envoy would interpret this resource name as a wildcard or a URL, which makes it reject the other resources of that
+/// type.
 pub(crate) fn is_reserved(name: &str) -> bool {
     name == "*" || name.starts_with("xdstp:")
 }

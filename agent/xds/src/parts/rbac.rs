@@ -60,7 +60,8 @@ impl<'a> Builder<'a> {
             return intentions;
         }
 
-        // The service's own entry has precedence over the one for all destinations, and a name over the wildcard.
+        // Precedence: the service's own entry comes before the entry for all destinations, and a named source before the wildcard
+        // source.
         let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.name == ANY);
         let mut seen = std::collections::BTreeSet::new();
         for entry in own.into_iter().chain(wild) {
@@ -87,7 +88,7 @@ impl<'a> Builder<'a> {
         intentions
     }
 
-    /// Whether a service may run without its `EnvoyExtensions`, none of which is applied.
+    /// Whether a service may accept connections although its `EnvoyExtensions` are not applied. Warns about each extension.
     pub(crate) fn can_skip(&self, service: &str, extensions: &[Extension]) -> bool {
         let mut can_skip = true;
         for extension in extensions {
@@ -198,7 +199,7 @@ impl Intentions<'_> {
         all.any(|access| matches!(access, Access::Requests(_)))
     }
 
-    /// Matches a service of any datacenter, or all services.
+    /// The RBAC principal that matches this service in any datacenter. `None` matches all services.
     fn principal(&self, service: Option<&str>) -> Value {
         let domain = regex_lite::escape(self.trust_domain);
         let service = service.map(|name| regex_lite::escape(&encode(name, SEGMENT)));

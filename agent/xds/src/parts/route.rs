@@ -102,7 +102,7 @@ pub(crate) fn weighted_clusters(chain: &Chain, node: &Node) -> Vec<Value> {
     weighted.collect()
 }
 
-/// Gives an action the timeout and the hash policy of the resolvers that a node leads to.
+/// Sets a route action's timeout and hash policy from the resolvers that `node` leads to.
 pub(crate) fn set_resolver_options(action: &mut Value, chain: &Chain, node: &Node) {
     // A route has one timeout for all its clusters.
     let splits = node.splits.iter().map(|split| chain.node(&split.next_node));
@@ -174,7 +174,7 @@ pub(crate) fn change_headers(target: &mut Value, headers: &Headers) {
     add_header_changes(target, "response", &headers.response_headers);
 }
 
-/// Adds `Add`, `Set` and `Remove` to the changes of the `request` or `response`.
+/// Applies `Add`, `Set` and `Remove` to the headers of the request or the response. `of` is `request` or `response`.
 pub(crate) fn add_header_changes(target: &mut Value, of: &str, changes: &HeaderChanges) {
     let mut removed: Vec<&String> = changes.remove.iter().collect();
     for (headers, action) in [(&changes.add, ADD), (&changes.set, SET)] {
@@ -222,7 +222,7 @@ pub(crate) fn header_matchers(http: &HttpMatch) -> Vec<Value> {
         matcher["invert_match"] = header.invert.into();
         matcher
     });
-    // Older versions stored the methods of a permission in any case.
+    // Normalize the methods, because older versions stored the methods of a permission without converting them to upper case.
     let methods = http
         .methods
         .iter()

@@ -16,7 +16,8 @@ use agent_types::spiffe;
 /// Maximum length of a server name (SNI) that Envoy accepts.
 const SERVER_NAME_BYTES_MAX: usize = 255;
 
-/// The name of the secret with the proxy's own certificate. It is the same in all proxies, so that their clusters are equal.
+/// The name of the secret with the proxy's own certificate. All proxies use the same name, so that their clusters are identical
+/// and can be shared.
 pub(crate) const OWN_CERTIFICATE: &str = "connect_leaf";
 const ROOTS: &str = "connect_roots";
 
@@ -112,19 +113,21 @@ impl Builder<'_> {
     }
 }
 
-/// A secret with a certificate and its key. `source` is the field of Envoy's `DataSource` that has them.
+/// A secret with a certificate and its key. `source` names the field of Envoy's `DataSource` to put them in, such as
+/// `inline_string`.
 pub(crate) fn certificate(name: &str, source: &str, chain: &str, private_key: &str) -> Value {
     let pair = json!({"certificate_chain": {source: chain}, "private_key": {source: private_key}});
     json!({"name": name, "tls_certificate": pair})
 }
 
-/// Refers to a secret of this stream. No connection works without the secret, so Envoy waits for it without a timeout.
+/// A reference to a secret that this stream delivers. Envoy waits for the secret without a timeout, because no connection works
+/// without it.
 pub(crate) fn secret(name: &str) -> Value {
     let source = json!({"ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s"});
     json!({"name": name, "sds_config": source})
 }
 
-/// Refers to a secret of another SDS server, by an `SDS` block of a gateway; `None` if the block names none.
+/// A reference to a secret on an external SDS server, from a gateway's `SDS` block; `None` if the block names no secret.
 pub(crate) fn external_secret(sds: &Sds, defaults: &Sds) -> Option<Value> {
     let cluster = sds.cluster_name.as_ref().or(defaults.cluster_name.as_ref());
     let server = json!({
@@ -177,7 +180,7 @@ fn parameters(settings: &Tls) -> Value {
     valid_parameters(settings).unwrap_or_else(strictest)
 }
 
-/// Why the versions or cipher suites in these settings do not take effect, if they do not.
+/// The reason why the TLS versions or cipher suites in these settings have no effect, if there is one.
 pub(crate) fn problem(settings: &Tls) -> Option<&'static str> {
     if valid_parameters(settings).is_none() {
         return Some(INVALID);

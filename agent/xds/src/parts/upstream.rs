@@ -24,13 +24,14 @@ impl<'a> Builder<'a> {
         }
 
         let mut protocol = settings.protocol.to_lowercase();
-        // Drop an override that matches the config entries. Otherwise the clusters would briefly be renamed when the entries
-        // change.
+        // Drop a protocol override that equals the protocol in the config entries. An override is part of the cluster names, so
+        // the clusters would otherwise be renamed briefly when the entries change.
         if !protocol.is_empty() && protocol == self.protocol_in_chains(service) {
             protocol.clear();
         }
 
-        // For gateways, as in Consul, each target's own mode applies.
+        // Only a sidecar's own mesh gateway mode is a default for its upstreams. For gateways, as in Consul, the mode of each
+        // target applies.
         let own = if self.service.kind == "connect-proxy" {
             self.proxy.mesh_gateway.mode.as_ref()
         } else {
@@ -108,7 +109,8 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// The filter that leads into a chain. For HTTP it adds a route configuration with this name.
+    /// The network filter that routes connections by a discovery chain. For HTTP, it also adds a route configuration with this
+    /// name.
     pub(crate) fn chain_filter(&mut self, name: &str, chain: &Chain) -> Value {
         let protocol = Protocol::parse(&chain.protocol);
         if protocol.is_http() {
@@ -147,7 +149,8 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// An escape hatch of an upstream. As in Consul, it applies only while the service has no router, splitter or resolver.
+    /// Parses an escape-hatch override of an upstream, such as `envoy_cluster_json`. As in Consul, it is ignored if the service
+    /// has a router, splitter or resolver.
     pub(crate) fn escape_hatch(
         &self,
         chain: &Chain,

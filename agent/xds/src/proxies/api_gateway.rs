@@ -46,7 +46,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     let gateway = &ApiGateway::from_json(stored);
     let listeners = bind(builder, stored, gateway);
 
-    // The names in the certificate depend on the binding.
+    // Request the certificate only once all facts are known, because its host names depend on which routes are bound.
     let leaf = view.is_complete().then(|| {
         let hosts = certificates::certified_hosts(builder, gateway, &listeners);
         builder.add_leaf(OWN_CERTIFICATE, name, hosts)
@@ -141,8 +141,8 @@ fn add_clusters<'a: 'b, 'b>(
     chains
 }
 
-/// Combines the `Limits` that routes give a service, which has only one set of clusters. The lowest limit and the first
-/// health check apply.
+/// Combines the `Limits` that several routes set for one service, because the service has only one set of clusters. The lowest
+/// limit and the first health check apply.
 fn upstream_settings(
     builder: &Builder<'_>,
     service: &str,
@@ -209,7 +209,8 @@ impl Served<'_> {
         Protocol::parse(&self.listener.settings.protocol)
     }
 
-    /// Listeners share the clusters of a service, so the service's own protocol decides how requests reach it.
+    /// Warns about services that an HTTP/2 listener reaches with HTTP/1.1. All listeners share a service's clusters, so the
+    /// service's own protocol applies.
     fn warn_of_http1_services(&self, builder: &Builder<'_>) {
         let routes = self.listener.routes.iter();
         for service in routes.flat_map(|(route, _)| route.all_services()) {

@@ -14,7 +14,8 @@ pub fn upstream_conflict(sidecar: &Service, datacenter: &str) -> Option<String> 
 
 /// Returns a warning if two sidecars of one agent use the same local address for different destinations.
 pub fn sidecar_conflict(sidecar: &Service, other: &Service, datacenter: &str) -> Option<String> {
-    // Different addresses suggest separate network namespaces. So does `bind_port`, to which Nomad maps a host port.
+    // Sidecars with different addresses probably run in separate network namespaces and cannot conflict. The same holds with
+    // `bind_port`, which Nomad sets when it maps a host port.
     if sidecar.id == other.id || sidecar.address != other.address {
         return None;
     }

@@ -23,7 +23,7 @@ pub(crate) const INCOMPLETE_SDS: &str = "is left out: TLS.SDS needs ClusterName 
 
 /// A service behind a listener.
 struct Backend<'a> {
-    /// The service's block in the entry, or the wildcard's block.
+    /// The service's settings in the entry, or the wildcard's settings if the service is matched by `*`.
     settings: &'a IngressService,
     chain: &'a Chain,
 }
@@ -104,7 +104,7 @@ pub(crate) fn has_complete_sds(settings: &Tls, listener: &IngressListener) -> bo
     listener.services.iter().all(is_complete)
 }
 
-/// The names that the gateway's certificate needs, if a listener shows it to clients.
+/// The host names that the gateway's mesh certificate must cover, if a listener presents it to clients.
 fn certified_hosts(builder: &Builder<'_>, entry: &IngressGateway) -> Vec<String> {
     let listeners = &entry.listeners;
     if !entry.tls.enabled && !listeners.iter().any(|listener| listener.tls.enabled) {

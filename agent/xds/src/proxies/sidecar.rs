@@ -28,7 +28,8 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     add_local_app(builder, protocol);
     match &builder.settings().envoy_public_listener_json {
         Some(text) => add_custom_public_listener(builder, text, protocol, &intentions),
-        // Facts are still missing, so the result will be discarded, and the listener would reveal no further needs.
+        // Skip the listener while facts are missing: this result will be discarded, and building the listener would request no
+        // further facts.
         None if !builder.view.is_complete() => {}
         None => add_public_listener(builder, protocol, &intentions),
     }
@@ -82,7 +83,8 @@ fn add_local_app(builder: &mut Builder<'_>, protocol: Protocol) {
         Some(text) => custom::resource(builder.view, key, text, Kind::Cluster),
         None => {
             let mut cluster = local_cluster(builder, LOCAL_APP, None, protocol);
-            // Envoy's own limit of 1,024 would apply before a higher one of the listener.
+            // Set the cluster's connection limit too, because Envoy's default of 1,024 would override a higher limit on the
+            // listener.
             if let Some(most) = settings.max_inbound_connections {
                 cluster["circuit_breakers"] = json!({"thresholds": [{"max_connections": most}]});
             }

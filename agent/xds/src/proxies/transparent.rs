@@ -155,7 +155,7 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let count = upstreams.len();
     extend(&mut proxy, json!({"Upstreams": upstreams}));
     let proxy = merged(builder.service, &proxy, builder.agent, view);
-    // Drop the upstreams that the merge appends, which appear only in config entries.
+    // Drop the upstreams that the merge has appended, because they only come from config entries and not from intentions.
     proxy.upstreams.into_iter().take(count).collect()
 }
 
@@ -223,7 +223,7 @@ fn add_dialed_directly(builder: &mut Builder<'_>, targets: &[&Target], chains: &
     }
 }
 
-/// Adds a destination outside the mesh, which terminating gateways lead to.
+/// Adds a destination outside the mesh, which is reached through terminating gateways.
 fn add_destination(
     builder: &mut Builder<'_>,
     upstream: &Upstream,
@@ -300,7 +300,8 @@ impl Chains {
     fn finish(self, builder: &mut Builder<'_>) -> Vec<Value> {
         let chain = |matcher: Value, filter: &Value| json!({"filter_chain_match": matcher, "filters": [filter]});
         let mut all = Vec::new();
-        // Envoy matches the port first and does not backtrack, so the mesh's addresses are repeated for each port.
+        // Envoy matches the port first and then never falls back to a chain without a port, so repeat the mesh's addresses for
+        // each port.
         let ports = self.tcp_destinations.keys().map(|(port, _)| port);
         let ports: BTreeSet<&u32> = ports.chain(self.http_destinations.keys()).collect();
         for port in [None].into_iter().chain(ports.into_iter().map(Some)) {

@@ -34,7 +34,7 @@ pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
             return;
         };
         builder.add_clusters(chain, settings);
-        // Facts are still missing, so the result will be discarded, and the rest would reveal no further needs.
+        // Stop while facts are missing: this result will be discarded, and the remaining code would request no further facts.
         if !builder.view.is_complete() {
             return;
         }
@@ -147,7 +147,8 @@ fn prepared_query(builder: &mut Builder<'_>, id: &str, upstream: &Upstream) -> V
         settings.passive_health_check.as_ref(),
     );
 
-    // The query determines the service, and its failover determines the datacenter.
+    // The service and the datacenter are only known from the query's result, because the query may fail over to another
+    // datacenter.
     let selection = Selection::new(Source::PreparedQuery, query, datacenter);
     let found = builder.view.instances(&selection).map(|found| &found.shape);
     let (service, datacenter) = found.map_or((query, datacenter), |found| {

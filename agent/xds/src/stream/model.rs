@@ -53,7 +53,7 @@ enum Event {
     Request,
     Resolve,
     EndDrains,
-    /// All messages arrive.
+    /// All pending messages are delivered.
     Quiet,
     RetryRejected,
     Reconnect,
@@ -131,8 +131,8 @@ struct Run {
     /// Clusters that are exempt from the guarantees: Envoy has rejected them, or has asked a new stream for unknown endpoints.
     excused: BTreeSet<String>,
     has_reconnected: bool,
-    /// Whether any route has had a flaw. If so, drains end immediately, because a rejected route cannot replace a draining
-    /// chain's route.
+    /// Whether any route has had a flaw. If so, the model ends drains immediately, because Envoy would otherwise keep the
+    /// draining chain's route in place of a rejected one.
     had_flawed_route: bool,
 }
 
@@ -249,7 +249,8 @@ impl Run {
             let route = route.and_then(|name| self.envoy.received.get(&(Route, name))?.as_ref());
             for name in &route.unwrap_or(&listener.body).clusters {
                 let cluster = self.envoy.active.get(&(Cluster, name.clone()));
-                // A new stream does not know the members of an aggregate whose replacement is rejected.
+                // If Envoy has rejected the new version of an aggregate cluster, it keeps the old one. After a reconnect, the
+                // stream does not know the old version's member clusters.
                 let has_unknown_members = self.has_reconnected && self.excused.contains(name);
                 if !has_unknown_members {
                     all.extend(

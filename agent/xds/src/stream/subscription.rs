@@ -21,16 +21,16 @@ pub(super) struct Subscription {
     /// Whether the proxy has had a response, on this stream or an earlier one.
     pub(super) is_answered: bool,
     slots: BTreeMap<Arc<str>, Slot>,
-    /// Whether no resource is known to be unsent or unwanted. Most changes affect one type, and this flag lets the other types be
-    /// skipped.
+    /// True if there is certainly nothing to send or remove. Most changes affect only one resource type, and this flag allows
+    /// skipping the other types.
     is_settled: bool,
     in_flight: Option<Batch>,
     /// The generation of the oldest change in the in-flight response; 0 if that response has no resources.
     in_flight_since: u64,
 }
 
-/// The cluster changes that the proxy has not replied to. A resource that may refer to clusters waits only for changes that are
-/// no newer than its own, so that a constantly changing cluster cannot block it.
+/// The cluster changes that the proxy has not replied to yet. A resource that may refer to clusters waits for these changes. It
+/// does not wait for changes that are newer than its own, so that a constantly changing cluster cannot block it.
 pub(super) struct Backlog {
     /// The generation of the oldest of these changes.
     oldest: Option<u64>,
@@ -55,24 +55,25 @@ pub(super) struct Slot {
     trouble: Option<Trouble>,
     /// The generation of the last change of `wanted`.
     changed: u64,
-    /// The generation of the oldest change that the proxy lacks, if it lacks one.
+    /// The generation of the oldest change that the proxy has not received. Only meaningful if the proxy is behind.
     behind_since: u64,
-    /// Whether this is a cluster from an earlier stream. This stream knows neither its members nor its endpoints, so all
-    /// dependent resources wait for its first change.
+    /// Whether the proxy got this cluster from an earlier stream. This stream knows neither the cluster's members nor its
+    /// endpoints, so all dependent resources wait for its first change.
     is_inherited: bool,
-    /// Whether the proxy may hold a version whose clusters are gone, because the resource was temporarily unwanted or comes from
-    /// an earlier stream.
+    /// Whether the proxy may hold a version of this resource that refers to removed clusters. That can happen if the resource was
+    /// unwanted for a while, or comes from an earlier stream.
     pub(super) is_stale: bool,
     /// Whether the proxy has accepted some version on this stream.
     is_accepted: bool,
-    /// For a secret with a fallback, the version that the proxy last accepted. It is tried before the fallback.
+    /// For a secret with a fallback, the version that the proxy last accepted. After a rejection, this version is tried before
+    /// the fallback.
     last_good: Option<Arc<Resource>>,
 }
 
 /// The rejection state of the wanted version of a resource.
 #[derive(Clone, Copy, PartialEq)]
 enum Trouble {
-    /// The resource was in a rejected response together with other resources.
+    /// The proxy rejected a response that contained this resource and others, so this resource may be the cause.
     Suspected,
     /// The resource was rejected, and its fallback is sent instead.
     Replaced,
@@ -100,7 +101,8 @@ impl Backlog {
             .is_none_or(|oldest| slot.changed.max(1) < oldest)
     }
 
-    /// Whether a resource may be sent. A resource that itself keeps changing waits once, and after that only for new clusters.
+    /// Whether a resource may be sent despite this backlog. A resource that keeps changing waits for the backlog only once. After
+    /// that, it only waits for clusters that are new to the proxy.
     pub(super) fn admits(&self, slot: &Slot) -> bool {
         self.follows(slot) || !self.has_new && self.oldest > Some(slot.behind_since)
     }
@@ -226,8 +228,8 @@ impl Subscription {
         (self.unsettled()).filter_map(|(_, slot)| Some((slot, slot.unsent()?)))
     }
 
-    /// The names to list as removed. For a wildcard subscription, these are resources that are no longer wanted. Otherwise they
-    /// are subscribed names that do not exist.
+    /// The names to report as removed. For a wildcard subscription, these are the resources that are no longer wanted. For other
+    /// subscriptions, they are the subscribed names that do not exist.
     pub(super) fn unwanted(&self) -> impl Iterator<Item = &Arc<str>> {
         let unwanted = self.unsettled().filter(|(_, slot)| slot.wanted.is_none());
         let due = unwanted.filter(|(_, slot)| slot.sent.is_some() == self.is_wildcard);
@@ -255,7 +257,8 @@ impl Subscription {
         self.in_flight.is_some()
     }
 
-    /// Whether a response is due even if it is empty. A proxy does not start without one.
+    /// Whether the first response is still due. It is sent even if it is empty, because a proxy does not finish starting without
+    /// it.
     pub(super) fn awaits_first_response(&self) -> bool {
         self.is_wildcard && !self.is_answered
     }
@@ -291,8 +294,8 @@ impl Subscription {
         self.slots_mut().values_mut().for_each(Slot::retry);
     }
 
-    /// Resends resources for which the proxy runs the fallback. Waits until the subscription is idle, because Envoy accepts a
-    /// repeat of its most recent secret without validation.
+    /// Resends the resources that were replaced by their fallback. Waits until the proxy has replied to everything, because Envoy
+    /// would accept a repeat of its most recent secret without validating it.
     pub(super) fn retry_replaced(&mut self) {
         if self.is_idle() {
             let replaced = self
@@ -333,7 +336,7 @@ impl Subscription {
         kind: Kind,
         request: &DeltaDiscoveryRequest,
     ) -> Option<Rejection> {
-        // An acknowledgement alone leaves nothing more to send.
+        // A plain acknowledgement keeps the subscription settled. Any other request may require a response.
         self.is_settled &= self.is_started
             && request.error_detail.is_none()
             && request.resource_names_subscribe.is_empty();
@@ -358,7 +361,7 @@ impl Subscription {
             let slot = self.slot(name);
             slot.is_subscribed = true;
             slot.sent = None;
-            // A new subscription gets a response, even one that was rejected before.
+            // Resend a resource when the proxy subscribes to it again, even if the proxy has rejected it before.
             slot.retry();
         }
 

@@ -11,7 +11,7 @@ const RETRY_ON: &str = "\
     retriable-status-codes retriable-headers http3-post-connect-failure cancelled deadline-exceeded internal \
     resource-exhausted unavailable";
 
-/// Kind, path and known values of fields.
+/// The fields with a fixed set of values, as (entry kind, path, known values).
 #[rustfmt::skip]
 const CHOICES: &[(&str, &str, &str)] = &[
     ("service-defaults", "Protocol", "tcp http http2 grpc"),
@@ -27,10 +27,11 @@ const CHOICES: &[(&str, &str, &str)] = &[
     ("service-intentions", "Sources.*.Permissions.*.HTTP.Methods.*", "GET HEAD POST PUT PATCH DELETE CONNECT OPTIONS TRACE"),
 ];
 
-/// Whether a block overrules one of its fields.
+/// Whether the other settings in a block make one of its fields ineffective.
 type Condition = fn(&Value) -> bool;
 
-/// Kind, path of a block, path of a field in it, condition and effect.
+/// The fields that another setting can make ineffective, as (entry kind, path of the block, path of the field, condition,
+/// warning).
 #[rustfmt::skip]
 const OVERRULED: &[(&str, &str, &str, Condition, &str)] = &[
     ("proxy-defaults", "AccessLogs", "Path", |logs| logs["Type"] != "file", "has no effect: set Type to file"),

@@ -70,7 +70,7 @@ impl ListenerTls {
     }
 }
 
-/// The names that the gateway's own certificate needs for the listeners that show it to clients.
+/// The host names that the gateway's mesh certificate must cover, for the listeners that present it to clients.
 pub(super) fn certified_hosts(
     builder: &Builder<'_>,
     gateway: &ApiGateway,
@@ -108,8 +108,8 @@ fn add_secret(builder: &mut Builder<'_>, kind: &'static str, name: &str) -> Stri
         "inline_string"
     };
     let own = tls::certificate(&secret, source, &entry.certificate, &entry.private_key);
-    // Envoy keeps a rejected secret, which then breaks every listener that uses it, until another secret replaces it. So use the
-    // leaf certificate as a fallback.
+    // Use the gateway's leaf certificate as a fallback. Envoy keeps a rejected secret, which breaks every listener that uses it
+    // until a valid secret replaces it.
     let leaf = Need::Leaf {
         service: builder.identity().to_owned(),
         hosts: Vec::new(),

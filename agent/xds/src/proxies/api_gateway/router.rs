@@ -33,8 +33,8 @@ pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
         action["regex_rewrite"] = route::regex_rewrite(&format!("^{}", pattern(&of_router)), text);
     }
 
-    // An Envoy route has only one path matcher, so match the other path as the `:path` header. That header includes the query
-    // string, so avoid putting a regular expression there.
+    // An Envoy route has only one path matcher, so one of the two paths is matched as the `:path` header. That header includes
+    // the query string, so if possible use it for the path that is not a regular expression.
     let (mut own, other) = if is_regex(&of_router) && !is_regex(&of_rule) {
         let fields = action.as_object_mut();
         if let Some(Value::String(text)) = fields.and_then(|all| all.shift_remove("prefix_rewrite"))

@@ -15,7 +15,7 @@ use crate::parts::route::{self, SPLITS_TOTAL};
 /// The sum of the weights of a rule's clusters, apart from rounding.
 const WEIGHTS_TOTAL: f64 = 1e6;
 
-/// The routes of a virtual host, from its entries, oldest first.
+/// The Envoy routes of a virtual host, built from its `http-route` entries, which are given oldest first.
 pub(super) fn routes(
     view: &View<'_>,
     entries: &[&GatewayRoute],
@@ -164,7 +164,7 @@ fn forward(
             let split = cluster["weight"].as_f64()? / f64::from(SPLITS_TOTAL);
             let share = split * weight(service) / total;
             cluster["weight"] = ((share * WEIGHTS_TOTAL).ceil() as u32).into();
-            // Apply the rule's filters per cluster. On the route, they would override those of the service.
+            // Set the rule's header filters on each cluster, not on the route, where they would override the service's filters.
             change_headers(&mut cluster, &rule.filtering);
             change_headers(&mut cluster, &service.filtering);
             clusters.push(cluster);
@@ -197,7 +197,7 @@ fn forward(
     Some(json!({"route": action}))
 }
 
-/// The splitter or resolver that gets the requests which no route of a chain's router matches.
+/// The splitter or resolver that receives the requests that match no route of the chain's router.
 fn behind_router(chain: &Chain) -> &Node {
     let default_route = chain.start().routes.last();
     default_route.map_or(chain.start(), |route| chain.node(&route.next_node))

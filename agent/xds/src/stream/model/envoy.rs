@@ -176,7 +176,8 @@ impl Envoy {
         if is_accepted {
             self.versions.remove(&key);
         }
-        // Removing endpoints or a secret ends the wait for them and keeps any received content. Envoy keeps waiting for a route.
+        // Removing endpoints or a secret ends Envoy's wait for them, and Envoy keeps the content that it already has. Removing a
+        // route does not end the wait.
         if matches!(key.0, Endpoints | Secret) {
             self.give_endpoints(&key, None);
             self.received.entry(key).or_default();
@@ -210,7 +211,7 @@ impl Envoy {
             self.draining.extend(old.and_then(|old| old.body.route));
         }
         let is_warming = self.warming.keys().any(|(kind, _)| *kind == Cluster);
-        // Requests for clusters are paused while one warms, but not during the start.
+        // Envoy pauses its cluster requests while a cluster warms, except during startup.
         let is_paused = is_warming && self.is_running;
         self.is_running |= self.has_clusters && !is_warming;
 
