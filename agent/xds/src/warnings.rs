@@ -256,7 +256,7 @@ fn of_listener_tls(at: usize, settings: &Tls, has_certificate: bool) -> Option<S
     let problem = if has_tls {
         tls::problem(settings)?
     } else if settings.has_parameters() {
-        "TLS versions and cipher suites have no effect, because it serves plaintext: set TLS.Enabled"
+        "TLS versions and cipher suites have no effect, because the listener serves plaintext: set TLS.Enabled"
     } else {
         return None;
     };
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn warnings_name_the_place_and_the_effect() {
+    fn warnings_name_the_unsupported_field_and_its_effect() {
         let targets = json!([{"Datacenter": "dc2", "Namespace": "default"}, {"Peer": "east"}]);
         let resolver = json!({"Kind": "service-resolver", "Name": "a", "PrioritizeByLocality": {"Mode": "none"},
                               "Failover": {"*": {"Targets": targets, "Policy": {"Mode": "order-by-locality"}}}});
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_that_is_not_valid_or_not_complete_is_warned_about() {
+    fn invalid_or_incomplete_tls_settings_produce_warnings() {
         const SUITE: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
         let places = |entry: Value| -> Vec<String> {
             let found = warnings(entry).into_iter();
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn every_path_is_in_the_schema_of_its_kind() {
+    fn every_unsupported_field_path_exists_in_the_schema_of_its_entry_kind() {
         let schema = entries::field_paths();
         for (kind, path, _) in FIELDS {
             for choice in 0..3 {

@@ -57,7 +57,7 @@ pub(crate) fn problem(logs: &AccessLogs) -> Option<String> {
     };
     let unknown = find_unknown(&format)?;
     Some(format!(
-        "AccessLogs.{field} has {unknown}, which Envoy may not know: if Envoy rejects the format, nothing is logged"
+        "AccessLogs.{field} contains {unknown}, which Envoy may not know: if Envoy rejects the format, nothing is logged"
     ))
 }
 

@@ -121,7 +121,8 @@ pub(crate) fn of_headers(place: &str, headers: &Headers) -> Vec<String> {
         let all = written.chain(changes.remove.iter().map(|name| (name, "")));
         let reasons = all.filter_map(|(name, value)| check_header_change(name, value).err());
         found.extend(
-            reasons.map(|why| format!("{place}.{field} has a change that is left out: {why}")),
+            reasons
+                .map(|why| format!("{place}.{field} has a header change that is left out: {why}")),
         );
     }
     found
@@ -145,7 +146,7 @@ pub(crate) fn of_balancer(balancer: &LoadBalancer) -> Vec<String> {
         _ => return found,
     };
     found.push(format!(
-        "LoadBalancer makes Envoy reject the clusters of this service: {remedy}"
+        "the LoadBalancer settings make Envoy reject the clusters of this service: {remedy}"
     ));
     found
 }

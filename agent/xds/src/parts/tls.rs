@@ -242,7 +242,7 @@ fn suite_name(iana: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn cipher_suites_get_the_names_of_boringssl() {
+    fn iana_cipher_suite_names_are_converted_to_boringssl_names() {
         for (iana, name) in [
             (
                 "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",

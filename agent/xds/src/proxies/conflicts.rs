@@ -38,7 +38,7 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
     let datacenter = builder.datacenter();
     if let Some(conflict) = taken_address(upstream, earlier, datacenter) {
         builder.view.warn(format!(
-            "{conflict}. Until then, only the first has a listener"
+            "{conflict}. Until then, only the first upstream has a listener"
         ));
         return false;
     }

@@ -162,7 +162,7 @@ fn changed_clusters_and_listeners_get_their_endpoints_and_routes_again() {
 }
 
 #[test]
-fn a_slow_proxy_skips_versions() {
+fn a_slow_proxy_gets_only_the_latest_version() {
     let mut proxy = Proxy::running();
     let mut sent = Vec::new();
     for content in ["1", "2", "3"] {
@@ -209,7 +209,7 @@ fn a_rejected_resource_is_replaced_by_its_fallback_once() {
 }
 
 #[test]
-fn the_cluster_of_a_route_stays_while_its_replacement_is_rejected() {
+fn the_old_cluster_is_not_removed_while_the_proxy_rejects_the_new_route() {
     let mut proxy = Proxy::running();
     proxy.configure(config("b", "2"));
     proxy.gets(&["Cluster b"]);
@@ -274,7 +274,7 @@ fn a_name_gets_updates_only_while_it_is_subscribed() {
 }
 
 #[test]
-fn a_proxy_cannot_subscribe_to_unknown_names_without_limit() {
+fn subscriptions_to_unknown_names_are_limited() {
     let resource_names_subscribe = (0..=OTHER_NAMES_MAX)
         .map(|number| number.to_string())
         .collect();
@@ -286,7 +286,7 @@ fn a_proxy_cannot_subscribe_to_unknown_names_without_limit() {
 }
 
 #[test]
-fn a_rejected_listener_is_sent_again_on_request() {
+fn retry_rejected_resends_a_rejected_listener() {
     let mut proxy = Proxy::running();
     proxy
         .stream
@@ -315,7 +315,7 @@ fn a_starting_proxy_gets_the_endpoints_of_its_first_clusters_before_any_other_cl
 }
 
 #[test]
-fn an_aggregate_replaces_a_cluster_when_its_members_are_warm() {
+fn an_aggregate_cluster_is_sent_only_after_its_members_are_acknowledged() {
     let mut proxy = Proxy::running();
     let mut new = config("member", "1");
     new.push(Resource {
@@ -392,7 +392,7 @@ fn route_that_keeps_changing_with_its_cluster_is_delayed_only_once() {
 }
 
 #[test]
-fn a_rejected_cluster_is_sent_again_on_request_and_counts_as_rejected_until_it_is_accepted() {
+fn a_resent_cluster_counts_as_rejected_until_the_proxy_accepts_it() {
     let mut proxy = Proxy::running();
     proxy.stream.update(Arc::new(resource(Cluster, "tls", "")));
     proxy.gets(&["Cluster tls"]);
@@ -405,7 +405,7 @@ fn a_rejected_cluster_is_sent_again_on_request_and_counts_as_rejected_until_it_i
 }
 
 #[test]
-fn a_rejected_certificate_is_replaced_before_another_one_is_sent() {
+fn the_fallback_for_a_rejected_certificate_is_sent_before_any_other_certificate() {
     let certificate = |name: &str, content: &str| {
         let fallback = Some(Arc::new(resource(Secret, name, "-leaf")));
         Arc::new(Resource {

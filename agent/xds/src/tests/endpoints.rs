@@ -38,7 +38,7 @@ fn web(world: &World, datacenter: &str, mode: &str) -> Served {
 }
 
 #[test]
-fn health_and_weights_follow_the_checks() {
+fn endpoint_health_and_weight_depend_on_the_check_status() {
     let mut world = World::default();
     for (address, status, passing, warning) in [
         ("10.0.0.1", Passing, 500, 1),
@@ -148,7 +148,7 @@ fn host_names_are_resolved_by_envoy() {
 }
 
 #[test]
-fn a_failing_instance_changes_only_endpoints_which_all_proxies_share() {
+fn a_failing_instance_updates_the_shared_endpoints_without_rebuilding_the_config() {
     let selection = Selection::new(Source::Mesh, "api", "dc1");
     let need = Need::Instances(selection.clone());
     let [before, after] = [Passing, Critical].map(|status| {
@@ -164,7 +164,7 @@ fn a_failing_instance_changes_only_endpoints_which_all_proxies_share() {
 }
 
 #[test]
-fn a_service_whose_name_differs_in_case_gets_none_of_the_requests() {
+fn a_service_whose_name_differs_only_in_case_is_not_an_endpoint() {
     let mut world = World::default();
     world.instance("dc1", "10.0.0.1", sidecar("api", json!({})), Passing);
     let alone = web(&world, "", "");
@@ -173,7 +173,7 @@ fn a_service_whose_name_differs_in_case_gets_none_of_the_requests() {
 }
 
 #[test]
-fn a_dead_instance_does_not_hide_a_live_one_with_its_address() {
+fn a_dead_instance_does_not_hide_a_live_instance_with_the_same_address() {
     let mut world = World::default();
     for status in [Critical, Passing] {
         world.instance("dc1", "10.0.0.1", sidecar("api", json!({})), status);

@@ -104,7 +104,7 @@ fn rbac_rules_agree_with_authorize_for_every_combination_of_wildcards() {
 }
 
 #[test]
-fn the_first_matching_permission_decides_and_otherwise_the_default() {
+fn the_first_matching_permission_decides_or_else_the_default_policy() {
     for denies_by_default in [true, false] {
         let mut world = World {
             denies_by_default,
@@ -198,7 +198,7 @@ fn intentions_that_cannot_be_enforced_deny_requests() {
 }
 
 #[test]
-fn the_fallback_for_rejected_permissions_denies_only_their_source() {
+fn the_fallback_route_denies_only_sources_that_have_http_permissions() {
     let mut world = World::default();
     world.http().entry(to_api(
         json!([{"Name": "web", "Permissions": [prefix("allow", "/")]}]),
@@ -217,7 +217,7 @@ fn the_fallback_for_rejected_permissions_denies_only_their_source() {
 }
 
 #[test]
-fn an_http_intention_changes_the_routes_and_drains_only_the_chain_of_its_service() {
+fn changing_an_http_intention_drains_only_the_filter_chain_of_its_destination() {
     let mut world = World::default();
     let services = json!([{"Name": "api"}, {"Name": "db"}]);
     world
@@ -280,7 +280,7 @@ fn lower_case_methods_in_a_deny_permission_are_normalized() {
 }
 
 #[test]
-fn a_transparent_proxy_ignores_the_case_of_a_destination() {
+fn a_transparent_proxy_matches_intention_destinations_case_insensitively() {
     let mut world = World {
         denies_by_default: true,
         ..World::default()

@@ -118,7 +118,7 @@ fn gateway_fallback_omits_values_that_only_envoy_can_validate() {
 }
 
 #[test]
-fn an_invalid_permission_denies_only_its_source() {
+fn a_permission_with_an_invalid_regex_denies_only_its_own_source() {
     let source = |name: &str, pattern: &str| json!({"Name": name, "Permissions": [{"Action": "allow", "HTTP": {"PathRegex": pattern}}]});
     let entry = json!({"Kind": "service-intentions", "Name": "api", "Sources": [source("a", "/good"), source("b", "(bad")]});
     assert!(warnings(&entry)[0].starts_with("Sources[1].Permissions[0] denies"));
@@ -240,7 +240,7 @@ fn destination_does_not_hide_a_registered_service_with_the_same_name() {
 }
 
 #[test]
-fn an_ingress_gateway_requests_only_a_certificate_that_the_ca_signs() {
+fn an_ingress_gateway_omits_host_names_that_the_ca_would_refuse_to_sign() {
     let certificate = |hosts: Value| {
         let listener =
             json!({"Port": 1, "Protocol": "http", "Services": [{"Name": "a", "Hosts": hosts}]});
@@ -269,7 +269,7 @@ fn the_clusters_of_a_mesh_gateway_are_named_in_lower_case() {
 }
 
 #[test]
-fn a_star_in_a_name_leaves_the_listener_of_a_terminating_gateway_valid() {
+fn a_terminating_gateway_omits_services_and_subsets_with_a_star_in_their_name() {
     let resolver = json!({"Kind": "service-resolver", "Name": "db", "Subsets": {"v*": {}}});
     assert_eq!(warnings(&resolver).len(), 1);
     let services = json!([{"Name": "db"}, {"Name": "a*b"}, {"Name": "xdstp:a"}]);
@@ -289,7 +289,7 @@ fn a_star_in_a_name_leaves_the_listener_of_a_terminating_gateway_valid() {
 }
 
 #[test]
-fn no_route_configuration_has_the_name_of_the_wildcard() {
+fn a_service_named_star_gets_no_route_configuration() {
     let served = World::default()
         .http()
         .instance(

@@ -108,7 +108,7 @@ fn upstreams_that_cannot_be_reached_get_no_listener() {
 }
 
 #[test]
-fn only_a_protocol_that_differs_from_the_entries_renames_clusters() {
+fn a_protocol_override_renames_clusters_only_if_it_differs_from_the_config_entries() {
     let mut world = World::default();
     world.http();
     let is_renamed = ["http", "tcp"].map(|protocol| {
@@ -123,7 +123,7 @@ fn only_a_protocol_that_differs_from_the_entries_renames_clusters() {
 }
 
 #[test]
-fn the_fallback_of_a_public_listener_lacks_only_its_logs() {
+fn the_fallback_of_a_public_listener_is_the_same_listener_without_access_logs() {
     let logs = json!({"AccessLogs": {"Enabled": true, "TextFormat": "%NO_SUCH_OPERATOR%"}});
     let served = World::default().serve(&sidecar("web", logs));
     let listener = served
@@ -139,7 +139,7 @@ fn the_fallback_of_a_public_listener_lacks_only_its_logs() {
 }
 
 #[test]
-fn without_its_certificate_a_sidecar_gets_nothing_and_a_gateway_leaves_the_service_out() {
+fn a_missing_certificate_blocks_a_sidecar_but_only_that_service_on_a_gateway() {
     let unavailable = vec![Need::Leaf {
         service: "web".to_owned(),
         hosts: Vec::new(),
@@ -192,7 +192,7 @@ fn misspelt_tls_version_falls_back_to_the_strictest_version() {
 }
 
 #[test]
-fn a_bind_address_is_never_widened() {
+fn a_bracketed_ipv6_bind_address_does_not_fall_back_to_all_addresses() {
     let served = World::default().serve(&sidecar(
         "web",
         json!({"Config": {"bind_address": "[::1]"}}),
@@ -215,7 +215,7 @@ fn an_ingress_gateway_asks_for_no_name_that_the_ca_would_refuse() {
 }
 
 #[test]
-fn a_terminating_gateway_sends_no_plaintext_to_a_service_with_a_server_name() {
+fn a_terminating_gateway_does_not_serve_a_service_with_sni_but_no_ca_file() {
     let services = json!([{"Name": "bank", "SNI": "bank.example"}, {"Name": "plain"}]);
     let mut world = World::default();
     world.entry(json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services}));
@@ -252,7 +252,7 @@ fn a_registration_can_make_mutual_tls_strict_but_not_permissive() {
 }
 
 #[test]
-fn a_negative_timeout_turns_the_limit_off() {
+fn a_negative_timeout_disables_the_timeout() {
     let route =
         json!({"Destination": {"Service": "db", "RequestTimeout": "-1s", "IdleTimeout": -1}});
     let splits = json!([{"Weight": 50}, {"Weight": 50, "Service": "db"}]);
@@ -289,7 +289,7 @@ fn a_transparent_proxy_with_an_ipv6_address_listens_on_both_loopback_addresses()
 }
 
 #[test]
-fn an_address_that_is_dialed_directly_leads_to_its_newest_instance() {
+fn a_directly_dialed_address_is_routed_to_the_newest_instance_with_that_address() {
     for (indexes, newest) in [([1, 2], "passthrough~b."), ([2, 1], "passthrough~a.")] {
         let mut world = World::default();
         for (name, modify_index) in ["a", "b"].into_iter().zip(indexes) {

@@ -41,7 +41,7 @@ const OVERRULED: &[(&str, &str, &str, Condition, &str)] = &[
     ("service-resolver", "LoadBalancer", "HashPolicies", |balancer| balancer["Policy"] != "ring_hash" && balancer["Policy"] != "maglev", "has no effect: set Policy to ring_hash or maglev"),
     ("service-resolver", "LoadBalancer", "RingHashConfig", |balancer| balancer["Policy"] != "ring_hash", "has no effect: set Policy to ring_hash"),
     ("service-resolver", "LoadBalancer", "LeastRequestConfig", |balancer| balancer["Policy"] != "least_request", "has no effect: set Policy to least_request"),
-    ("service-resolver", "LoadBalancer.HashPolicies.*", "SourceIP", |policy| policy["Field"].is_string(), "has no effect on requests: give it a policy without Field"),
+    ("service-resolver", "LoadBalancer.HashPolicies.*", "SourceIP", |policy| policy["Field"].is_string(), "has no effect on requests: move it to a hash policy without Field"),
     ("service-resolver", "LoadBalancer.HashPolicies.*", "FieldValue", |policy| policy["Field"].is_null(), "has no effect: set Field"),
     ("service-resolver", "LoadBalancer.HashPolicies.*", "CookieConfig", |policy| policy["Field"] != "cookie", "has no effect: set Field to cookie"),
     ("service-resolver", "LoadBalancer.HashPolicies.*.CookieConfig", "TTL", |cookie| cookie["Session"] == true, "has no effect: remove Session"),
@@ -96,7 +96,7 @@ mod tests {
     use agent_state::entries;
 
     #[test]
-    fn warnings_name_the_place_and_the_remedy() {
+    fn warnings_name_the_field_and_how_to_fix_it() {
         let warnings = |policy: &str, field: &str| {
             let balancer =
                 json!({"Policy": policy, "HashPolicies": [{"Field": field, "FieldValue": "a"}]});
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn every_path_is_in_the_schema_of_its_kind() {
+    fn every_checked_field_path_exists_in_the_schema_of_its_entry_kind() {
         let schema = entries::field_paths();
         let choices = CHOICES.iter().map(|row| (row.0, row.1.to_owned()));
         let overruled = OVERRULED

@@ -63,7 +63,7 @@ fn matches_have_the_precedence_of_the_gateway_api() {
 }
 
 #[test]
-fn weights_multiply_with_those_of_splitters_and_the_lowest_limit_applies() {
+fn rule_weights_multiply_with_splitter_weights_and_the_lowest_limit_applies() {
     let limited = |most: u32| json!({"Name": "api", "Limits": {"MaxConnections": most}});
     let rules = json!([{"Services": [{"Name": "web", "Weight": 3}, limited(20)]}, {"Services": [limited(10)]}]);
     let mut world = world(json!({}), rules);
@@ -136,7 +136,7 @@ fn a_listener_with_tls_settings_is_never_served_in_plaintext() {
 }
 
 #[test]
-fn a_route_with_its_own_certificate_is_served_only_with_it() {
+fn a_route_with_an_sds_certificate_is_never_served_without_that_certificate() {
     let with = |sds: Value| {
         let mut world = world(json!({}), to_web());
         let rules = json!([{"Services": [{"Name": "bank", "TLS": {"SDS": sds}}]}]);
@@ -207,7 +207,7 @@ fn the_certificate_from_the_ca_has_a_limited_number_of_names() {
 }
 
 #[test]
-fn only_a_new_denial_drains_the_listener() {
+fn a_listener_is_drained_for_a_new_deny_rule_but_not_for_other_route_changes() {
     let listener = |rules: Value| {
         serve(&world(json!({}), rules))
             .get(Kind::Listener, "")
@@ -282,7 +282,7 @@ fn a_rewrite_leaves_one_slash_between_the_new_prefix_and_the_rest() {
 }
 
 #[test]
-fn only_an_inverted_header_match_is_inverted() {
+fn invert_applies_only_to_the_header_match_that_sets_it() {
     let headers = json!([{"Match": "exact", "Name": "a", "Value": "1", "Invert": true}, {"Match": "present", "Name": "b"}]);
     let rules = json!([{"Matches": [{"Headers": headers}], "Services": [{"Name": "web"}]}]);
     let served = serve(&world(json!({}), rules));
