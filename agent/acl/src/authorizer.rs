@@ -32,7 +32,7 @@ impl DefaultPolicy {
     }
 }
 
-/// The rules for one kind of resource. `None` denies.
+/// The rules for one kind of resource, by name and by prefix. An access level of `None` means `deny`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Names {
     exact: HashMap<Box<str>, Option<Access>>,
@@ -44,7 +44,8 @@ struct Names {
 pub struct Authorizer {
     default: DefaultPolicy,
     resources: BTreeMap<Resource, Names>,
-    /// The same rules with lower-case names. Contains only case-insensitive resources that have a rule with an upper-case letter.
+    /// The same rules with lower-case names. Only has entries for resources whose names ignore case, and only if one of their
+    /// rules has an upper-case letter.
     folded: BTreeMap<Resource, Names>,
 }
 
@@ -101,8 +102,8 @@ impl Authorizer {
     /// Whether access to the resource with this name is allowed. An exact rule wins over a prefix rule, and a longer prefix
     /// over a shorter one. `name` is ignored for resources without names.
     ///
-    /// A restriction applies case-insensitively to names without an exact rule, because the catalog ignores case. A grant is
-    /// case-sensitive, because names in mesh certificates are case-sensitive.
+    /// A rule that restricts access also applies to other spellings of the name that have no exact rule, because the catalog
+    /// ignores case. A rule that grants access is case-sensitive, because names in mesh certificates are case-sensitive.
     ///
     /// For an intention with destination `*`, reading needs access to any destination, writing to all of them.
     pub fn allows(&self, resource: Resource, name: &str, access: Access) -> bool {
@@ -148,7 +149,7 @@ impl Authorizer {
     ) -> bool {
         match names.and_then(|names| names.find(name)) {
             Some(grant) => is_granted(grant, access),
-            // Consul falls back to `operator` rules for these two.
+            // Without a `mesh` or `peering` rule, the `operator` rule applies, as in Consul.
             None if matches!(resource, Resource::Mesh | Resource::Peering) => {
                 self.allows(Resource::Operator, "", access)
             }

@@ -21,7 +21,7 @@ pub fn reserved_for(check_id: &str) -> Option<&str> {
 }
 
 impl ResolvedToken {
-    /// Requires access to a node name, both as given and in the case that the catalog stores.
+    /// Requires access to a node under both spellings of its name: as given in the request, and as stored in the catalog.
     ///
     /// # Errors
     /// [`Denied`] with the missing permission.
@@ -53,7 +53,8 @@ impl ResolvedToken {
         }
     }
 
-    /// An unchanged node needs no `node:write`, so that an agent can register services with a token for services only.
+    /// Checks a registration. It needs no `node:write` if the node is unchanged, so that an agent can register services with a
+    /// token that only covers services.
     pub(super) fn check_register(
         &self,
         store: &Store,
@@ -110,8 +111,8 @@ impl ResolvedToken {
             .map_or(Ok(()), |old| self.check_stored_service(&old))
     }
 
-    /// Needs write access to the check's node or service. `new_services` are already authorized, and are written before the
-    /// check.
+    /// Needs write access to the check's node or service. `new_services` are the services that the same request writes before the
+    /// check. They are already authorized.
     pub(super) fn check_check(
         &self,
         store: &Store,
@@ -128,7 +129,7 @@ impl ResolvedToken {
             self.check_stored_service(&service)?;
         }
 
-        // Taking over a check ID that another owner uses or has reserved counts as removing that owner's check.
+        // Reusing a check ID that another node or service uses or has reserved needs the permission to remove that check.
         let old = store.check_row(node, &check.check_id);
         let owners = [
             old.as_ref().map(|old| old.service_id.as_str()),
@@ -213,7 +214,7 @@ fn has_only_failures_and_recoveries(store: &Store, register: &Register) -> bool 
             }
             _ => check.status != CheckStatus::Passing,
         };
-        // Definitions are not allowed: an external monitor would run them with its own permissions.
+        // Check definitions are excluded, because an external monitor would run them with its own permissions.
         is_failure_or_recovery && check.definition.is_empty()
     };
     register.skip_node_update

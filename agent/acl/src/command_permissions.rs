@@ -41,7 +41,8 @@ pub(super) enum Rejection {
 }
 
 impl Permissions {
-    /// Authorizes a command against the rows that it changes. The decision holds while its [`RowUses`] are locked.
+    /// Authorizes a command against the rows that it changes. The decision stays valid as long as the rows in its [`RowUses`] are
+    /// locked.
     ///
     /// # Errors
     /// [`Denied`] with the missing permission.
@@ -104,7 +105,7 @@ impl ResolvedToken {
             Command::Virtual(VirtualIpCommand::Assign { .. }) => {
                 self.need(Resource::Mesh, "", Write)
             }
-            // Bootstrapping needs no token. The reset index protects it.
+            // Bootstrapping needs no token. It cannot be repeated without the reset index.
             Command::Acl(AclCommand::Bootstrap { .. }) => Ok(()),
             Command::Acl(_) => self.need(Resource::Acl, "", Write),
             Command::Revisions(step) => match &**step {
@@ -129,8 +130,8 @@ impl ResolvedToken {
         Ok(checked?)
     }
 
-    /// Old values may contain secrets, so the history needs write permission. A prefix of config entries is checked per entry
-    /// instead.
+    /// Checks access to the history of keys or config entries. Reading it needs write permission, because old values may contain
+    /// secrets. For a prefix of config entries, each entry is checked separately instead.
     pub(super) fn check_history(&self, scope: &Scope) -> Result<(), Denied> {
         match (scope.table, scope.is_prefix) {
             (RevisedTable::Keys, true) => self.need_below(Resource::Key, &scope.name, Write),
@@ -140,7 +141,7 @@ impl ResolvedToken {
         }
     }
 
-    /// `name` is `KIND/NAME`, in lower case.
+    /// Checks access to the history of one config entry. `name` is `KIND/NAME`, in lower case.
     pub(super) fn check_entry_history(&self, name: &str) -> Result<(), Denied> {
         let (kind, name) = name.split_once('/').unwrap_or((name, ""));
         config_entry_permissions::need_write_ignoring_case(self, kind, name)
@@ -157,7 +158,7 @@ impl ResolvedToken {
         Ok(())
     }
 
-    /// Needs write access to a config entry's name, both as given and in the case that is stored.
+    /// Needs write access to a config entry under both spellings of its name: as given in the request, and as stored.
     fn check_entry_name(&self, store: &Store, kind: &str, name: &str) -> Result<(), Denied> {
         config_entry_permissions::need(self, kind, name, Write)?;
         let stored = store.entry(kind, name);
@@ -186,7 +187,7 @@ impl ResolvedToken {
         self.need_owner((Resource::Session, &session.node), "", Write)
     }
 
-    /// A prepared query without a name needs no permission, only its id.
+    /// Checks a write of a prepared query. A query without a name needs no permission: knowing its ID is enough.
     fn check_prepared(&self, store: &Store, step: &PreparedQueryCommand) -> Result<(), Rejection> {
         let (id, name) = match step {
             PreparedQueryCommand::Create(query) | PreparedQueryCommand::Update(query) => {
@@ -198,7 +199,7 @@ impl ResolvedToken {
             self.need(Resource::Query, name, Write)?;
         }
 
-        // A new query replaces one with the same id, too.
+        // Check the stored query for a create too, because a create replaces a query with the same ID.
         let known = store.prepared_query(id);
         if known.is_none() && !matches!(step, PreparedQueryCommand::Create(_)) {
             return Err(Rejection::Missing);
@@ -225,8 +226,8 @@ impl ResolvedToken {
         }
     }
 
-    /// Reusing the ID of another destination's intention needs write access to that destination, because its intention could no
-    /// longer be looked up by ID.
+    /// Checks the intention IDs in an entry. Reusing the ID of another destination's intention needs write access to that
+    /// destination, because the other intention could no longer be looked up by its ID.
     fn check_intention_ids(&self, store: &Store, entry: &ConfigEntry) -> Result<(), Denied> {
         let new = intentions::all(&[Arc::new(entry.clone())]);
         if new.iter().all(|intention| intention.id().is_empty()) {
@@ -286,7 +287,8 @@ impl ResolvedToken {
         (denied, lacks_row)
     }
 
-    /// Reads are always allowed: results without read permission are filtered out.
+    /// Checks one operation of a transaction. Plain reads are always allowed, because unreadable results are filtered out
+    /// afterwards.
     fn check_op(&self, before: &Store, store: &Store, op: &TxnOp) -> Result<(), Rejection> {
         use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
         // An earlier operation may already have removed the row. For example, deleting a service also deletes its checks.
@@ -330,7 +332,8 @@ impl ResolvedToken {
                     id: check.check_id.clone(),
                 }),
             },
-            // A missing session must not block the other operations. Its ID is locked, so it cannot be created in the meantime.
+            // Allow deleting a missing session, so that it does not block the other operations. Its ID is locked, so it cannot be
+            // created in the meantime.
             TxnOp::SessionDelete { id } => store
                 .session(id)
                 .map_or(Ok(()), |session| self.check_session(&session)),
@@ -354,7 +357,8 @@ fn apply(copy: &mut Store, command: Command) -> Outcome {
     )
 }
 
-/// Removes an operation's check-and-set condition, because concurrent writes could still make the index match.
+/// Removes an operation's check-and-set condition. The operation must be assumed to succeed, because a concurrent write could
+/// still make the index match.
 fn unconditional(mut op: TxnOp) -> TxnOp {
     if let TxnOp::Node { verb, .. } | TxnOp::Service { verb, .. } | TxnOp::Check { verb, .. } =
         &mut op

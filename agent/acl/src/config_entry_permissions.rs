@@ -18,7 +18,7 @@ enum EntryScope {
     Operator,
 }
 
-/// Unknown kinds need `operator` permissions.
+/// The rules that apply to a kind of config entry. Unknown kinds need `operator` permissions.
 fn scope(kind: &str) -> EntryScope {
     match kind {
         "service-defaults"
@@ -43,7 +43,7 @@ fn scope(kind: &str) -> EntryScope {
 
 fn resource(kind: &str, access: Access) -> Option<Resource> {
     Some(match scope(kind) {
-        // A gateway affects the whole mesh.
+        // Writing a gateway's entry needs `mesh:write`, because a gateway affects the whole mesh.
         EntryScope::Service if access == Access::Write && kind.ends_with("-gateway") => {
             Resource::Mesh
         }

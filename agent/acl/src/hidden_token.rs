@@ -1,4 +1,4 @@
-//! Handles updates of prepared queries that contain the placeholder for a hidden token.
+//! Handles updates of prepared queries whose `Token` field is the placeholder that the API shows for a hidden token.
 
 use super::{Access, Denied, HIDDEN_SECRET, ResolvedToken, Resource};
 use agent_state::{PreparedQuery, PreparedQueryCommand, QueryService, Store};

@@ -32,7 +32,7 @@ pub struct Filtered<T> {
     pub is_partial: bool,
 }
 
-/// The outcome of a write. Only [`UnfilteredOutcome::filter`] gives access to it.
+/// The outcome of a write, before ACL filtering. It can only be read through [`UnfilteredOutcome::filter`].
 pub struct UnfilteredOutcome(Outcome);
 
 impl Permissions {
@@ -44,7 +44,8 @@ impl Permissions {
         Self::Unrestricted
     }
 
-    /// The token that identifies the caller. `None` does not imply any permission.
+    /// The token that identifies the caller. `None` for both unrestricted and unresolved callers, so it must not be taken as
+    /// permission.
     pub fn token(&self) -> Option<&SharedResolvedToken> {
         match self {
             Self::Token(token) => Some(token),
@@ -57,7 +58,7 @@ impl Permissions {
         self.token().map(|token| token.accessor())
     }
 
-    /// Removes the permissions that come only from a default policy that is more permissive than `policy`.
+    /// If `policy` is `deny`, removes the permissions that the caller only has through a default policy of `allow`.
     #[must_use]
     pub fn limited_to(self, policy: DefaultPolicy) -> Self {
         if policy != DefaultPolicy::Deny {
@@ -101,8 +102,8 @@ impl Permissions {
         self.satisfy(ResolvedToken::sees_catalog)
     }
 
-    /// Identifies the permissions that filter the answer to `query`: callers with the same digest get the same answer. It is
-    /// empty for all callers who may read every row.
+    /// A digest of the permissions that filter the answer to `query`. Callers with the same digest get the same answer. The
+    /// digest is empty for all callers who may read every row.
     pub fn digest_for(&self, query: &Query) -> &[u8] {
         let Some(token) = self.rules() else {
             return &[];

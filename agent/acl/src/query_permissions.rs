@@ -28,10 +28,12 @@ impl ResolvedToken {
         self.admit_query(query).map(|_| ())
     }
 
-    /// Like [`ResolvedToken::check_query`], but returns `Ok(false)` if the token may run the query and read none of its rows.
+    /// Like [`ResolvedToken::check_query`], but returns `Ok(false)` if the token may run the query but may not read any of its
+    /// rows.
     fn admit_query(&self, query: &Query) -> Result<bool, Denied> {
         let checked = match query {
-            // The rows of these answers do not name the service that they belong to.
+            // These answers cannot be filtered by row, because their rows do not name the queried service. So check the service
+            // here.
             Query::MeshHealth { service, .. }
             | Query::IngressHealth { service, .. }
             | Query::Merged(Mergeable::Mesh { service, .. } | Mergeable::Ingress { service, .. })
@@ -106,7 +108,7 @@ impl ResolvedToken {
         self.need(Resource::Service, service, Read)
     }
 
-    /// A token can always be read by its own secret.
+    /// Checks a query of the ACL tables. Anybody who knows a token's secret may read that token.
     fn check_acl_query(&self, query: &AclQuery) -> Result<(), Denied> {
         match query {
             AclQuery::Grants | AclQuery::SecretToken(_) => Ok(()),
@@ -125,7 +127,7 @@ impl ResolvedToken {
         }
     }
 
-    /// The query to run instead, where the answer to `query` would lack the data needed to filter it.
+    /// A query to run instead of `query`, if the answer to `query` would lack the data that is needed to filter it.
     pub(super) fn broader_query(&self, query: &Query) -> Option<Query> {
         // Keys truncated at the separator cannot be checked against the rules, so list the full keys.
         let Query::KvKeys { prefix, .. } = query else {
@@ -162,7 +164,8 @@ impl ResolvedToken {
                 }
                 left
             }
-            // `Permissions::answer` builds a page from readable keys only, and does not call this.
+            // Not normally reached, because `Permissions::answer` builds pages from readable keys only. To be safe, return an
+            // empty page.
             Answer::KvPage(page) => {
                 **page = agent_state::KvPage::default();
                 true
@@ -273,9 +276,10 @@ impl ResolvedToken {
         left
     }
 
-    /// Filters a node's inventory. A token with `node:write` may remove any row, so it gets unreadable rows in redacted form. For
-    /// other tokens, the answer counts as filtered only if rows of the node's agent are hidden; rows that the leader writes do
-    /// not count.
+    /// Filters a node's inventory.
+    ///
+    /// A token with `node:write` may remove any row, so it gets unreadable rows in redacted form. For other tokens, the answer
+    /// only counts as filtered if rows that the node's agent registered are hidden. Rows that the leader writes are ignored.
     fn filter_inventory(&self, found: &mut Vec<NodeInfo>) -> bool {
         let Some(info) = found.first_mut() else {
             return false;
@@ -330,7 +334,7 @@ impl ResolvedToken {
             GraphAnswer::Topology(found) => {
                 let mut left = false;
                 for side in [&mut found.upstreams, &mut found.downstreams] {
-                    // A service that exists only for routing has no instances, so filter the links too.
+                    // Filter the links as well as the instances, because a service that exists only for routing has no instances.
                     left |= keep(&mut side.links, |link| {
                         self.may(Resource::Service, &link.name, Read)
                     });
@@ -375,7 +379,8 @@ impl ResolvedToken {
         }
     }
 
-    /// A prepared query without a name is listed only with `acl:write`; other tokens must know its ID.
+    /// Whether the token may list this prepared query. Listing a query without a name needs `acl:write`; other tokens must know
+    /// its ID.
     fn sees_prepared(&self, query: &PreparedQuery) -> bool {
         match query.ruled_name() {
             Some(name) => self.may(Resource::Query, name, Read),

@@ -64,7 +64,7 @@ trait Replicated: Clone + PartialEq {
     fn id(&self) -> Uuid;
     /// The row's unique name, if it has one. Case does not matter.
     fn name(&self) -> Option<&str>;
-    /// The part that cannot change after creation; a different value means that the row is deleted and created again.
+    /// The field that cannot change after creation. If it differs, the row is deleted and created again.
     fn fixed(&self) -> &str;
     fn modify_index(&self) -> u64;
     /// The row without its indexes, which differ between datacenters.
@@ -108,7 +108,8 @@ replicated!(AclRole, id, |row| Some(&row.name), |_| "");
 replicated!(AclToken, accessor, |_| None, |row| &row.secret);
 
 impl Rows {
-    /// The reason why these rows must not be replicated, if any. Applying such rows would delete every token in this datacenter.
+    /// The reason why the primary's rows must not be replicated, if there is one. Replicating them would delete every token in
+    /// this datacenter.
     pub fn unusable(&self) -> Option<&'static str> {
         if self.tokens.iter().any(|row| row.secret == HIDDEN_SECRET) {
             return Some(
@@ -261,7 +262,7 @@ pub fn steps(primary: &Rows, own: &Rows, unix_ms: u64) -> Vec<AclCommand> {
     steps
 }
 
-/// Whether a command must run in the primary datacenter, from where its effect is replicated.
+/// Whether a command must be forwarded to the primary datacenter, because it changes rows that are replicated from there.
 pub fn is_of_primary(step: &AclCommand, local: impl Fn(&Uuid) -> bool) -> bool {
     match step {
         AclCommand::Bootstrap { .. }

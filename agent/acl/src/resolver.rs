@@ -67,7 +67,7 @@ impl Resolver {
         let token_rules = self.token_rules(acl, secret, unix_ms)?;
         let token = Arc::new(self.compile(&token_rules)?);
         let mut cache = self.cache.write();
-        // The caller's tables may be older than the cache.
+        // Do not clear the cache for an older index: the caller's tables may be older than the cache.
         if cache.index < index || cache.tokens.len() >= CACHED_TOKENS_MAX {
             cache.tokens.clear();
             cache.index = index.max(cache.index);
@@ -106,7 +106,7 @@ fn or_anonymous(secret: &str) -> &str {
 }
 
 fn not_found(acl: &Acl) -> Denied {
-    // A datacenter with replicated tokens is never bootstrapped itself.
+    // Also require empty tables, because a datacenter with replicated tokens works without ever being bootstrapped.
     let text = if acl.bootstrapped() == 0 && acl.is_empty() {
         "ACL system must be bootstrapped before making any requests that require authorization: ACL not found"
     } else {

@@ -1,6 +1,7 @@
-//! The rows on which the authorization of a command depends, and those whose owner the command changes.
+//! Lists the rows that the authorization of a command depends on, and the rows whose owner the command changes.
 //!
-//! The *owner* of a row is what permissions are checked against: whether the row exists, and the name that rules match.
+//! A row's *owner* is the information that permissions are checked against: whether the row exists, and the name that ACL rules
+//! match.
 
 #![deny(clippy::wildcard_enum_match_arm)]
 

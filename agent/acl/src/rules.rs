@@ -157,7 +157,7 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
         .rfind(|rule| rule.resource == resource)
     {
         if earlier.grant != grant {
-            // As in Consul, the last value wins, but it never overrides a `deny`.
+            // As in Consul, the last value wins, except that an earlier `deny` is never overridden.
             earlier.grant = earlier.grant.and(grant);
             let counts = earlier.grant.map_or("\"deny\"", |_| "the last value");
             rules.ignore(

@@ -16,7 +16,7 @@ use agent_types::Secret;
 use agent_types::duration;
 use agent_types::pem;
 
-/// Default leeway for JWTs that have only one of `exp` and `nbf`. Source: Consul.
+/// Default leeway that is used to derive `exp` or `nbf` for a JWT that lacks one of them. Source: Consul.
 const LEEWAY: Duration = Duration::from_secs(150);
 
 /// Default clock skew. Source: Consul.

@@ -205,7 +205,7 @@ fn once<T: PartialEq>(list: &mut Vec<T>, new: T) {
 /// # Errors
 /// When the rule uses an unknown field or variable. For a variable, the message lists the available ones.
 pub fn check_binding_rule(method: &AclMethod, rule: &AclBindingRule) -> Result<(), RuleError> {
-    // The auth method was validated when it was written.
+    // An invalid configuration is not reported here, because the auth method was validated when it was written.
     let Ok(settings) = AuthMethodConfig::of(method) else {
         return Ok(());
     };

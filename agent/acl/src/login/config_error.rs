@@ -99,7 +99,7 @@ pub enum ConfigError {
         /// The parser's error.
         error: duration::ParseError,
     },
-    /// A duration is a number that is unlikely to mean nanoseconds.
+    /// A duration is a number without a unit. It would be read as nanoseconds, which is probably not intended.
     #[error(
         "Config.{key}: {number} has no unit and would be read as nanoseconds; add a unit, as in \"30s\""
     )]

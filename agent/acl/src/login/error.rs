@@ -95,10 +95,10 @@ pub enum BearerError {
         "its claim {0:?} is not a list of single values: values must be strings, numbers or booleans"
     )]
     ClaimNotList(String),
-    /// The TokenReview has failed without a reason.
+    /// Kubernetes did not authenticate the token, and gave no reason.
     #[error("Kubernetes did not authenticate the token")]
     NotAuthenticated,
-    /// The TokenReview has failed with this text.
+    /// Kubernetes rejected the token with this error.
     #[error("Kubernetes rejected the token: {0}")]
     RejectedByKubernetes(String),
     /// This Kubernetes user is not a service account.

@@ -78,7 +78,7 @@ pub(super) fn parse_pem(pem: &str) -> Result<Key, PublicKeyError> {
     })
 }
 
-/// `None` for an unsupported kind of key.
+/// Converts an X.509 public key. `None` if its type is not supported.
 fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
     let raw = info.subject_public_key.data.as_ref();
     let key = match info.parsed().ok()? {

@@ -168,8 +168,8 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), BearerError> {
     let said = audiences(claims);
     let found = || said.iter().map(|&audience| audience.to_owned()).collect();
     if settings.audiences.is_empty() {
-        // As in Consul, reject a JWT with an audience unless the keys come from discovery: the issuer may also sign tokens for
-        // other applications.
+        // No audiences are configured. As in Consul, reject a JWT that has one, because it may be meant for another application.
+        // Keys from OIDC discovery are exempt.
         return if said.is_empty() || settings.uses_discovery() {
             Ok(())
         } else {
@@ -272,7 +272,7 @@ pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
     let mut lists = Map::new();
     let mut variables = BTreeMap::new();
     for (name, field) in &settings.claims {
-        // As in Consul, an absent claim is empty in bind names, and absent for selectors.
+        // As in Consul, a missing claim is an empty string in bind names, but stays missing for selectors.
         let variable: &mut String = variables.entry(format!("value.{field}")).or_default();
         if let Some(value) = claim(claims, name) {
             *variable = text(value).ok_or_else(|| BearerError::ClaimNotScalar(name.clone()))?;

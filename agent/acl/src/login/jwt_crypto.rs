@@ -43,7 +43,7 @@ impl std::fmt::Display for Algorithm {
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
     verifier_factory: verifier,
-    // Only needed to create key sets.
+    // The key utilities are only needed to create key sets, which this crate does not do.
     key_utils: KeyUtils::new_unimplemented(),
 };
 

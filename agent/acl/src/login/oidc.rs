@@ -117,7 +117,8 @@ pub struct OidcSecrets {
     pub state: Secret,
     /// The nonce, which the provider returns in the ID token.
     pub nonce: Secret,
-    /// Proves to the provider that both requests are from the same server (PKCE).
+    /// The PKCE code verifier. It proves to the provider that the authorization request and the token request come from the same
+    /// server.
     pub verifier: Secret,
 }
 
