@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn access_to_a_prefix_needs_every_rule_below_it() {
+    fn access_to_a_whole_prefix_is_denied_if_any_rule_below_it_denies() {
         let text = r#"key_prefix "a/" { policy = "write" } key "a/b" { policy = "read" } key "z" { policy = "deny" }"#;
         let authorizer = by(&[text], DefaultPolicy::Allow);
         assert!(!authorizer.allows_below(Resource::Key, "a/", Write));

@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_secrets_and_empty_primaries_are_not_replicated() {
+    fn replication_stops_if_the_primary_hides_secrets_or_has_no_tokens() {
         let good = rows(&store([token(30, "a", |_| {})]));
         assert_eq!(good.unusable(), None);
         let hidden = rows(&store([token(30, HIDDEN_SECRET, |_| {})]));
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn replicated_rows_are_written_in_the_primary_datacenter() {
+    fn writes_to_replicated_rows_are_routed_to_the_primary_datacenter() {
         let local = |of: &Uuid| *of == id(1);
         let of_primary = |step: AclCommand| is_of_primary(&step, local);
         assert!(of_primary(policy(1, "a")) && of_primary(role(1, "a", &[])));

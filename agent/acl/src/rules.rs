@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn null_counts_as_missing() {
+    fn null_in_json_rules_counts_as_missing() {
         let with_nulls = r#"{"operator": null, "key_prefix": null,
             "service": {"web": {"policy": "read", "intentions": null}}}"#;
         let without = Rules::parse(r#"service "web" { policy = "read" }"#).unwrap();
@@ -382,7 +382,7 @@ service "web" { policy = "Write" intentions = "" sentinel { code = "x" } }"#;
     }
 
     #[test]
-    fn errors_have_a_position() {
+    fn syntax_errors_report_line_and_column() {
         for (text, wanted) in [
             (
                 "key \"a\" {\n  policy = \"wrote\"\n}",

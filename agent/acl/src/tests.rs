@@ -255,7 +255,7 @@ fn seen(rules: &str, query: &Query) -> (Answer, bool) {
 }
 
 #[test]
-fn lists_are_filtered() {
+fn lists_contain_only_rows_that_the_token_may_read() {
     let meta = BTreeMap::new();
     let web = "service \"web\" { policy = \"read\" } node \"n1\" { policy = \"read\" }";
     let (answer, left_out) = seen(web, &Query::Services { meta: meta.clone() });
@@ -344,7 +344,7 @@ fn key_list_policy_requires_list_access() {
 }
 
 #[test]
-fn denied_transaction_operations_have_their_index() {
+fn transaction_errors_give_the_index_of_each_denied_operation() {
     let ops = [
         TxnOp::Kv(set("a/1")),
         TxnOp::Kv(set("c")),
@@ -387,7 +387,7 @@ fn tokens_of_prepared_queries_are_hidden_without_acl_write() {
 }
 
 #[test]
-fn template_without_a_prefix_needs_access_to_all_queries() {
+fn query_template_without_a_name_needs_access_to_all_queries() {
     let query = |kind: &str| {
         let mut query = PreparedQuery::default();
         kind.clone_into(&mut query.template.kind);

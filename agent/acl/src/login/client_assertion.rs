@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_assertion_names_the_client_and_is_signed_by_its_key() {
+    fn a_client_assertion_contains_the_client_id_and_is_signed_with_its_key() {
         let key = SigningKey::read(include_str!("tests/client_key.pem")).unwrap();
         let signed = key.assertion("me", &["https://corp".to_owned()], "1", 1000);
         let (message, signature) = signed.rsplit_once('.').unwrap();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn other_keys_are_refused() {
+    fn text_without_a_pem_private_key_is_refused_as_signing_key() {
         for (text, why) in [
             ("x", "no PEM-encoded PRIVATE KEY"),
             ("", "no PEM-encoded PRIVATE KEY"),

@@ -165,11 +165,11 @@ pub enum EndpointError {
     NotHttps(String),
     /// This URL uses plain HTTP to another machine, which the server's configuration does not allow.
     #[error(
-        "{0:?} must be an https URL, because an attacker who spoofs it could log in; to allow http, set acl.enable_insecure_jwks = true on the servers"
+        "{0:?} must be an https URL, because an attacker who spoofs the response could log in; to allow http, set acl.enable_insecure_jwks = true on the servers"
     )]
     Insecure(String),
     /// This URL has a user name or a password.
-    #[error("{0:?} must not contain credentials: they are not sent")]
+    #[error("{0:?} must not contain credentials, because they would not be sent")]
     Credentials(String),
     /// The CA certificates are invalid.
     #[error(transparent)]

@@ -20,10 +20,10 @@ pub enum BearerError {
     #[error("the token is longer than {BEARER_BYTES_MAX} bytes")]
     TooLong,
     /// The token does not have the structure of a JWT.
-    #[error("it is not a JWT: expected three parts separated by dots")]
+    #[error("the token is not a JWT: expected three parts separated by dots")]
     NotThreeParts,
     /// The header is not JSON in base64.
-    #[error("it is not a JWT: its header cannot be parsed")]
+    #[error("the token is not a JWT: its header cannot be parsed")]
     InvalidHeader,
     /// The header lists extensions that a verifier must understand.
     #[error("the token requires an unsupported extension (crit)")]
@@ -43,7 +43,7 @@ pub enum BearerError {
     #[error("it cannot be parsed: {0}")]
     Malformed(String),
     /// The auth method does not accept the issuer.
-    #[error("its issuer is {found:?}, but the auth method only accepts {accepted:?}")]
+    #[error("the token's issuer is {found:?}, but the auth method only accepts {accepted:?}")]
     WrongIssuer {
         /// The claim `iss`.
         found: String,
@@ -56,7 +56,7 @@ pub enum BearerError {
     )]
     UnexpectedAudience(Vec<String>),
     /// The auth method accepts none of the audiences.
-    #[error("its audience is {found:?}, but the auth method only accepts {accepted:?}")]
+    #[error("the token's audience is {found:?}, but the auth method only accepts {accepted:?}")]
     WrongAudience {
         /// The claim `aud`.
         found: Vec<String>,
@@ -64,7 +64,7 @@ pub enum BearerError {
         accepted: Vec<String>,
     },
     /// This time claim is not a number.
-    #[error("its claim {0:?} is not a timestamp")]
+    #[error("the token's claim {0:?} is not a timestamp")]
     NotTimestamp(&'static str),
     /// The token has no validity period.
     #[error("the token has no time claim (iat, nbf, exp)")]
@@ -76,23 +76,25 @@ pub enum BearerError {
         seconds: i64,
     },
     /// The validity period has not begun.
-    #[error("it is not valid until {seconds} s from now")]
+    #[error("the token is not valid until {seconds} s from now")]
     NotYetValid {
         /// Time until the token becomes valid.
         seconds: i64,
     },
     /// The claim `iat` is in the future.
-    #[error("it is issued {seconds} s from now")]
+    #[error("the token's issue time (iat) is {seconds} s in the future")]
     IssuedInFuture {
         /// Time until `iat`.
         seconds: i64,
     },
     /// This claim is in `ClaimMappings`, but is a list or an object.
-    #[error("its claim {0:?} is not a single value: values must be strings, numbers or booleans")]
+    #[error(
+        "the token's claim {0:?} is not a single value: values must be strings, numbers or booleans"
+    )]
     ClaimNotScalar(String),
     /// This claim is in `ListClaimMappings`, but has a value that is not a scalar.
     #[error(
-        "its claim {0:?} is not a list of single values: values must be strings, numbers or booleans"
+        "the token's claim {0:?} is not a list of single values: values must be strings, numbers or booleans"
     )]
     ClaimNotList(String),
     /// Kubernetes did not authenticate the token, and gave no reason.

@@ -122,7 +122,7 @@ fn signatures_verify_only_with_their_own_key() {
 
 /// Uses the expired example tokens of RFC 7515 (appendices A.2 and A.3), with their keys in JWKS form.
 #[test]
-fn examples_of_the_rfc_verify() {
+fn example_jwts_from_the_rfc_are_verified() {
     let payload = "eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ";
     let by_point = format!(
         "eyJhbGciOiJFUzI1NiJ9.{payload}.DtEhU3ljbEg8L38VWAfUAqOyKAM6-Xx-F4GawxaepmXFCgfTjDxw5djxLa8ISlSApmWQxfKTUJqPP3-Kg6NU1Q"
@@ -181,7 +181,7 @@ fn key_set_yields_only_usable_keys() {
 }
 
 #[test]
-fn empty_fields_do_not_restrict_a_key() {
+fn empty_alg_use_and_kid_fields_do_not_restrict_a_jwk() {
     let issuer = Issuer::new();
     let bearer = issuer.sign(
         &json!({ "alg": "ES256", "kid": "a" }),
@@ -218,7 +218,7 @@ fn key_is_used_only_for_its_published_purpose() {
 }
 
 #[test]
-fn auth_method_config_is_parsed_or_refused() {
+fn valid_auth_method_configs_are_parsed_and_invalid_ones_refused() {
     let set = |more: &str| format!(r#"{{"JWKSURL": "https://x/k?v=1"{more}}}"#);
     let AuthMethodConfig::Jwt(read) = AuthMethodConfig::read("jwt", &set("")).unwrap() else {
         unreachable!("the auth method has type jwt");
@@ -314,7 +314,7 @@ fn auth_method_config_is_parsed_or_refused() {
 }
 
 #[test]
-fn keys_over_plain_http_come_from_loopback_unless_allowed() {
+fn plain_http_jwks_url_is_refused_unless_loopback_or_explicitly_allowed() {
     for (url, is_secure) in [
         ("https://x/keys", true),
         ("http://localhost/keys", true),

@@ -30,7 +30,7 @@ fn token_after(rules: &str, change: impl Fn(&mut PreparedQuery)) -> Result<Strin
 }
 
 #[test]
-fn a_query_keeps_its_token_when_it_is_written_back() {
+fn a_prepared_query_keeps_its_token_when_written_back_with_the_placeholder() {
     let writes = "query \"q\" { policy = \"write\" }";
     let kept = Ok("secret".to_owned());
     assert_eq!(token_after(writes, |_| {}), kept);

@@ -196,7 +196,7 @@ fn new_prepared_query_cannot_replace_one_without_write_access() {
 }
 
 #[test]
-fn node_write_may_only_report_failures_and_recoveries_of_service_checks() {
+fn node_write_can_change_a_service_check_only_to_report_failure_or_recovery() {
     use agent_state::CheckStatus::{Critical, Passing, Warning};
     let web = Service {
         id: "w".into(),
@@ -236,7 +236,7 @@ fn node_write_may_only_report_failures_and_recoveries_of_service_checks() {
 }
 
 #[test]
-fn recovery_with_node_write_cannot_add_move_or_redefine_a_check() {
+fn reporting_a_recovery_with_node_write_cannot_add_move_or_redefine_a_check() {
     use agent_state::CheckStatus::{Critical, Passing};
     let service = |id: &str| Service {
         id: id.into(),

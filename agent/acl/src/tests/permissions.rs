@@ -70,7 +70,7 @@ fn unresolved_permissions_allow_nothing() {
 }
 
 #[test]
-fn write_to_a_missing_object_is_answered_without_a_proposal() {
+fn write_to_a_missing_row_is_answered_without_a_raft_proposal() {
     let respond = |mut command| match permissions("").authorize(&store(), &mut command) {
         Ok(Decision::Respond(outcome)) => outcome.filter(|| Permissions::Unresolved),
         _ => panic!("{command:?} gets no response"),
@@ -94,7 +94,7 @@ fn write_to_a_missing_object_is_answered_without_a_proposal() {
 }
 
 #[test]
-fn transaction_operations_are_checked_against_earlier_results() {
+fn transaction_operations_are_authorized_against_the_state_after_earlier_ones() {
     use CatalogVerb::{Delete, Set};
     for (ops, is_allowed) in [
         (
@@ -162,7 +162,7 @@ fn denial_names_the_owner_only_if_the_token_may_read_it() {
 }
 
 #[test]
-fn only_owner_changes_need_an_exclusive_lock() {
+fn only_commands_that_change_a_rows_owner_lock_it_exclusively() {
     for (command, is_exclusive) in [
         (with_check(check("of-web", "web1")), false),
         (

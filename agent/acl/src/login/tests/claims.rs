@@ -48,9 +48,9 @@ fn issuer_and_audience_must_match_the_bound_values() {
         assert!(becomes(&more, &claims(json!("corp"), aud)).is_ok());
     }
     for (iss, aud, why) in [
-        (json!("evil"), json!("consul"), "its issuer is \"evil\""),
-        (json!(["corp"]), json!("consul"), "its issuer is \"\""),
-        (Value::Null, json!("consul"), "its issuer is \"\""),
+        (json!("evil"), json!("consul"), "issuer is \"evil\""),
+        (json!(["corp"]), json!("consul"), "issuer is \"\""),
+        (Value::Null, json!("consul"), "issuer is \"\""),
         (json!("corp"), json!("vault"), "audience is [\"vault\"]"),
         (json!("corp"), json!([]), "audience is []"),
         (json!("corp"), json!({ "consul": 1 }), "audience is []"),
@@ -71,7 +71,7 @@ fn issuer_and_audience_must_match_the_bound_values() {
 }
 
 #[test]
-fn times_are_checked_with_leeway() {
+fn exp_nbf_and_iat_are_checked_with_leeway() {
     let good = |more: Value, claims: Value| {
         let read = becomes(&more, &claims);
         assert!(read.is_ok(), "{more} {claims}: {read:?}");
@@ -110,7 +110,7 @@ fn times_are_checked_with_leeway() {
         (
             json!({}),
             json!({ "iat": NOW + 61, "nbf": NOW, "exp": NOW + 99 }),
-            "it is issued 61 s",
+            "(iat) is 61 s",
         ),
         (json!({}), json!({}), "no time claim"),
         (
@@ -132,7 +132,7 @@ fn times_are_checked_with_leeway() {
 }
 
 #[test]
-fn jwt_with_another_algorithm_is_refused() {
+fn jwt_with_an_algorithm_that_is_not_accepted_is_refused() {
     let issuer = Issuer::new();
     let settings = settings(&json!({}));
     let claims = json!({ "iat": NOW });
@@ -162,7 +162,7 @@ fn jwt_with_another_algorithm_is_refused() {
     }
 
     for bad in ["", ".", "..", "a.b", "a.b.c.d", "a.b.c"] {
-        assert!(read(bad).unwrap_err().contains("it is not a JWT"), "{bad}");
+        assert!(read(bad).unwrap_err().contains("is not a JWT"), "{bad}");
     }
     // The signature is valid, but the payload is not a JSON object.
     let list = issuer.sign(&json!({ "alg": "ES256" }), &json!([]));

@@ -47,7 +47,7 @@ fn pairs(form: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn settings_of_type_oidc_are_checked() {
+fn invalid_oidc_settings_are_refused() {
     let key = include_str!("client_key.pem");
     let read = oidc(&json!({})).unwrap();
     assert!(read.uses_pkce && !read.is_verbose);

@@ -112,7 +112,7 @@ fn every_matching_binding_rule_applies() {
 }
 
 #[test]
-fn selectors_do_not_see_mapped_claims_that_are_absent() {
+fn a_mapped_claim_that_the_jwt_lacks_is_absent_for_selectors() {
     let settings = settings(&json!({ "ClaimMappings": { "svc": "svc" } }));
     let bed = Bed::new().rule("\"svc\" in value", "service", "with").rule(
         "\"svc\" not in value",
