@@ -24,7 +24,7 @@ pub fn adopt(config: &CaConfig, roots: &[CaRoot]) -> Result<CaConfig, Error> {
     let mut given: Map<String, Value> = serde_json::from_str(&config.config).unwrap_or_default();
     given.insert("PrivateKey".into(), config.private_key.as_str().into());
     if !GENERATED.contains(&(root.private_key_type.as_str(), root.private_key_bits)) {
-        // This version cannot generate this key type, but can use it, so treat the key as user-provided.
+        // This version can sign with a key of this type but cannot generate one, so treat the key as user-provided.
         given.retain(|name, _| !settings::name_of(name).starts_with("PrivateKey"));
         given.insert("PrivateKey".into(), root.signing_key.as_str().into());
         given.insert("RootCert".into(), root.root_cert.as_str().into());

@@ -179,7 +179,8 @@ fn validate_root(pem: &str, key: &KeyPair, stamp: Stamp) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks every certificate in a root's PEM text, because proxies get the whole text in one bundle with the other roots.
+/// Checks every certificate in a root's PEM text. Proxies get the whole text in one bundle with the other roots, so one bad
+/// certificate affects all roots.
 fn check_text(pem: &str) -> Result<(), Error> {
     let all = agent_types::pem::certificates(pem).map_err(RootCertError::InvalidPem)?;
     all.iter().try_for_each(|der| parse(der).map(drop))
@@ -206,7 +207,7 @@ pub(super) fn remove_damage(root: &mut CaRoot) {
     }
 }
 
-/// Refuses a new root that would make proxies reject all roots, or the certificates that it signs.
+/// Refuses a new root if it would make proxies reject the whole root bundle, or the certificates that this root signs.
 fn check_usable_by_proxies(pem: &str, trust_domain: &str) -> Result<(), Error> {
     check_text(pem)?;
     let der = read_cert(pem)?;
@@ -309,7 +310,8 @@ pub(super) fn key_type(key: &KeyPair) -> (&'static str, u32) {
     match key.algorithm() {
         alg if *alg == rcgen::PKCS_ECDSA_P256_SHA256 => ("ec", 256),
         alg if *alg == rcgen::PKCS_ECDSA_P384_SHA384 => ("ec", 384),
-        // The raw RSA key holds the modulus, the exponent and their lengths: 270 bytes for 2048 bits.
+        // Derive the bits from the length of the raw key, which holds the modulus, the exponent and their lengths: a 2048-bit key
+        // has 270 bytes.
         alg if *alg == rcgen::PKCS_RSA_SHA256 => {
             let bytes = u32::try_from(key.public_key_raw().len()).unwrap_or(0);
             ("rsa", (bytes / 128) * 1024)

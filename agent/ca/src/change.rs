@@ -147,8 +147,8 @@ pub fn expire_roots(store: &Store, now_ms: u64) -> Option<CaCommand> {
         return None;
     }
     if let [last] = &mut kept[..] {
-        // Every certificate in use was issued by this root, so the cross-signed one is not needed any more.
-        // A promoted secondary still signs with its intermediate certificate, which comes first.
+        // Only one root is left, so its cross-signed certificates are no longer needed. A secondary that was promoted to primary
+        // still signs with its intermediate certificate, so keep that one, which is first in the list.
         let needed = usize::from(cert::intermediate_validity(last).is_some());
         last.intermediate_certs.truncate(needed);
     }
@@ -238,7 +238,7 @@ fn rotate(
     let mut old = rows(store);
     old.iter_mut().for_each(cert::remove_damage);
     if let Some(known) = old.iter().find(|root| root.id == new.id && root.active) {
-        // The user provides the certificate that is already active.
+        // The user has provided the root that is already active, so keep its intermediate certificates.
         new.intermediate_certs.clone_from(&known.intermediate_certs);
         old.retain(|root| root.id != new.id);
         old.insert(0, new);

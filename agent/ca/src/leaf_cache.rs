@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::Signed;
 
-/// Maximum number of cached certificates, which is more than any agent has services. An eviction only costs another signing
+/// Maximum number of cached certificates. It exceeds the number of services on any agent. An eviction only costs another signing
 /// request.
 const CAPACITY: usize = 1024;
 
@@ -46,7 +46,7 @@ pub fn needs_renewal(leaf: &Leaf, now_ms: u64, active_root: Option<&str>) -> boo
     now_ms >= leaf.renew_at_ms || active_root.is_some_and(|id| id != leaf.signed.root_id)
 }
 
-/// The cache entry of one service. The holder of the lock requests a new certificate.
+/// The cache entry of one service. Only the request that holds the lock asks for a new certificate.
 pub type Slot = Arc<tokio::sync::Mutex<Option<SharedLeaf>>>;
 
 /// Certificates by service.

@@ -66,7 +66,8 @@ impl CsrLimit {
         loop {
             let released = self.released.notified();
             tokio::pin!(released);
-            // Register before checking the count, or a release in between is missed.
+            // Register for the notification before checking the count. Otherwise a permit that is released in between would be
+            // missed.
             released.as_mut().enable();
             {
                 let mut state = self.state.lock();

@@ -215,8 +215,8 @@ fn settings(store: &Store, defaults: &ParsedSettings) -> Settings {
     current(store).unwrap_or_else(|_| defaults.settings.clone())
 }
 
-/// The roots to store: the primary's, plus this datacenter's former roots while certificates issued by them may be in use.
-/// In the active root's row, the intermediate certificate comes before the cross-signed root.
+/// The roots to store: the primary's roots, plus this datacenter's former roots while their certificates may still be in use. The
+/// active root lists the intermediate certificate first, and then the cross-signed root.
 fn rows(
     store: &Store,
     primary: &CaRoots,
@@ -272,7 +272,7 @@ fn command(
 ) -> Result<CaCommand, Error> {
     let config = match store.ca_config().map(Arc::as_ref) {
         None => row(defaults, cluster_id)?,
-        // Drop a user-provided key, because its root is no longer used.
+        // Drop any user-provided private key, because a secondary datacenter no longer uses its own root.
         Some(old) => CaConfig {
             cluster_id,
             private_key: String::new(),

@@ -43,7 +43,7 @@ const NAMES: [&str; 13] = [
     STATE,
 ];
 
-/// The setting that holds the state that the provider reports. Consul's built-in provider supports it for client tests.
+/// The setting whose value is reported as the provider's state. Consul's built-in provider supports it for client tests.
 const STATE: &str = "test_state";
 
 /// Settings for issuing certificates. Names and defaults are Consul's.
@@ -166,7 +166,7 @@ pub fn show(shown: &str, has_key: bool) -> Map<String, Value> {
     if has_key {
         shown.insert("PrivateKey".to_owned(), HIDDEN.into());
     } else if shown.get("RootCert").is_some_and(|root| root != "") {
-        // A datacenter that has become a secondary no longer uses its own root.
+        // Hide `RootCert` too, because a datacenter that has become a secondary no longer uses its own root.
         shown.remove("RootCert");
     }
     // Go prints maps sorted by key.
@@ -216,8 +216,8 @@ fn key_kind(shown: &Map<String, Value>) -> Result<KeyKind, Error> {
     }
 }
 
-/// Reads `RootCert` and strips any private key from it, also in `shown`. A combined PEM file contains the key, and roots are
-/// readable without a token.
+/// Reads `RootCert`, and strips any private key from it and from `shown`. A combined PEM file contains the key, which must not be
+/// published, because anybody can read the roots without a token.
 fn root_cert(shown: &mut Map<String, Value>) -> Result<String, Error> {
     let given = normalize_pem(&text(shown, "RootCert")?);
     let mut public = String::new();

@@ -17,7 +17,7 @@ use super::{Error, spiffe};
 use agent_client::tls::issuer::Issuer;
 use agent_state::CaRoot;
 
-/// Maximum number of DNS names and addresses in an agent's certificate, and in that of an ingress gateway.
+/// Maximum number of DNS names and addresses in an agent's certificate. The next constant is the limit for an ingress gateway.
 const NAMES_MAX: usize = 64;
 const INGRESS_NAMES_MAX: usize = 1024;
 
@@ -196,7 +196,7 @@ pub(super) fn read(csr: &[u8]) -> Result<CertificateSigningRequestParams, Error>
     let mut csr =
         CertificateSigningRequestParams::from_der(&CertificateSigningRequestDer::from(csr))
             .map_err(|error| Error::Request(format!("invalid CSR: {error}")))?;
-    // Go writes the URI after the other names.
+    // Move the URI to the front, because Go clients write it after the other names.
     csr.params
         .subject_alt_names
         .sort_by_key(|name| !matches!(name, SanType::URI(_)));
@@ -218,7 +218,7 @@ fn subject(csr: &CertificateSigningRequestParams) -> Result<(&str, spiffe::Id), 
     }
 }
 
-/// Rejects names with which a client could impersonate a server. Only operators issue server certificates.
+/// Rejects names with which a client could impersonate a server. Server certificates are only issued by administrators.
 fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Result<(), Error> {
     if names.len() > most {
         return refuse(format!("CSR must contain at most {most} other names"));
@@ -293,6 +293,8 @@ impl Signer {
         Ok(signer)
     }
 
+    /// The signer of a root: its signing key and the certificate that matches that key.
+    ///
     /// # Errors
     /// When no certificate matches the root's signing key.
     pub(super) fn of(root: &CaRoot) -> Result<Self, Error> {

@@ -17,21 +17,21 @@ pub enum Error {
     /// A setting has the wrong type, or is out of range.
     #[error("error decoding config: {name} must be {wanted}, not {value}")]
     WrongType {
-/// The setting.
-name: &'static str,
-/// A description of the valid values.
-wanted: &'static str,
-/// The rejected value in JSON.
-value: String,
-},
+        /// The setting.
+        name: &'static str,
+        /// A description of the valid values.
+        wanted: &'static str,
+        /// The rejected value in JSON.
+        value: String,
+    },
     /// A setting is not a valid duration.
     #[error("error decoding config: {name}: {error}")]
     InvalidDuration {
-/// The setting.
-name: &'static str,
-/// The parser's error.
-error: duration::ParseError,
-},
+        /// The setting.
+        name: &'static str,
+        /// The parser's error.
+        error: duration::ParseError,
+    },
     /// `cluster_id` has the wrong type.
     #[error("cluster_id was supplied but was not a string")]
     ClusterIdNotString,
@@ -42,7 +42,10 @@ error: duration::ParseError,
     #[error("leaf cert TTL must be greater or equal than 1s")]
     LeafTtlBelowOneSecond,
     /// `LeafCertTTL` is below the minimum.
-    #[error("leaf cert TTL must be greater or equal than {}", duration::print(LEAF_TTL_MIN))]
+    #[error(
+        "leaf cert TTL must be greater or equal than {}",
+        duration::print(LEAF_TTL_MIN)
+    )]
     LeafTtlTooShort,
     /// `LeafCertTTL` is above the maximum.
     #[error("leaf cert TTL must be less than {}", duration::print(LEAF_TTL_MAX))]
@@ -55,19 +58,19 @@ error: duration::ParseError,
         "Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>={}).", duration::print(*min)
     )]
     IntermediateTtlTooShortForLeaves {
-/// Three times `LeafCertTTL`.
-min: Duration,
-},
+        /// Three times `LeafCertTTL`.
+        min: Duration,
+    },
     /// The root would not outlive an intermediate certificate.
     #[error(
         "root cert TTL is set and is not greater than intermediate cert ttl. root cert ttl: {}, intermediate cert ttl: {}", duration::print(*root_ttl), duration::print(*intermediate_ttl)
     )]
     RootTtlTooShort {
-/// `RootCertTTL`.
-root_ttl: Duration,
-/// `IntermediateCertTTL`.
-intermediate_ttl: Duration,
-},
+        /// `RootCertTTL`.
+        root_ttl: Duration,
+        /// `IntermediateCertTTL`.
+        intermediate_ttl: Duration,
+    },
     /// `PrivateKeyType` is unknown.
     #[error("private key type must be either 'ec' or 'rsa'")]
     InvalidKeyType,
@@ -116,7 +119,7 @@ pub enum RootCertError {
     /// The basic constraints do not mark the certificate as a CA.
     #[error("not a CA certificate")]
     NotCa,
-    /// The certificate has the public key of another private key.
+    /// The certificate's public key does not match the private key.
     #[error("the certificate does not match the PrivateKey")]
     WrongKey,
     /// The validity period has not begun.
@@ -134,8 +137,7 @@ pub enum RootCertError {
     /// The name constraints exclude the certificates of the mesh.
     #[error("the certificate's name constraints must permit URIs of {trust_domain}")]
     NameConstraints {
-/// The trust domain of the CA.
-trust_domain: String,
-},
+        /// The trust domain of the CA.
+        trust_domain: String,
+    },
 }
-
