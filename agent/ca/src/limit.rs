@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn request_waits_for_half_a_second_at_most() {
+    fn signing_request_waits_at_most_half_a_second_for_a_permit() {
         let mut state = State::default();
         let now = Instant::now();
         let waits: Vec<_> = (0..7).map(|_| state.reserve(now, 10.0)).collect();

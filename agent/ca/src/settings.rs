@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn both_spellings_are_accepted_and_defaults_are_shown() {
+    fn settings_are_accepted_in_camel_case_and_snake_case_and_shown_with_defaults() {
         let found =
             parse(json!({"leaf_cert_ttl": "2h", "CSRMaxPerSecond": "10", "Vault": 1})).unwrap();
         assert_eq!(found.settings.leaf_ttl, HOUR * 2);
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn private_key_is_never_shown_and_hidden_means_the_known_key() {
+    fn private_key_is_shown_as_hidden_and_writing_hidden_back_keeps_the_key() {
         let found = parse(json!({"private_key": " KEY\n\n"})).unwrap();
         assert_eq!(found.settings.private_key, "KEY\n");
         assert_eq!(found.shown.get("PrivateKey"), None);

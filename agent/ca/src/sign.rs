@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wildcards_and_server_names_count_as_server_names() {
+    fn wildcards_that_could_match_a_server_count_as_server_names() {
         for name in [
             "server.dc1.consul",
             "SERVER.dc2.Consul.",

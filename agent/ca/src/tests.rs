@@ -135,7 +135,7 @@ fn service_certificate_is_valid_until_it_expires() {
 }
 
 #[test]
-fn requests_for_other_names_are_refused() {
+fn csr_with_names_other_than_a_local_spiffe_id_is_refused() {
     let ca = TestCa::new(json!({}));
     let root = ca.root();
     let domain = spiffe::trust_domain(Uuid::from_u128(5));
@@ -165,7 +165,7 @@ fn requests_for_other_names_are_refused() {
 }
 
 #[test]
-fn agent_certificate_has_its_id_and_no_server_names() {
+fn agent_certificate_contains_its_spiffe_id_but_no_server_names() {
     let ca = TestCa::new(json!({}));
     let root = ca.root();
     let domain = spiffe::trust_domain(Uuid::from_u128(5));
@@ -208,7 +208,7 @@ fn agent_certificate_has_its_id_and_no_server_names() {
 }
 
 #[test]
-fn ingress_gateways_get_host_names_but_not_those_of_servers_or_services() {
+fn ingress_certificate_may_have_host_names_but_no_server_or_service_names() {
     let root = TestCa::new(json!({})).root();
     let domain = spiffe::trust_domain(Uuid::from_u128(5));
     let scope = SigningScope {
@@ -370,7 +370,7 @@ fn user_provided_root_can_sign() {
 }
 
 #[test]
-fn stale_or_unsupported_update_changes_nothing() {
+fn update_with_a_stale_index_or_an_unsupported_provider_changes_nothing() {
     let mut ca = TestCa::new(json!({}));
     let index = ca.store.ca_config().unwrap().modify_index;
     let stale = Update {
@@ -468,7 +468,7 @@ fn a_root_that_proxies_could_not_use_is_refused() {
 }
 
 #[test]
-fn the_uri_of_a_request_may_follow_its_dns_names() {
+fn csr_is_accepted_if_its_uri_comes_after_its_dns_names() {
     let id = spiffe::of_service(&spiffe::trust_domain(Uuid::from_u128(5)), "dc1", "web");
     let mut params = rcgen::CertificateParams::new(["web.example".to_owned()]).unwrap();
     params
