@@ -24,7 +24,7 @@ fn configure(fake: &mut Fake, revision: &str) {
 }
 
 #[test]
-fn the_manual_sequence_is_taken_in_order() {
+fn the_manual_bootstrap_steps_are_taken_in_order() {
     let mut fake = Fake::new(desired(3, 2));
     assert!(fake.run(ROUNDS), "{:?}", fake.steps);
     let words: Vec<_> = fake
@@ -182,7 +182,7 @@ fn reaches(fake: &mut Fake, end: impl Fn(&mut Fake) -> bool) -> bool {
 }
 
 #[test]
-fn data_beyond_the_spec_is_only_used_if_the_spec_asks_for_it() {
+fn data_of_servers_beyond_spec_servers_is_only_used_if_the_spec_includes_them_again() {
     let mut fake = Fake::new(desired(3, 0));
     assert!(fake.run(ROUNDS));
     fake.kill_all();
@@ -199,7 +199,7 @@ fn data_beyond_the_spec_is_only_used_if_the_spec_asks_for_it() {
 }
 
 #[test]
-fn a_cluster_hibernates_clients_first_and_wakes_before_it_changes() {
+fn hibernation_stops_clients_first_and_spec_changes_wait_until_the_cluster_resumes() {
     let mut fake = Fake::new(desired(3, 1));
     assert!(fake.run(ROUNDS));
     fake.steps.clear();
@@ -219,7 +219,7 @@ fn a_cluster_hibernates_clients_first_and_wakes_before_it_changes() {
 }
 
 #[test]
-fn another_image_is_checked_after_a_hibernation_and_not_before() {
+fn a_new_image_is_checked_after_a_hibernation_and_not_before() {
     let mut fake = Fake::new(desired(3, 1));
     assert!(fake.run(ROUNDS));
     fake.steps.clear();
@@ -248,7 +248,7 @@ fn another_image_is_checked_after_a_hibernation_and_not_before() {
 
 /// The corrected setting is reloadable, so it does not change the servers' revision.
 #[test]
-fn servers_that_cannot_wake_get_a_corrected_setting() {
+fn hibernation_ends_when_the_setting_that_keeps_servers_from_resuming_is_corrected() {
     let mut desired = desired(3, 0);
     let stuck = Agent {
         process: Process::Running(Running {

@@ -63,7 +63,7 @@ fn the_token_has_only_the_permissions_that_the_sync_directions_need() {
 }
 
 #[test]
-fn a_short_interruption_changes_no_condition_and_a_long_one_shows_its_lag() {
+fn a_short_sync_interruption_changes_no_condition_but_a_long_one_is_reported() {
     let start = Timestamp::UNIX_EPOCH;
     let after = |before: &ConsulCatalogSyncStatus, progress: &Progress, seconds: i64| {
         let now = start + SignedDuration::from_secs(seconds);

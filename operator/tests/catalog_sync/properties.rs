@@ -208,7 +208,7 @@ proptest! {
 }
 
 #[test]
-fn a_transaction_changes_nothing_after_the_node_got_another_owner() {
+fn a_stale_transaction_writes_nothing_after_another_sync_has_claimed_the_node() {
     let mut kubernetes = Kubernetes::default();
     kubernetes.services.insert(0, 0);
     kubernetes
@@ -311,7 +311,7 @@ fn a_refused_service_change_does_not_block_its_endpoints() {
 }
 
 #[test]
-fn health_updates_need_no_transaction_and_failures_are_sent_first() {
+fn health_updates_are_sent_without_a_transaction_and_failures_first() {
     let kubernetes = Kubernetes {
         services: [(0, 0)].into(),
         slices: [(0, (0, [(1, false), (2, true), (3, true)].into()))].into(),
@@ -374,7 +374,7 @@ fn a_service_that_acls_hide_is_kept_and_reported() {
 }
 
 #[test]
-fn a_removal_keeps_a_node_with_hidden_instances() {
+fn removing_instances_keeps_a_node_that_has_instances_hidden_by_acls() {
     for is_filtered in [false, true] {
         let mut catalog = Catalog::default();
         catalog.settle(&mut planner(OWNER, &Kubernetes::default(), KINDS.len()));

@@ -42,7 +42,7 @@ fn raise(platform: &FakeKube, key: &'static str, text: &'static str) {
 }
 
 #[tokio::test]
-async fn each_alarm_causes_one_write_and_one_event_with_old_and_new_crds() {
+async fn each_alarm_causes_one_status_write_and_one_event_with_old_and_new_crds() {
     for unknown in [&[][..], &["alarms", "remedies", "reason"]] {
         let (platform, operator) = steady().await;
         platform.world().unknown_status_fields = unknown;

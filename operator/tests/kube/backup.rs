@@ -254,7 +254,7 @@ async fn a_snapshot_is_taken_by_one_job_and_reports_its_content() {
 }
 
 #[tokio::test]
-async fn only_the_pod_reads_the_storage_credentials() {
+async fn only_the_snapshot_pod_reads_the_storage_credentials() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make(
         "ConsulSnapshot",
@@ -324,7 +324,7 @@ fn check_role(scene: &Scene) {
 }
 
 #[tokio::test]
-async fn jobs_of_each_kind_use_the_service_account_of_the_bucket() {
+async fn snapshot_restore_and_schedule_jobs_use_the_service_account_set_for_the_bucket() {
     let scene = Scene::new(json!({"servers": 1})).await;
     let spec = json!({"cluster": "demo", "destination": bucket_for_a_role()});
     scene.make("ConsulSnapshot", "now", spec);
@@ -434,7 +434,7 @@ async fn a_snapshot_waits_while_the_service_has_another_owner() {
 }
 
 #[tokio::test]
-async fn only_a_foreign_main_service_blocks_a_snapshot_even_before_the_status_shows_it() {
+async fn a_snapshot_waits_only_if_the_main_service_has_another_owner() {
     for (name, wanted) in [("demo", "Pending"), ("demo-server", "Running")] {
         let scene = Scene::new(json!({"servers": 1})).await;
         let service = json!({"metadata": {"name": name, "labels": {"app": "shop"}}});
@@ -490,7 +490,7 @@ fn nightly(count: i64) -> Value {
 }
 
 #[tokio::test]
-async fn a_schedule_takes_one_snapshot_for_several_missed_times() {
+async fn a_schedule_takes_only_one_snapshot_after_missing_several_runs() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make("ConsulSnapshotSchedule", "nightly", nightly(2));
     let status = scene.schedule().await;
@@ -643,7 +643,7 @@ async fn snapshots_that_cannot_start_neither_block_their_schedule_nor_pile_up() 
 }
 
 #[tokio::test]
-async fn a_job_uses_the_spec_settings_and_only_its_agent_container_decides_the_result() {
+async fn a_snapshot_job_uses_spec_jobs_and_ignores_sidecars_for_its_result() {
     let jobs = json!({
         "annotations": {"sidecar.istio.io/inject": "false"},
         "env": [{"name": "HTTPS_PROXY", "value": "http://proxy:3128"}],
@@ -723,7 +723,7 @@ async fn objects_that_the_api_server_refuses_are_reported_and_fail_the_schedule(
 }
 
 #[tokio::test]
-async fn a_snapshot_names_its_file_although_its_first_status_was_lost() {
+async fn a_snapshot_keeps_its_file_name_after_its_status_is_lost() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make(
         "ConsulSnapshot",
@@ -739,7 +739,7 @@ async fn a_snapshot_names_its_file_although_its_first_status_was_lost() {
 }
 
 #[tokio::test]
-async fn an_oom_killed_pod_is_reported() {
+async fn an_oom_killed_snapshot_pod_is_reported() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make(
         "ConsulSnapshot",

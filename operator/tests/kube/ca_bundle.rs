@@ -35,7 +35,7 @@ async fn with_a_copy() -> FakeKube {
 }
 
 #[tokio::test]
-async fn only_labelled_namespaces_get_a_copy_and_foreign_config_maps_are_kept() {
+async fn ca_config_map_is_copied_only_to_labelled_namespaces_and_overwrites_no_foreign_one() {
     let platform = with_a_copy().await;
     ask(&platform, "leaves", "prod");
     ask(&platform, "taken", "prod");
@@ -64,7 +64,7 @@ async fn only_labelled_namespaces_get_a_copy_and_foreign_config_maps_are_kept() 
 }
 
 #[tokio::test]
-async fn servers_use_a_new_ca_only_after_every_copy_has_had_it_for_the_delay() {
+async fn servers_switch_to_a_new_ca_only_after_all_ca_config_maps_have_had_it_for_the_delay() {
     let platform = with_a_copy().await;
     let old_ca = secret(&platform, "ca.crt").unwrap();
     let old = secret(&platform, "server.crt");
@@ -93,7 +93,7 @@ async fn servers_use_a_new_ca_only_after_every_copy_has_had_it_for_the_delay() {
 }
 
 #[tokio::test]
-async fn a_stuck_copy_blocks_a_rotation_only_while_its_namespace_is_labelled() {
+async fn an_outdated_ca_config_map_blocks_a_rotation_only_while_its_namespace_is_labelled() {
     let platform = with_a_copy().await;
     let old = secret(&platform, "server.crt");
     platform.world().forbidden = "configmaps@shop";
@@ -124,7 +124,7 @@ async fn config_maps_are_maintained_without_the_permission_to_list_namespaces() 
 }
 
 #[tokio::test]
-async fn an_orphaned_config_map_is_adopted_but_copies_get_no_owner() {
+async fn an_orphaned_ca_config_map_is_adopted_but_copies_in_other_namespaces_get_no_owner() {
     let platform = with_a_copy().await;
     let owners = platform.world().edit("configmaps", NAME)["metadata"]["ownerReferences"].take();
     rounds(&platform, 1).await;
@@ -147,7 +147,7 @@ fn count_copies(platform: &FakeKube) -> usize {
 }
 
 #[tokio::test]
-async fn a_reconcile_writes_at_most_a_hundred_copies() {
+async fn a_reconcile_writes_at_most_a_hundred_ca_config_maps() {
     let platform = settled(json!({"servers": 1, "tls": {"caBundle": {}}})).await;
     for team in 0..130 {
         ask(&platform, &format!("team-{team}"), "prod");
@@ -165,7 +165,7 @@ async fn a_reconcile_writes_at_most_a_hundred_copies() {
 }
 
 #[tokio::test]
-async fn a_hundred_refused_copies_do_not_starve_another() {
+async fn a_hundred_unwritable_ca_config_maps_do_not_starve_another_namespace() {
     let platform = with_a_copy().await;
     for number in 0..100 {
         ask(&platform, &format!("taken-{number}"), "prod");

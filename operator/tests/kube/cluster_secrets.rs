@@ -130,7 +130,7 @@ async fn the_quick_check_detects_a_lost_or_changed_secret() {
 }
 
 #[tokio::test]
-async fn a_secret_lost_with_its_sources_stalls_the_operator() {
+async fn losing_the_security_secret_and_a_mounted_secret_stalls_the_operator() {
     let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     for rendered in RENDERED {
@@ -207,7 +207,7 @@ async fn a_damaged_secret_stalls_the_operator_with_the_reason() {
 }
 
 #[tokio::test]
-async fn different_stages_in_template_and_status_stall_the_operator() {
+async fn a_secret_rebuild_stalls_if_template_and_status_have_different_security_stages() {
     let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     let kept = lose(&platform, &[SECRET]);

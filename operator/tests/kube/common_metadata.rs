@@ -89,7 +89,7 @@ async fn every_object_is_created_with_the_common_metadata() {
 }
 
 #[tokio::test]
-async fn a_restarted_operator_removes_common_metadata_before_the_first_pod_exists() {
+async fn common_metadata_is_removed_after_an_operator_restart_even_before_any_pod_exists() {
     let platform = FakeKube::new(json!({"servers": 1}));
     set_team(&platform, Some("a"));
     platform.round(&platform.operator()).await;
@@ -120,7 +120,7 @@ async fn common_metadata_is_added_changed_and_removed_without_a_restart() {
 }
 
 #[tokio::test]
-async fn changes_during_a_rollout_restart_no_server_twice() {
+async fn common_metadata_changes_during_a_rollout_restart_no_server_twice() {
     let platform = settled(json!({"servers": 3})).await;
     platform.world().change("image", json!("agent:2"));
     let mut pods = std::collections::BTreeSet::new();
@@ -142,7 +142,7 @@ async fn changes_during_a_rollout_restart_no_server_twice() {
 }
 
 #[tokio::test]
-async fn specific_labels_take_precedence_and_foreign_labels_are_kept() {
+async fn common_labels_override_neither_pod_and_service_labels_nor_manually_set_ones() {
     let own = json!({"labels": {"team": "own"}});
     let platform = settled(json!({"servers": 1, "podMetadata": own, "service": own})).await;
     let claim = ("persistentvolumeclaims", "data-demo-server-0");
@@ -185,7 +185,7 @@ async fn a_refused_label_is_reported_until_it_is_allowed() {
 }
 
 #[tokio::test]
-async fn a_template_does_not_get_metadata_that_fails_its_check() {
+async fn common_metadata_that_fails_its_check_is_not_added_to_the_pod_template() {
     let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     let template =

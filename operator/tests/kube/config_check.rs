@@ -60,7 +60,7 @@ async fn an_invalid_config_reaches_no_server_and_all_can_still_restart() {
 
 /// Image and configuration change together.
 #[tokio::test]
-async fn no_server_has_a_key_that_its_image_does_not_know() {
+async fn no_server_gets_a_config_key_that_its_image_does_not_support() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     for (image, config) in [("agent:2", json!({NEW_KEY: true})), (OLD_IMAGE, json!({}))] {
@@ -114,7 +114,7 @@ fn dns_of_server(platform: &FakeKube) -> Value {
 }
 
 #[tokio::test]
-async fn a_wrong_name_server_reaches_no_agent() {
+async fn a_dns_config_with_a_broken_name_server_reaches_no_agent() {
     let platform = settled(json!({"servers": 1})).await;
     platform.world().change("dnsPolicy", json!("None"));
     platform.world().change("dnsConfig", dns("192.0.2.1"));
@@ -133,7 +133,7 @@ async fn a_wrong_name_server_reaches_no_agent() {
 }
 
 #[tokio::test]
-async fn a_name_server_is_not_refused_if_the_former_one_fails_too() {
+async fn the_dns_config_check_is_skipped_if_the_previous_name_server_fails_too() {
     let platform = settled(json!({"servers": 1, "dnsConfig": dns("192.0.2.1")})).await;
     platform.world().change("dnsConfig", dns("192.0.2.2"));
     rounds(&platform, 30).await;

@@ -138,7 +138,7 @@ fn intention(action: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_config_entry_follows_its_resource() {
+async fn a_config_entry_is_kept_in_sync_with_its_resource() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(3)).await;
     let spec = json!({"kind": "service-intentions", "name": "db", "entry": intention("allow")});
@@ -171,7 +171,7 @@ async fn a_config_entry_follows_its_resource() {
 }
 
 #[tokio::test]
-async fn manual_changes_are_reverted_or_reported() {
+async fn manual_changes_to_consul_objects_are_reverted_or_reported() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(1)).await;
     let spec = json!({"kind": "service-intentions", "name": "db", "entry": intention("allow")});
@@ -403,7 +403,7 @@ async fn a_token_is_renewed_before_it_expires() {
 }
 
 #[tokio::test]
-async fn a_foreign_object_is_only_adopted_on_request() {
+async fn an_existing_consul_object_is_only_adopted_on_request() {
     let kind = ObjectKind::Policy;
     let scene = Scene::new().await;
     let by_hand = json!({"Name": "kv", "Rules": "acl = \"read\""});
@@ -435,7 +435,7 @@ async fn a_foreign_object_is_only_adopted_on_request() {
 }
 
 #[tokio::test]
-async fn the_older_of_two_resources_wins() {
+async fn the_older_of_two_resources_for_the_same_consul_object_wins() {
     let kind = ObjectKind::Policy;
     let scene = Scene::new().await;
     scene.make(
@@ -738,7 +738,7 @@ async fn resources_of_a_secondary_datacenter_are_changed_and_deleted_in_the_prim
 }
 
 #[tokio::test]
-async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
+async fn an_auth_method_is_kept_in_sync_with_its_binding_rules_and_the_kubernetes_keys() {
     const PATH: &str = "/v1/acl/auth-method/pods";
     let kind = ObjectKind::AuthMethod;
     let scene = Scene::new().await;
@@ -817,7 +817,7 @@ async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
 }
 
 #[tokio::test]
-async fn the_secret_of_a_token_follows_the_common_metadata() {
+async fn the_secret_of_a_token_gets_the_common_metadata() {
     let scene = Scene::with(json!({"servers": 1})).await;
     scene.make(ObjectKind::Token, "app", json!({}));
     for team in [Some("a"), Some("b"), None] {

@@ -129,7 +129,7 @@ async fn a_failed_copy_is_reported_and_tried_again_after_a_while() {
 }
 
 #[tokio::test]
-async fn a_corrected_source_is_retried_at_once_and_a_removed_source_is_not() {
+async fn a_failed_copy_is_retried_at_once_if_its_source_is_corrected_but_not_if_removed() {
     let platform = new_cluster();
     end_copies(&platform, 1, "no such host");
     run_until(&platform, "fails", has_failed).await;
@@ -151,7 +151,7 @@ async fn a_corrected_source_is_retried_at_once_and_a_removed_source_is_not() {
 }
 
 #[tokio::test]
-async fn a_missing_secret_is_named_and_waited_for() {
+async fn a_copy_waits_for_a_missing_secret_and_names_it() {
     let source = json!({"from": {"address": "http://old:8500", "tokenSecret": "old-token"}});
     let platform = FakeKube::new(json!({"servers": 1, "bootstrap": source}));
     let store = |key: &str| {

@@ -60,7 +60,7 @@ pub(crate) async fn assert_stalls_at_deadline(platform: &FakeKube, reason: &str,
 }
 
 #[tokio::test]
-async fn a_new_cluster_waits_for_a_late_node() {
+async fn an_unschedulable_server_stalls_a_new_cluster_only_at_the_deadline() {
     let mut spec = unprotected(1);
     spec["nodeSelector"] = json!({"pool": SPARE_POOL});
     let platform = FakeKube::new(spec);
@@ -71,7 +71,7 @@ async fn a_new_cluster_waits_for_a_late_node() {
 }
 
 #[tokio::test]
-async fn a_cluster_waits_for_a_lost_node() {
+async fn a_lost_node_stalls_the_cluster_only_at_the_deadline() {
     let platform = settled(unprotected(3)).await;
     platform.world().lose_node("demo-server-2");
     assert_stalls_at_deadline(&platform, "NodeLost", "has not reported").await;
@@ -81,7 +81,7 @@ async fn a_cluster_waits_for_a_lost_node() {
 }
 
 #[tokio::test]
-async fn a_new_cluster_waits_for_a_webhook_that_refuses_its_objects() {
+async fn a_refusing_webhook_stalls_a_new_cluster_only_at_the_deadline() {
     let platform = FakeKube::new(unprotected(1));
     platform.world().forbidden = "configmaps";
     assert_stalls_at_deadline(&platform, "Refused", "admission webhook denied").await;
@@ -91,7 +91,7 @@ async fn a_new_cluster_waits_for_a_webhook_that_refuses_its_objects() {
 }
 
 #[tokio::test]
-async fn a_steady_cluster_waits_for_a_webhook_that_refuses_one_object() {
+async fn a_webhook_that_refuses_one_object_stalls_a_steady_cluster_only_at_the_deadline() {
     let platform = settled(unprotected(1)).await;
     platform.world().forbidden = "networkpolicies";
     platform.world().change("networkPolicy", json!(true));
@@ -103,7 +103,7 @@ async fn a_steady_cluster_waits_for_a_webhook_that_refuses_one_object() {
 }
 
 #[tokio::test]
-async fn a_crash_loop_does_not_wait_for_the_deadline() {
+async fn a_crash_loop_stalls_the_cluster_before_the_deadline() {
     let mut spec = unprotected(1);
     spec["env"] = Flaw::Exits(0).env();
     let platform = FakeKube::new(spec);

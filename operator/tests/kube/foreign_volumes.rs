@@ -50,7 +50,7 @@ async fn codes(platform: &FakeKube, expected: &str) -> (String, String) {
 }
 
 #[tokio::test]
-async fn restored_pods_are_stopped_and_a_move_survives_a_fault_in_any_request() {
+async fn moving_a_cluster_with_restored_volumes_completes_despite_a_fault_in_any_request() {
     let start = running_with_owner(Some("old/demo")).await;
     let id = start.world().cluster()["status"]["clusterID"].clone();
     let (_, code) = codes(&start, "old/demo").await;
@@ -106,7 +106,7 @@ async fn claims_without_an_owner_get_one_and_no_server_restarts() {
 }
 
 #[tokio::test]
-async fn claims_without_an_owner_are_recognised_by_the_id_of_an_older_cluster() {
+async fn claims_without_an_owner_are_foreign_if_they_have_the_id_of_an_older_cluster() {
     let platform = running_with_owner(None).await;
     {
         let mut world = platform.world();

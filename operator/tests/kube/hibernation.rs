@@ -27,7 +27,7 @@ fn when_scaled(world: &World) -> Value {
 /// operator crashes.
 #[tokio::test]
 #[ignore = "make test-all"]
-async fn volumes_outlive_a_hibernation_with_a_fault_in_any_request() {
+async fn hibernation_keeps_all_volumes_despite_a_fault_in_any_request() {
     let spec = json!({"servers": 3, "clients": 1, "storage": {"retain": {"whenScaled": "Delete"}}});
     let start = FakeKube::new(spec);
     assert!(start.settle(&start.operator()).await, "{}", start.why());

@@ -163,7 +163,7 @@ async fn the_report_of_the_new_agent_decides_whether_its_image_is_accepted() {
 }
 
 #[tokio::test]
-async fn the_daemon_set_follows_the_servers() {
+async fn the_daemon_set_gets_a_new_image_only_after_all_servers_have_it() {
     let platform = settled(json!({"servers": 3, "clientDaemonSet": true})).await;
     let image = || {
         let world = platform.world();
@@ -241,7 +241,7 @@ async fn a_check_whose_pod_was_deleted_is_repeated() {
 
 #[tokio::test]
 #[ignore = "make test-all"]
-async fn an_image_change_ends_the_same_despite_a_fault_in_any_request() {
+async fn an_image_change_has_the_same_result_despite_a_fault_in_any_request() {
     let start = settled(three()).await;
     start.world().change("image", json!("agent:2"));
     with_a_fault_in_any_request(&start, async |platform, what| {

@@ -61,7 +61,7 @@ async fn await_stall(platform: &FakeKube) -> String {
 }
 
 #[tokio::test]
-async fn local_volume_is_discarded_after_a_countdown() {
+async fn local_volume_of_a_lost_server_is_discarded_after_the_replacement_delay() {
     let platform = cluster(3).await;
     let before = claim_uid(&platform.world());
     platform.world().lose_node(LOST);
@@ -87,7 +87,7 @@ async fn local_volume_is_discarded_after_a_countdown() {
 }
 
 #[tokio::test]
-async fn volume_that_can_move_is_kept() {
+async fn volume_of_a_lost_server_is_kept_if_it_can_move_to_another_node() {
     let platform = cluster(3).await;
     let before = claim_uid(&platform.world());
     platform.world().nodes.volumes_move = true;
@@ -112,7 +112,7 @@ async fn server_of_a_deleted_node_is_replaced_only_after_the_wait() {
 }
 
 #[tokio::test]
-async fn wait_begins_again_when_the_other_servers_return_from_an_outage() {
+async fn replacement_delay_restarts_when_the_other_servers_return_from_an_outage() {
     let platform = cluster(3).await;
     for pod in ["demo-server-0", LOST, "demo-server-2"] {
         platform.world().lose_node(pod);
@@ -153,7 +153,7 @@ async fn node_that_returns_in_time_keeps_its_server() {
 }
 
 #[tokio::test]
-async fn no_server_is_replaced_without_the_field() {
+async fn no_lost_server_is_replaced_unless_the_spec_enables_replacement() {
     let platform = cluster(3).await;
     platform.world().change("recovery", json!({}));
     platform.world().lose_node(LOST);

@@ -90,7 +90,7 @@ async fn formed_before_the_defaults(spec: Value) -> FakeKube {
 }
 
 #[tokio::test]
-async fn clusters_of_every_size_form_by_the_manual_sequence() {
+async fn clusters_of_every_size_form_by_the_manual_bootstrap_sequence() {
     for servers in [1, 3, 5, 7] {
         let platform = FakeKube::new(json!({"servers": servers}));
         assert!(
@@ -173,7 +173,7 @@ async fn in_every_round(servers: usize, what: &str, fault: impl Fn(&FakeKube)) {
 
 #[tokio::test]
 #[ignore = "make test-all"]
-async fn pod_0_deleted_in_any_round_forms_no_second_cluster() {
+async fn deleting_pod_0_at_any_point_of_the_bootstrap_forms_no_second_cluster() {
     for servers in [1, 3] {
         in_every_round(servers, "pod 0 deleted", |platform| {
             let mut world = platform.world();
@@ -188,7 +188,7 @@ async fn pod_0_deleted_in_any_round_forms_no_second_cluster() {
 /// The kubelet restarts the container with its old arguments.
 #[tokio::test]
 #[ignore = "make test-all"]
-async fn the_container_of_pod_0_restarted_in_any_round_forms_no_second_cluster() {
+async fn restarting_the_container_of_pod_0_at_any_point_forms_no_second_cluster() {
     in_every_round(3, "container 0 killed", |platform| {
         platform.world().agents.kill("demo-server-0")
     })
@@ -469,7 +469,7 @@ async fn autopilot_min_quorum_follows_the_desired_server_count() {
 }
 
 #[tokio::test]
-async fn clients_are_started_after_the_bootstrap_and_follow_the_spec() {
+async fn clients_are_started_after_the_bootstrap_and_scale_with_the_spec() {
     let platform = FakeKube::new(json!({"servers": 1, "clients": 2}));
     let operator = platform.operator();
     assert!(platform.settle(&operator).await);
@@ -595,7 +595,7 @@ async fn supporting_objects_are_restored() {
 }
 
 #[tokio::test]
-async fn the_budget_can_be_turned_off() {
+async fn the_pod_disruption_budget_can_be_turned_off() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     platform.world().change("disruptionBudget", json!(false));

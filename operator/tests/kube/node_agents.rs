@@ -114,7 +114,7 @@ fn assert_cpu(platform: &FakeKube, nodes: &[&str], cpu: Option<&str>) {
 }
 
 #[tokio::test]
-async fn good_change_passes_dead_and_full_nodes() {
+async fn good_change_completes_despite_dead_and_full_nodes() {
     for tolerations in [json!([]), json!([{"operator": "Exists"}])] {
         let platform = with_nodes(3).await;
         add_node(&platform, "dead", Node::Dead);
@@ -134,7 +134,7 @@ async fn good_change_passes_dead_and_full_nodes() {
 }
 
 #[tokio::test]
-async fn good_change_passes_a_node_that_dies_with_its_updated_agent() {
+async fn good_change_completes_although_a_node_dies_after_its_agent_was_updated() {
     let platform = with_nodes(4).await;
     platform.world().change("clientPods", with_cpu("200m"));
     let has_second_turn = |world: &World| world.daemon_set.restarts >= 2;
@@ -194,7 +194,7 @@ async fn node_is_not_marked_full_because_of_an_earlier_bad_change() {
 }
 
 #[tokio::test]
-async fn rollback_passes_a_node_that_filled_up_during_the_trial() {
+async fn rollback_completes_although_a_node_filled_up_during_the_trial() {
     let platform = with_nodes(3).await;
     platform.world().set_node("n02", Node::Full);
     platform.world().change("clientPods", with_cpu("200m"));
@@ -217,7 +217,7 @@ async fn agent_that_never_starts_stalls_the_cluster_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn failing_pod_is_found_behind_many_working_ones() {
+async fn one_failing_pod_among_many_working_ones_triggers_a_rollback() {
     let platform = with_nodes(24).await;
     let mut pods = with_cpu("200m");
     pods["maxUnavailable"] = json!("100%");
@@ -248,7 +248,7 @@ async fn edit_that_restarts_no_node_agent_becomes_ready_despite_dead_and_full_no
 }
 
 #[tokio::test]
-async fn late_node_only_delays_a_change() {
+async fn slowly_starting_node_delays_a_change_without_stalling_it() {
     let platform = with_nodes(2).await;
     platform.world().change("updatePolicy", json!({}));
     platform.world().change("clientPods", with_cpu("200m"));
@@ -321,7 +321,7 @@ async fn change_team(platform: &FakeKube, team: Option<&str>) {
 }
 
 #[tokio::test]
-async fn common_metadata_restarts_no_node_agent_and_leaves_all_updated() {
+async fn common_metadata_change_restarts_no_node_agent_and_all_count_as_updated() {
     let platform = with_nodes(3).await;
     add_node(&platform, "dead", Node::Dead);
     add_node(&platform, "full", Node::Full);
@@ -365,7 +365,7 @@ async fn revert_with_other_common_metadata_restarts_only_the_agents_of_the_trial
 }
 
 #[tokio::test]
-async fn rollback_that_release_0_6_0_began_under_on_delete_ends_with_a_rolling_update() {
+async fn on_delete_rollback_begun_by_release_0_6_0_is_finished_by_a_rolling_update() {
     let platform = with_nodes(3).await;
     change_team(&platform, Some("a")).await;
     {
@@ -423,7 +423,7 @@ fn agents_without_image(world: &World) -> usize {
 }
 
 #[tokio::test]
-async fn good_change_passes_a_full_node_while_a_server_is_drained() {
+async fn good_change_completes_despite_a_full_node_while_a_server_is_drained() {
     let platform = with_nodes(3).await;
     add_node(&platform, "full", Node::Full);
     platform.world().change(
@@ -551,7 +551,7 @@ async fn agent_that_never_starts_stalls_the_cluster_while_nodes_are_added() {
 }
 
 #[tokio::test]
-async fn pause_before_updating_holds_node_agents() {
+async fn pause_before_updating_also_pauses_node_agents() {
     let platform = with_nodes(3).await;
     platform
         .world()

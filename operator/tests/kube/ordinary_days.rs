@@ -79,7 +79,7 @@ async fn simulation_delivers_every_edit_and_never_stalls() {
 
 #[tokio::test]
 #[should_panic(expected = "the quorum is lost")]
-async fn a_day_fails_without_a_quorum() {
+async fn a_simulated_day_fails_if_the_quorum_is_lost() {
     let platform = settled(unprotected(3)).await;
     let leader = platform.world().cluster()["status"]["leader"].clone();
     for server in ["demo-server-0", "demo-server-1", "demo-server-2"] {
@@ -92,7 +92,7 @@ async fn a_day_fails_without_a_quorum() {
 
 #[tokio::test]
 #[should_panic(expected = "an edit has not taken effect")]
-async fn a_day_fails_if_an_edit_never_arrives() {
+async fn a_simulated_day_fails_if_an_edit_is_never_rolled_out() {
     let mut spec = unprotected(3);
     let platform = settled(spec.clone()).await;
     spec["image"] = json!("agent:2");

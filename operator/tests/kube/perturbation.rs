@@ -145,7 +145,7 @@ fn end_state(platform: &FakeKube) -> Value {
 
 /// All final states must be equal.
 #[tokio::test]
-async fn a_bootstrap_ends_the_same_despite_a_fault_in_any_request() {
+async fn a_bootstrap_has_the_same_result_despite_a_fault_in_any_request() {
     for servers in [1, 3] {
         let start = FakeKube::new(json!({"servers": servers}));
         with_a_fault_in_any_request(&start, async |platform, what| {
@@ -159,7 +159,7 @@ async fn a_bootstrap_ends_the_same_despite_a_fault_in_any_request() {
 }
 
 #[test]
-fn the_sample_has_each_kind_of_request_and_each_fault() {
+fn the_sampled_faults_cover_every_request_kind_and_every_fault_kind() {
     let kinds: Vec<String> = (0..100)
         .map(|number| format!("kind {}", number % 20))
         .collect();
@@ -179,7 +179,7 @@ fn the_sample_has_each_kind_of_request_and_each_fault() {
 }
 
 #[test]
-fn a_sweep_spans_a_long_scenario_and_exhausts_a_short_one() {
+fn a_fault_sweep_samples_a_long_scenario_evenly_and_covers_a_short_one_fully() {
     let runs = 2 * CUTS.len();
     let requests = sweep(10 * runs, 2).map(|(_, request)| request);
     assert!(requests.eq((0..10 * runs).step_by(10)));

@@ -86,7 +86,7 @@ async fn a_volume_that_cannot_grow_blocks_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_size_below_that_of_the_volumes_is_reported() {
+async fn a_storage_size_smaller_than_the_existing_volumes_is_reported() {
     let platform = FakeKube::new(json!({"servers": 1, "storage": {"size": "20Gi"}}));
     settle(&platform).await;
     platform.world().change("storage", json!({"size": "10Gi"}));
@@ -216,7 +216,7 @@ async fn a_foreign_client_stateful_set_does_not_block_the_servers() {
 
 /// One reconcile changes the servers' template, and plans a second time if the clients' objects cannot be applied.
 #[tokio::test]
-async fn a_server_is_added_while_the_configuration_changes() {
+async fn scaling_up_and_changing_the_template_at_once_starts_the_new_server() {
     for clients in [0, 1] {
         let platform = FakeKube::new(json!({"servers": 3, "clients": clients}));
         store_foreign(&platform, "statefulsets", "demo-client");
@@ -278,7 +278,7 @@ async fn an_object_forbidden_by_a_policy_blocks_nothing_else() {
 
 /// Kubernetes garbage-collects these objects shortly after their resource is deleted.
 #[tokio::test]
-async fn objects_of_an_earlier_resource_are_waited_for() {
+async fn the_operator_waits_for_garbage_collection_of_a_deleted_clusters_objects() {
     let platform = FakeKube::new(three());
     let owner = json!({"apiVersion": "consulcluster.dev/v1alpha1", "kind": "ConsulCluster", "name": "demo", "uid": "before", "controller": true});
     let service = json!({"metadata": {"name": "demo", "ownerReferences": [owner]}});

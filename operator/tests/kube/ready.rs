@@ -34,7 +34,7 @@ async fn a_cluster_is_not_ready_between_the_stages_of_tls() {
 }
 
 #[tokio::test]
-async fn a_cluster_is_ready_with_its_node_agents_and_stays_so_while_nodes_come_and_go() {
+async fn a_cluster_with_node_agents_stays_ready_while_nodes_come_and_go() {
     let platform = FakeKube::new(json!({"servers": 1, "clientDaemonSet": true}));
     platform.world().node_agents = (0, 3);
     settle(&platform).await;
@@ -56,7 +56,7 @@ async fn a_cluster_is_ready_with_its_node_agents_and_stays_so_while_nodes_come_a
 }
 
 #[tokio::test]
-async fn a_planned_restart_is_not_healing_and_an_outage_does_not_repeat_bootstrapped() {
+async fn the_phase_is_healing_after_an_outage_but_not_during_a_planned_restart() {
     let platform = settled(three()).await;
     platform
         .world()
@@ -119,7 +119,7 @@ async fn agents_with_an_expired_certificate_are_restarted_one_server_at_a_time()
 }
 
 #[tokio::test]
-async fn a_generation_is_not_ready_after_a_transient_error_for_one_of_its_objects() {
+async fn a_new_generation_is_not_ready_until_an_object_with_a_transient_error_is_applied() {
     let platform = settled(unprotected(1)).await;
     settle(&platform).await;
     platform

@@ -82,7 +82,7 @@ async fn a_lost_quorum_is_recovered_once_with_the_code_in_the_condition() {
 }
 
 #[tokio::test]
-async fn recovery_needs_the_expected_survivor() {
+async fn quorum_recovery_is_refused_if_the_spec_names_the_wrong_survivor() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     let (kept, lost) = platform.world().agents.lose_quorum().unwrap();

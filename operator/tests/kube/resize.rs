@@ -162,7 +162,7 @@ async fn no_server_stops_for_resources_that_a_quota_refuses() {
 }
 
 #[tokio::test]
-async fn a_node_without_room_is_waited_for_and_then_the_server_restarts() {
+async fn a_server_restarts_if_its_node_has_no_room_for_the_resize_in_time() {
     let (platform, operator) = steady(3).await;
     let uids = pods(&platform);
     platform.world().resizing = Resizing::Pending("Deferred");

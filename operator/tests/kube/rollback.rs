@@ -226,7 +226,7 @@ async fn a_container_that_fails_in_its_trial_reaches_one_server_and_is_rolled_ba
 }
 
 #[tokio::test]
-async fn a_sidecar_may_exit_until_its_agent_serves_but_no_longer() {
+async fn a_sidecar_exit_fails_a_change_only_once_its_agent_is_serving() {
     let (_platform, mut timeline) =
         edited(json!({"sidecars": Flaw::ExitsOnce(1).sidecars()})).await;
     let has_all = |world: &World| {
@@ -255,7 +255,7 @@ pub(crate) fn updated(world: &World) -> usize {
 }
 
 #[tokio::test]
-async fn a_crash_after_its_turn_rolls_all_servers_back_until_a_retry() {
+async fn a_crash_of_an_already_updated_server_rolls_all_servers_back_until_a_retry() {
     let (platform, mut timeline) = in_the_second_turn().await;
     platform.world().crash("demo-server-2");
     timeline
@@ -300,7 +300,7 @@ async fn reboots_lost_nodes_and_crashes_of_unchanged_servers_do_not_fail_a_trial
 }
 
 #[tokio::test]
-async fn one_request_for_a_retry_gives_one_further_trial() {
+async fn one_retry_request_causes_exactly_one_more_trial() {
     let (platform, mut timeline) = edited(json!({"config": {"log_file": READ_ONLY}})).await;
     timeline.until("the rollback", 120, is_rolled_back).await;
     annotate(&platform, RETRY, "1");
@@ -323,7 +323,7 @@ async fn waiting_for_a_node() -> (FakeKube, Timeline) {
 }
 
 #[tokio::test]
-async fn a_pod_waits_ten_minutes_for_a_node_and_is_tried_again_when_one_appears() {
+async fn an_unschedulable_change_is_rolled_back_at_the_deadline_and_retried_when_a_node_appears() {
     let (platform, mut timeline) = waiting_for_a_node().await;
     let others = server_uids(&platform.world())[..2].to_vec();
     timeline
@@ -369,7 +369,7 @@ async fn a_rollout_resumes_when_the_missing_secret_of_a_sidecar_appears() {
 }
 
 #[tokio::test]
-async fn a_retry_checks_a_name_server_whose_first_check_could_not_run() {
+async fn a_retry_runs_the_dns_config_check_that_could_not_run_the_first_time() {
     let (platform, mut timeline) = edited(json!({
         "dnsPolicy": "None",
         "dnsConfig": {"nameservers": ["192.0.2.1"], "searches": ["cluster.local"]},
@@ -390,7 +390,7 @@ async fn a_retry_checks_a_name_server_whose_first_check_could_not_run() {
 }
 
 #[tokio::test]
-async fn the_only_server_gets_one_automatic_retry() {
+async fn a_single_server_gets_only_one_automatic_retry() {
     let mut spec = unprotected(1);
     spec["updatePolicy"] = json!({"checkImage": false, "progressDeadlineSeconds": 30});
     let platform = settled(spec).await;
@@ -443,7 +443,7 @@ async fn a_drain_late_in_a_long_trial_does_not_fail_it() {
 }
 
 #[tokio::test]
-async fn an_unproven_change_is_rolled_back_if_the_next_one_fails_its_check() {
+async fn a_change_on_trial_is_rolled_back_if_the_next_edit_fails_its_check() {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
     let is_on_trial = |world: &World| updated(world) == 1 && is_whole(world);
     timeline.until("the first turn", 60, is_on_trial).await;
@@ -454,7 +454,7 @@ async fn an_unproven_change_is_rolled_back_if_the_next_one_fails_its_check() {
 }
 
 #[tokio::test]
-async fn a_waiting_server_is_rolled_back_at_once_when_another_node_is_lost() {
+async fn an_unschedulable_server_is_rolled_back_at_once_when_another_node_is_lost() {
     let (platform, mut timeline) = waiting_for_a_node().await;
     platform.world().lose_node("demo-server-0");
     timeline.until("the quorum", 90, has_quorum).await;
@@ -469,7 +469,7 @@ async fn a_waiting_server_is_rolled_back_at_once_when_another_node_is_lost() {
 }
 
 #[tokio::test]
-async fn a_revert_repairs_a_waiting_server_before_a_lost_node_is_reported() {
+async fn a_revert_repairs_an_unschedulable_server_before_a_lost_node_is_reported() {
     let (platform, mut timeline) = waiting_for_a_node().await;
     platform.world().lose_node("demo-server-0");
     timeline.skip(65);
@@ -485,7 +485,7 @@ async fn a_revert_repairs_a_waiting_server_before_a_lost_node_is_reported() {
 }
 
 #[tokio::test]
-async fn a_server_that_loads_its_state_beyond_the_deadline_has_not_failed() {
+async fn a_server_that_is_still_loading_its_state_at_the_deadline_does_not_fail_the_change() {
     let (platform, mut timeline) =
         edited(json!({"image": "agent:2", "updatePolicy": {"progressDeadlineSeconds": 20}})).await;
     platform.world().load_seconds = 60;
@@ -494,7 +494,7 @@ async fn a_server_that_loads_its_state_beyond_the_deadline_has_not_failed() {
 }
 
 #[tokio::test]
-async fn each_turn_waits_for_min_ready_seconds() {
+async fn each_server_update_waits_for_min_ready_seconds() {
     for (mut fields, seconds, restarts) in [
         (json!({"image": "agent:2"}), 0, true),
         (json!({"resources": resources("500m", 512)}), 90, false),
@@ -516,7 +516,7 @@ async fn each_turn_waits_for_min_ready_seconds() {
 }
 
 #[tokio::test]
-async fn the_bootstrap_has_no_trial() {
+async fn the_bootstrap_does_not_wait_for_a_trial() {
     let platform = FakeKube::new(unprotected(3));
     let mut timeline = Timeline::new(&platform);
     timeline.until("the bootstrap", 60, is_rolled_out).await;
@@ -595,7 +595,7 @@ async fn a_single_server_and_clients_are_rolled_back_too() {
 
 /// Release 0.4.0 writes a template that reads the shared file, and leaves the pods with the files of their revision.
 #[tokio::test]
-async fn a_reload_ends_after_a_downgrade_to_release_0_4_0_and_an_upgrade() {
+async fn a_reload_completes_after_an_operator_downgrade_to_0_4_0_and_another_upgrade() {
     let config = json!({"log_level": "DEBUG"});
     let (downgraded, mut timeline) = edited(json!({"config": config})).await;
     downgraded.world().forget_revisions();
@@ -664,7 +664,7 @@ async fn a_trial_of_release_0_5_0_continues_without_a_restart_and_can_be_rolled_
 }
 
 #[tokio::test]
-async fn a_server_keeps_a_failed_change_while_the_last_good_revision_cannot_start() {
+async fn a_failed_change_is_not_rolled_back_while_the_last_good_revision_cannot_start() {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
     timeline
         .until("the first turn", 60, |world| {
@@ -691,7 +691,7 @@ async fn a_server_keeps_a_failed_change_while_the_last_good_revision_cannot_star
 }
 
 #[tokio::test]
-async fn a_rollback_also_waits_for_the_secret_of_a_former_sidecar() {
+async fn a_rollback_waits_for_a_missing_secret_that_the_previous_sidecar_needs() {
     let sidecar = json!({"name": "shipper", "image": "shipper:1", "env": missing_secret()});
     let (platform, mut timeline) = edited(json!({"sidecars": [sidecar]})).await;
     platform.world().supply("secrets");
@@ -741,7 +741,7 @@ async fn a_cluster_hibernates_only_after_a_failed_change_is_corrected() {
 }
 
 #[tokio::test]
-async fn a_server_that_has_written_a_newer_format_keeps_its_image() {
+async fn a_server_that_has_written_a_newer_data_format_is_not_rolled_back() {
     let (platform, mut timeline) = edited(json!({"image": NEXT_RELEASE})).await;
     let before = server_uids(&platform.world());
     timeline
@@ -785,7 +785,7 @@ async fn a_single_ephemeral_server_keeps_its_pod_when_a_resize_fails() {
 }
 
 #[tokio::test]
-async fn the_only_server_comes_back_if_an_unchecked_rollback_cannot_start() {
+async fn a_single_server_returns_to_the_change_if_its_unchecked_rollback_cannot_start() {
     let platform = settled(unprotected(1)).await;
     platform.world().admission = Admission::FullQuota;
     platform.world().change("image", json!("agent:2"));
@@ -802,7 +802,7 @@ async fn the_only_server_comes_back_if_an_unchecked_rollback_cannot_start() {
 }
 
 #[tokio::test]
-async fn a_crashing_change_retried_in_an_outage_is_not_retried_again_on_a_single_server() {
+async fn a_crashing_change_on_a_single_server_is_retried_only_once_after_an_outage() {
     let platform = settled(unprotected(1)).await;
     platform.world().admission = Admission::FullQuota;
     platform.world().change("resources", resources("500m", 1));

@@ -185,7 +185,7 @@ async fn a_server_only_key_fails_the_client_check_or_reaches_only_one_client() {
 }
 
 #[tokio::test]
-async fn a_cluster_of_release_0_4_0_is_not_restarted_and_keeps_its_file_in_its_first_rollout() {
+async fn a_cluster_of_release_0_4_0_is_adopted_without_a_restart_and_rolls_out_safely() {
     let platform = settled(unprotected(3)).await;
     platform.world().forget_revisions();
     let template = || platform.world().get("statefulsets", "demo-server").unwrap()["spec"].clone();
@@ -211,7 +211,7 @@ async fn a_cluster_of_release_0_4_0_is_not_restarted_and_keeps_its_file_in_its_f
 }
 
 #[tokio::test]
-async fn a_change_repairs_servers_that_no_longer_start_with_the_last_ready_revision() {
+async fn a_change_is_applied_to_servers_that_no_longer_start_with_the_last_good_revision() {
     let start = settled(unprotected(3)).await;
     for (field, remedy) in [("image", json!("agent:2")), ("openshift", json!(true))] {
         let platform = start.fork();
@@ -249,7 +249,7 @@ async fn only_one_of_three_concurrent_replace_commands_deletes_a_volume() {
 }
 
 #[tokio::test]
-async fn a_leader_that_forbids_the_transfer_is_evicted() {
+async fn a_leader_that_denies_the_leadership_transfer_is_evicted_anyway() {
     let platform = settled(unprotected(3)).await;
     platform.world().refused_path =
         Some(("/v1/operator/raft/transfer-leader", StatusCode::FORBIDDEN));
@@ -259,7 +259,7 @@ async fn a_leader_that_forbids_the_transfer_is_evicted() {
 }
 
 #[tokio::test]
-async fn voters_are_unknown_at_a_rate_limit_and_no_server_is_replaced() {
+async fn a_rate_limited_raft_configuration_makes_availability_unknown_and_blocks_replacement() {
     let platform = settled(unprotected(3)).await;
     platform.world().refused_path = Some((
         "/v1/operator/raft/configuration",
@@ -305,7 +305,7 @@ async fn a_template_that_has_failed_is_not_tried_on_a_second_server_that_is_down
 }
 
 #[tokio::test]
-async fn a_stateful_set_that_is_restored_without_its_status_stays_in_its_trial() {
+async fn a_stateful_set_that_loses_its_status_during_a_trial_updates_no_further_server() {
     let platform = settled(unprotected(3)).await;
     // The trial lasts while the pod waits for its image.
     platform
@@ -324,7 +324,7 @@ async fn a_stateful_set_that_is_restored_without_its_status_stays_in_its_trial()
 }
 
 #[tokio::test]
-async fn pods_that_are_scaled_to_0_before_or_in_a_trial_come_back_with_the_former_template() {
+async fn pods_scaled_to_0_before_or_during_a_trial_come_back_with_the_previous_template() {
     let mut spec = unprotected(3);
     spec["clients"] = json!(2);
     spec["updatePolicy"] = json!({"checkImage": false});
@@ -354,7 +354,7 @@ async fn pods_that_are_scaled_to_0_before_or_in_a_trial_come_back_with_the_forme
 }
 
 #[tokio::test]
-async fn an_edit_of_the_template_in_a_trial_stops_no_server_while_another_one_is_down() {
+async fn a_manual_template_edit_during_a_trial_stops_no_server_while_another_is_down() {
     let platform = settled(unprotected(3)).await;
     platform.world().change("image", json!("agent:2"));
     run_until(&platform, "the first turn", |step| {
@@ -403,7 +403,7 @@ async fn repairing_one_server_does_not_update_another_that_is_being_deleted() {
 }
 
 #[tokio::test]
-async fn a_change_for_pods_without_their_stateful_set_stalls_with_remedies_that_work() {
+async fn a_change_stalls_while_the_stateful_set_is_missing_until_it_is_reverted_or_forced() {
     let platform = settled(unprotected(1)).await;
     platform.world().remove("statefulsets", "demo-server");
     platform

@@ -62,7 +62,7 @@ async fn end_snapshot(platform: &FakeKube, status: Value) -> String {
 }
 
 #[tokio::test]
-async fn another_image_and_a_scale_down_each_wait_for_one_snapshot() {
+async fn an_image_change_and_a_scale_down_each_wait_for_one_snapshot() {
     let platform = scheduled().await;
     platform.world().change("extraArgs", json!(["-ui"]));
     settle(&platform).await;
@@ -84,7 +84,7 @@ async fn another_image_and_a_scale_down_each_wait_for_one_snapshot() {
 }
 
 #[tokio::test]
-async fn a_failed_snapshot_blocks_no_repair_and_both_remedies_work() {
+async fn a_failed_snapshot_blocks_the_change_until_retried_or_disabled_but_no_repair() {
     let platform = scheduled().await;
     platform.world().change("servers", json!(1));
     let failed = json!({"phase": "Failed", "message": "there is no bucket"});
@@ -126,7 +126,7 @@ async fn a_bad_image_is_reverted_without_a_snapshot() {
 }
 
 #[tokio::test]
-async fn a_refused_snapshot_names_the_remedy() {
+async fn the_stall_for_a_refused_snapshot_names_the_remedy() {
     let platform = scheduled().await;
     platform.world().forbidden = SNAPSHOTS;
     platform.world().change("servers", json!(1));

@@ -6,7 +6,7 @@ use super::{ended, three};
 use crate::image_check::{settle, settled};
 
 #[tokio::test]
-async fn a_server_that_has_left_does_not_vote_again() {
+async fn a_server_removed_by_a_scale_down_does_not_rejoin_as_a_voter() {
     let platform = settled(three()).await;
     platform.world().kubelet_delay = 8;
     platform.world().retry_join = true;

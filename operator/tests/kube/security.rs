@@ -195,7 +195,7 @@ async fn a_replaced_management_token_stays_revoked_after_a_restore_and_an_edit()
 }
 
 #[tokio::test]
-async fn a_restore_before_the_restarts_of_a_rotation_revives_no_token() {
+async fn a_snapshot_restore_in_the_middle_of_a_token_rotation_does_not_revive_the_old_token() {
     let platform = FakeKube::new(json!({"servers": 1}));
     let token = || platform.world().secret("demo-security", "token").unwrap();
     rest(&platform).await;
@@ -217,7 +217,7 @@ async fn a_restore_before_the_restarts_of_a_rotation_revives_no_token() {
 }
 
 #[tokio::test]
-async fn an_edited_token_with_a_trailing_newline_is_applied_once_a_refused_edit_is_reverted() {
+async fn a_manually_edited_token_is_trimmed_and_applied_once_a_refused_change_is_reverted() {
     use base64::Engine as _;
     const NEW: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
     let platform = settled(json!({"servers": 1})).await;

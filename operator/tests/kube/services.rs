@@ -107,7 +107,7 @@ async fn a_refused_service_blocks_no_other_object() {
 
 /// The pods are never ready, but the servers still become voters.
 #[tokio::test]
-async fn servers_whose_sidecar_fails_are_formed_and_replaced() {
+async fn servers_with_a_failing_sidecar_still_form_a_cluster_and_can_be_updated() {
     let sidecar = |image: &str| json!([{"name": "log", "image": image}]);
     let platform = FakeKube::new(json!({"servers": 3, "sidecars": sidecar("bad")}));
     let operator = platform.operator();

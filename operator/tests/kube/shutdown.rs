@@ -40,13 +40,13 @@ async fn shutdown_time(answer: fn(&http::Uri) -> Option<serde_json::Value>) -> D
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shutdown_does_not_wait_for_the_first_lists() {
+async fn a_shutdown_does_not_wait_for_the_initial_lists_of_the_watches() {
     let time = shutdown_time(|_| None).await;
     assert_eq!(time, Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shutdown_waits_for_a_reconciliation() {
+async fn a_shutdown_waits_for_a_running_reconcile() {
     let time = shutdown_time(|uri| {
         let is_list = uri.path().ends_with('s') && !uri.to_string().contains("watch=true");
         let cluster = json!({"metadata": {"namespace": "prod", "name": "c"}});

@@ -568,7 +568,7 @@ const FOUND_WITH_RACES: [u64; 12] = [
 
 /// A separate test, so that it runs in parallel with the next one.
 #[test]
-fn seeds_that_once_failed_pass() {
+fn seeds_that_failed_in_the_past_now_pass() {
     let fails = |seed: &u64| catch_unwind(|| simulate(*seed, false)).is_err();
     let found = FOUND.into_iter().chain(FOUND_WITH_RACES);
     assert_eq!(Vec::from_iter(found.filter(fails)), [0; 0]);

@@ -61,7 +61,7 @@ async fn settings_that_cannot_take_effect_are_named_in_the_status() {
 }
 
 #[tokio::test]
-async fn the_certificate_follows_its_names_and_the_datacenter_of_a_new_cluster() {
+async fn the_certificate_is_reissued_for_new_names_or_a_new_datacenter() {
     let platform = settled(json!({"servers": 1})).await;
     platform
         .world()
@@ -77,7 +77,7 @@ async fn the_certificate_follows_its_names_and_the_datacenter_of_a_new_cluster()
 }
 
 #[tokio::test]
-async fn an_old_status_is_written_again() {
+async fn a_status_with_an_old_observed_time_is_rewritten() {
     let platform = settled(json!({"servers": 1})).await;
     rest(&platform).await;
     let old = json!("2020-01-01T00:00:00Z");
@@ -87,7 +87,7 @@ async fn an_old_status_is_written_again() {
 }
 
 #[tokio::test]
-async fn every_kind_has_a_default_status_from_which_a_cluster_forms() {
+async fn every_crd_has_a_default_status_that_does_not_prevent_the_bootstrap() {
     let platform = FakeKube::new(json!({"servers": 1}));
     for (name, text) in operator::crd::manifests().unwrap() {
         let crd: serde_json::Value = serde_yaml::from_str(&text).unwrap();

@@ -165,7 +165,7 @@ async fn no_change_is_missed_after_a_reset_or_an_expired_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_watch_that_stays_broken_is_reported_and_it_delays_no_other() {
+async fn a_broken_watch_is_reported_only_if_it_stays_broken_and_delays_no_other_watch() {
     let scene = Scene::start(formed().await).await;
     scene.api.server().fail(Break::Expired, "");
     sleep(RECOVERY).await;

@@ -97,7 +97,7 @@ async fn a_file_deleted_by_retention_does_not_fail_the_restore_test() {
 }
 
 #[tokio::test]
-async fn a_refused_job_is_reported() {
+async fn a_restore_test_job_that_the_api_server_refuses_is_reported() {
     let (scene, first) = scene(json!({})).await;
     scene.platform.world().forbidden = "jobs";
     let status = scene.schedule().await;

@@ -132,7 +132,7 @@ async fn a_restore_runs_one_job_and_never_a_second_one() {
 }
 
 #[tokio::test]
-async fn a_restore_whose_job_is_lost_has_failed() {
+async fn a_restore_fails_if_its_job_disappears() {
     let scene = Scene::new(json!({"servers": 1})).await;
     let source = json!({"destination": claim(), "file": "x.snap"});
     scene.make(
@@ -185,7 +185,7 @@ async fn a_stuck_restore_does_not_outlive_its_cluster() {
 }
 
 #[tokio::test]
-async fn a_later_restore_cancels_a_stuck_one_and_a_pending_one_needs_confirmation() {
+async fn a_newer_restore_supersedes_a_stuck_one_and_makes_a_pending_one_need_confirmation() {
     let scene = with_stuck_restore().await;
     let spec = json!({"cluster": "demo", "source": {"snapshot": "missing"}});
     scene.make("ConsulRestore", "waiting", spec);
@@ -373,7 +373,7 @@ async fn variable_of_restore(scene: &Scene, name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_job_has_the_operators_token_unless_a_restore_has_removed_it() {
+async fn a_restore_job_uses_the_management_token_if_the_operators_token_is_gone() {
     let scene = Scene::new(json!({"servers": 1})).await;
     let restored = Scene::of(scene.platform.fork());
     restored.platform.world().consul.forget_acls();
@@ -391,7 +391,7 @@ async fn a_job_has_the_operators_token_unless_a_restore_has_removed_it() {
 }
 
 #[tokio::test]
-async fn the_job_of_a_restore_knows_the_memory_limit_of_the_servers() {
+async fn a_restore_job_is_given_the_memory_limit_of_the_servers() {
     let scene = Scene::new(json!({"servers": 1, "resources": {"limits": {"memory": "1G"}}})).await;
     let limit = variable_of_restore(&scene, "AGENT_SERVER_MEMORY_BYTES").await;
     assert_eq!(limit["value"], "1000000000");

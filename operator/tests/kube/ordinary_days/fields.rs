@@ -193,7 +193,7 @@ impl Table {
 }
 
 #[test]
-fn every_field_of_the_crds_has_values_or_a_reason() {
+fn every_crd_field_has_test_values_or_an_exemption_in_fields_yaml() {
     let mut mismatches = Vec::new();
     for (_, manifest) in operator::crd::manifests().unwrap() {
         let crd: Value = serde_yaml::from_str(&manifest).unwrap();
@@ -212,7 +212,7 @@ fn every_field_of_the_crds_has_values_or_a_reason() {
 }
 
 #[test]
-fn a_new_field_within_a_listed_one_needs_values() {
+fn a_nested_crd_field_without_test_values_is_reported() {
     let table = "{values: {dns: [{type: NodePort}], gone: [1]}}";
     let table: Table = serde_yaml::from_str(table).unwrap();
     let schema = json!({"properties": {"dns": {"properties": {"type": {}, "port": {}}}}});
@@ -227,7 +227,7 @@ fn a_new_field_within_a_listed_one_needs_values() {
 
 /// The simulation skips invalid edits, so a value that is never valid would go untested.
 #[test]
-fn every_value_is_a_valid_edit_of_a_default_cluster() {
+fn every_test_value_in_fields_yaml_is_a_valid_edit_of_a_default_cluster() {
     let spec = json!({"servers": 3});
     for edit in Edit::all(CLUSTER) {
         let edited = edit.apply(CLUSTER, &spec);
