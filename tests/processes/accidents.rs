@@ -294,7 +294,7 @@ fn deleted_keys_and_intentions_can_be_undone_after_a_leader_change() {
 }
 
 #[test]
-fn undo_reports_an_incomplete_history_of_a_delete() {
+fn undo_reports_that_the_history_lacks_some_deleted_keys() {
     let cluster = start(r#"history { enabled = true max_size = "1MiB" }"#);
     wait_for_history(&cluster);
     let value = "x".repeat(100_000);
@@ -314,7 +314,7 @@ fn undo_reports_an_incomplete_history_of_a_delete() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_of_the_last_release_keeps_the_history_and_reports_its_requests() {
+fn a_server_of_the_last_release_keeps_the_history_and_appears_in_top() {
     let mut cluster = Cluster::new();
     let join = format!("-retry-join={}", cluster.address("A"));
     let flags = [

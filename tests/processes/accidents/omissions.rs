@@ -11,7 +11,7 @@ fn expect(cluster: &Cluster, token: &str, line: &str, code: i32, part: &str) {
 }
 
 #[test]
-fn each_command_reports_what_it_skips() {
+fn history_and_undo_commands_report_what_they_skip() {
     let cluster = start(r#"history { enabled = true exclude_prefixes = ["excluded/b"] }"#);
     wait_for_history(&cluster);
     let write = |path: &str, body: &str| {

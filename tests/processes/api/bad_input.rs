@@ -287,7 +287,7 @@ fn send_tcp(address: SocketAddr, bytes: &[u8]) {
 }
 
 #[test]
-fn unknown_fields_of_a_body_are_refused_only_where_they_could_do_harm() {
+fn unknown_body_fields_are_refused_if_ignoring_them_is_unsafe_and_otherwise_ignored() {
     const REFUSED: (u16, bool) = (400, true);
     const WARNED: (u16, bool) = (200, true);
     const IGNORED: (u16, bool) = (200, false);

@@ -227,7 +227,7 @@ fn lock_is_released_only_after_all_child_processes_have_exited() {
 }
 
 #[test]
-fn events_coordinates_config_entries_and_intentions_have_commands() {
+fn cli_commands_for_events_coordinates_config_entries_and_intentions_work() {
     let cluster = Cluster::formed();
     let output = cluster["A"]
         .cli(&["event", "-name", "deploy", "v2"])

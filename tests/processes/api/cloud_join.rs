@@ -167,7 +167,7 @@ fn server_does_not_bootstrap_before_cloud_discovery_succeeds() {
 }
 
 #[test]
-fn join_refuses_a_provider_and_shows_no_secret() {
+fn join_command_refuses_a_cloud_provider_string_without_printing_its_secret() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-log-level=debug"]);
     cluster["A"].wait_until_up();

@@ -41,7 +41,7 @@ fn exec(cluster: &Cluster, script: &str) -> Process {
 }
 
 #[test]
-fn a_script_needs_no_interpreter_and_keeps_the_order_of_its_output() {
+fn exec_runs_a_script_without_a_shebang_and_keeps_stdout_and_stderr_in_order() {
     let cluster = start();
     let exec = exec(
         &cluster,

@@ -145,7 +145,7 @@ fn bootstrap_parameters_have_central_defaults_and_need_only_service_read() {
 }
 
 #[test]
-fn features_and_watches_need_a_valid_token_for_their_whole_duration() {
+fn grpc_features_and_watches_need_a_token_and_watches_end_when_it_is_deleted() {
     let cluster = server_with_acls();
     let agent = &cluster["A"];
     let client = Client::of(&cluster["A"]);

@@ -5,7 +5,7 @@ use std::process::Command;
 use tests::{Cluster, Process, Signal, binary, eventually};
 
 #[test]
-fn lock_acquires_a_free_key_with_any_timeout_and_rejects_a_semaphore_key() {
+fn lock_acquires_a_free_key_even_with_a_tiny_timeout_and_rejects_a_semaphore_key() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     let a = &cluster["A"];

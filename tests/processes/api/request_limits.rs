@@ -359,7 +359,7 @@ fn connections_from_one_address_are_limited_and_closed_ones_free_their_slots() {
 }
 
 #[test]
-fn an_authorization_counts_as_one_read() {
+fn a_connect_authorize_request_counts_as_one_read_for_the_rate_limit() {
     let mut cluster = Cluster::new();
     let file = limit(&cluster, "A", &json!({}));
     cluster["A"].start(&["-server", "-bootstrap", "-config-file", &file]);

@@ -52,7 +52,7 @@ fn agent_notifies_systemd_and_runs_its_watches_until_it_exits() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn a_stuck_agent_logs_it_triggers_the_watchdog_and_exits_on_sigterm() {
+fn a_stuck_agent_logs_the_stall_stops_watchdog_pings_and_still_exits_on_sigterm() {
     let mut cluster = Cluster::new();
     let notify = cluster.path("notify");
     let pipe = cluster.path("pipe");

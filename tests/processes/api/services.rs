@@ -78,7 +78,7 @@ fn web_server(cluster: &Cluster) -> (String, Arc<AtomicU16>, Arc<AtomicUsize>) {
 }
 
 #[test]
-fn the_catalog_follows_the_services_and_checks_of_an_agent() {
+fn services_and_checks_of_an_agent_are_synced_to_the_catalog() {
     let mut cluster = cluster_with_client(&["-node-meta", "rack:7"]);
     let (address, status, requests) = web_server(&cluster);
     let web = format!(
@@ -321,7 +321,7 @@ fn a_sidecar_is_in_the_catalog_as_long_as_its_service() {
 }
 
 #[test]
-fn a_session_check_follows_the_session_of_an_agentless_monitor() {
+fn a_session_check_on_an_external_node_passes_only_while_its_session_exists() {
     let cluster = Cluster::formed();
     let a = &cluster["A"];
     a.put(
@@ -358,7 +358,7 @@ fn openssl(cluster: &Cluster, arguments: &str) -> Process {
 /// Uses OpenSSL servers, because rustls supports neither these keys nor these cipher suites.
 #[test]
 #[ignore = "make test-e2e"]
-fn https_checks_accept_the_servers_that_go_accepts() {
+fn https_checks_accept_the_same_tls_servers_as_gos_client() {
     let mut cluster = Cluster::new();
     let ip = cluster.block.ip(9);
     let key = |curve| format!("-newkey ec -pkeyopt ec_paramgen_curve:{curve} -nodes -subj /CN=a");

@@ -26,7 +26,7 @@ fn wait_until_healthy(agent: &Agent) {
 }
 
 #[test]
-fn settings_are_replicated_and_applied_and_health_is_reported() {
+fn autopilot_settings_are_replicated_and_applied_and_health_is_reported() {
     let mut cluster = Cluster::formed();
     for name in ["D", "E"] {
         let a = cluster.address("A");
@@ -138,7 +138,7 @@ fn force_leave_with_prune_removes_a_voter() {
 }
 
 #[test]
-fn remove_peer_by_address_removes_the_dead_one_of_two_servers_sharing_it() {
+fn remove_peer_by_address_removes_the_dead_server_if_two_share_the_address() {
     let mut cluster = Cluster::formed();
     let keep = "-cleanup-dead-servers=false";
     cluster["A"]

@@ -53,7 +53,7 @@ fn assert_refused_as_copy(cluster: &mut Cluster, copy: &str) {
 }
 
 #[test]
-fn copies_of_a_running_cluster_are_refused() {
+fn servers_started_from_copies_of_a_running_clusters_data_are_refused() {
     let mut cluster = cluster_and_copies();
     start_together(&mut cluster, &COPIES);
     for copy in COPIES {
@@ -76,7 +76,7 @@ fn copies_of_a_running_cluster_are_refused() {
 
 #[test]
 #[ignore = "make test-all"]
-fn copies_of_a_frozen_cluster_wait_and_are_refused() {
+fn copied_servers_wait_while_the_originals_are_frozen_and_are_then_refused() {
     let mut cluster = cluster_and_copies();
     for name in SERVERS {
         cluster[name].signal(Signal::STOP);
@@ -120,7 +120,7 @@ fn a_stopped_cluster_can_move_and_never_merges_with_the_original() {
 }
 
 #[test]
-fn servers_swap_their_addresses() {
+fn the_cluster_keeps_working_after_two_servers_swap_their_addresses() {
     let mut cluster = Cluster::formed();
     cluster["A"].put("/v1/kv/before", "1");
     for name in ["B", "C"] {

@@ -19,7 +19,7 @@ fn wait_until_healthy(cluster: &Cluster, asked: &str) {
 }
 
 #[test]
-fn a_stray_bootstrap_server_joins_the_cluster() {
+fn the_suggested_remedy_joins_a_stray_bootstrap_server_to_the_cluster() {
     let mut cluster = servers(&["A", "B"]);
     for number in 0..30 {
         cluster["A"].put("/v1/kv/kept", &number.to_string());
@@ -55,7 +55,7 @@ fn a_stray_bootstrap_server_joins_the_cluster() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_client_without_servers_moves_to_another_cluster() {
+fn the_suggested_remedy_moves_a_client_without_servers_to_another_cluster() {
     let mut cluster = servers(&["A"]);
     cluster["B"].start(&["-server", "-bootstrap"]);
     cluster["B"].wait_for_leader();

@@ -27,7 +27,7 @@ fn certificate(days: i64, uri: Option<&str>) -> (String, String) {
 }
 
 #[test]
-fn a_tls_certificate_is_replaced_and_reloaded() {
+fn the_suggested_remedy_replaces_and_reloads_an_expiring_tls_certificate() {
     let mut cluster = Cluster::new();
     let cert = cluster.path("cert.pem");
     let key = cluster.path("key.pem");
@@ -49,7 +49,7 @@ fn a_tls_certificate_is_replaced_and_reloaded() {
 }
 
 #[test]
-fn the_root_of_the_service_mesh_is_rotated() {
+fn the_suggested_remedy_rotates_the_root_of_the_service_mesh() {
     let cluster = servers(&["A"]);
     let roots = || cluster["A"].json("/v1/agent/connect/ca/roots");
     let first = tests::eventually("the CA is set up", || {

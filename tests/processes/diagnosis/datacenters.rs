@@ -44,7 +44,7 @@ fn rebuild_primary(cluster: &mut Cluster) {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_rebuilt_primary_is_joined_after_its_restore_or_on_request() {
+fn a_secondary_rejoins_a_rebuilt_primary_after_a_restore_or_the_suggested_remedy() {
     let mut cluster = federation();
     let file = cluster.path("dc1.snap").display().to_string();
     cluster["A"].cli(&["snapshot", "save", &file]).success();
@@ -63,7 +63,7 @@ fn a_rebuilt_primary_is_joined_after_its_restore_or_on_request() {
 }
 
 #[test]
-fn a_secondary_that_is_gone_is_removed() {
+fn the_suggested_remedy_removes_a_dead_secondary_datacenter() {
     let mut cluster = federation();
     cluster["B"].kill();
     let remedy = wait_for_problem(&cluster, "A", KIND, "Datacenter dc2");

@@ -85,7 +85,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
 
 /// Covers the last step of the manual bootstrap, when the server restarts without `-retry-join`.
 #[test]
-fn a_server_that_has_left_is_told_to_rejoin_and_is_recoverable_only_while_the_others_are_down() {
+fn a_server_that_has_left_is_told_to_rejoin_and_can_only_recover_if_the_others_are_down() {
     let mut cluster = Cluster::bootstrapped();
     cluster["A"].interrupt();
     cluster.wait_for_voters(&["B", "C"]);

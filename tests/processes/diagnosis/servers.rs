@@ -146,7 +146,7 @@ fn wait_for_not_voting_gauge(cluster: &Cluster, expected: f64) {
 }
 
 #[test]
-fn the_first_server_is_restarted_without_its_flag() {
+fn the_suggested_remedy_restarts_the_first_server_without_the_bootstrap_flag() {
     let mut cluster = Cluster::bootstrapped();
     let remedy = wait_for_problem(&cluster, "B", "bootstrap-flag", "agent leave");
     let refusal = super::shell(&cluster, "B", remedy.field(1, "Command")).failure();

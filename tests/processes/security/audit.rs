@@ -199,7 +199,7 @@ fn records_can_go_to_the_standard_output() {
 }
 
 #[test]
-fn a_path_that_equals_the_token_is_not_redacted() {
+fn a_path_segment_that_equals_the_token_is_not_redacted_in_the_audit_log() {
     let mut cluster = Cluster::new();
     let path = cluster.path("audit.json");
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", &audit_to(&path)]);

@@ -114,7 +114,7 @@ fn security_and_limits_pages_name_existing_tests() {
 }
 
 #[test]
-fn missing_tests_and_rows_are_reported() {
+fn a_documented_limit_without_a_row_or_an_existing_test_is_reported() {
     let source = "#[test]\n// why\n#[ignore]\nfn here() {}\nfn helper() {}\n#[tokio::test]\nasync fn there() {}\n";
     assert_eq!(tests_in(source), ["here", "there"]);
     let tests = BTreeSet::from(["here".to_owned()]);

@@ -241,7 +241,7 @@ fn a_damaged_single_server_changes_nothing_and_can_be_recovered_from_its_snapsho
 
 #[test]
 #[ignore = "make test-all"]
-fn a_leader_that_cannot_read_its_log_sends_a_snapshot_also_on_a_failing_disk() {
+fn a_leader_that_cannot_read_its_log_sends_a_snapshot_even_if_its_disk_keeps_failing() {
     let mut cluster = three_servers();
     cluster["C"].kill();
     for _ in 0..3 {
@@ -307,7 +307,7 @@ fn the_survivor_of_a_lost_quorum_repairs_its_files_before_the_recovery() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_raft_directory_on_another_disk_stays_there() {
+fn self_healing_keeps_a_symlinked_raft_directory_on_its_own_disk() {
     let mut cluster = three_servers();
     write(&cluster, &SERVERS, "key");
     cluster["C"].kill();

@@ -115,7 +115,7 @@ fn a_server_of_the_last_release_applies_a_restore_of_a_cluster_with_raised_index
 
 #[test]
 #[ignore = "make test-all"]
-fn a_restarted_survivor_saves_its_state_and_a_server_without_data_does_not() {
+fn a_stale_snapshot_can_be_saved_from_a_restarted_survivor_but_not_from_an_empty_server() {
     let mut cluster = Cluster::formed();
     let file = cluster.path("state.snap").display().to_string();
     let leader = cluster.leader_among(&SERVERS);

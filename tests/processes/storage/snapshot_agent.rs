@@ -159,7 +159,7 @@ fn a_consul_config_file_saves_to_s3_and_a_prefix_is_restored_from_there() {
 }
 
 #[test]
-fn save_does_not_delete_the_new_snapshot_through_another_path() {
+fn save_does_not_delete_the_new_snapshot_when_delete_names_it_by_another_path() {
     let cluster = server();
     let [new, old] = ["x.snap", "./x.snap"].map(|name| cluster.path(name).display().to_string());
     let output = cluster["A"].cli(&["snapshot", "save", "-delete", &old, &new]);

@@ -89,7 +89,7 @@ fn entries(agent: &Agent) -> Vec<(Value, Value, Value)> {
 }
 
 #[test]
-fn everything_is_copied_once() {
+fn everything_is_copied_once_by_a_migration() {
     let cluster = two_clusters(&[]);
     let old = &cluster["D"];
     let new = &cluster["E"];
@@ -148,7 +148,7 @@ fn everything_is_copied_once() {
 }
 
 #[test]
-fn queries_and_intentions_keep_their_ids_or_the_migration_fails() {
+fn migration_keeps_query_and_intention_ids_and_fails_on_a_conflict() {
     let cluster = two_clusters(&[]);
     let old = &cluster["D"];
     let new = &cluster["E"];
@@ -208,7 +208,7 @@ fn follow(cluster: &Cluster, flags: &[&str]) -> Process {
 }
 
 #[test]
-fn changes_are_followed_until_the_cut_over() {
+fn migration_follows_changes_until_the_cut_over() {
     let cluster = two_clusters(&[]);
     let old = &cluster["D"];
     let new = &cluster["E"];
@@ -382,7 +382,7 @@ const MANAGEMENT_TOKEN: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
 const WEB_TOKEN: &str = "5d2c8a34-1f0e-49f1-8d0f-6a7b9c3e4d21";
 
 #[test]
-fn tokens_keep_working() {
+fn tokens_keep_working_after_a_migration() {
     let mut cluster = Cluster::new();
     let file = cluster.path("acl.hcl");
     let text = format!(

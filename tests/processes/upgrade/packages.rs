@@ -229,7 +229,7 @@ fn archives_and_packages_are_reproducible() {
 
 /// Client-side `kubectl apply` stores each object in an annotation, and annotations are limited to 256 KiB in total.
 #[test]
-fn the_manifest_fits_client_side_apply() {
+fn the_manifest_is_small_enough_for_client_side_apply() {
     let text = fs::read_to_string(source_path("deploy/install.yaml")).expect("a manifest");
     let mut count = 0;
     for document in serde_yaml::Deserializer::from_str(&text) {

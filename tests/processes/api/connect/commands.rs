@@ -111,7 +111,7 @@ fn exposed_check_connects_to_the_proxy() {
 }
 
 #[test]
-fn expose_can_be_repeated() {
+fn connect_expose_is_idempotent_and_can_add_another_port() {
     let cluster = cluster_with_sidecar();
     let agent = &cluster["A"];
     let expose = |port: u16| {

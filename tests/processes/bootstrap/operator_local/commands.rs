@@ -32,7 +32,7 @@ fn up(cluster: &LocalCluster) -> Output {
 }
 
 #[test]
-fn a_busy_port_leaves_no_directory() {
+fn a_start_that_fails_on_a_busy_port_leaves_no_cluster_directory() {
     let cluster = LocalCluster::new("{servers: 1}");
     let _busy = TcpListener::bind(cluster.block.socket(1, 8500)).expect("a free port");
 
@@ -42,7 +42,7 @@ fn a_busy_port_leaves_no_directory() {
 }
 
 #[test]
-fn the_only_cluster_is_shown_with_pids_and_resumed_after_a_stop() {
+fn a_single_local_cluster_is_shown_with_its_pids_and_can_be_resumed_after_down() {
     let cluster = LocalCluster::new("{servers: 1}");
     // Earlier releases left such a directory behind after a failed start.
     let leftover = cluster.folder.path().join(".consulcluster/other");

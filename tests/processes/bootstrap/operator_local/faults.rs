@@ -110,7 +110,7 @@ fn a_cluster_that_was_stopped_in_a_rollout_starts_with_the_edited_spec() {
 }
 
 #[test]
-fn the_step_after_a_failed_one_is_printed() {
+fn a_failing_step_is_printed_once_and_the_next_step_is_printed_too() {
     let cluster = LocalCluster::new("{servers: 1}");
     let _up = cluster.up();
     cluster.wait_until_steady(1);

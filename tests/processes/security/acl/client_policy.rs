@@ -277,7 +277,7 @@ fn client_without_acls_registers_configured_services_with_the_agent_or_default_t
 }
 
 #[test]
-fn alias_in_a_file_with_its_own_token_falls_back_to_the_agent_token() {
+fn alias_check_in_a_config_file_falls_back_to_the_agent_token_if_its_own_is_denied() {
     let mut server = AclServer::new();
     let web = server
         .token("web", r#"service "web" { policy = "write" }"#)
@@ -297,7 +297,7 @@ fn alias_in_a_file_with_its_own_token_falls_back_to_the_agent_token() {
 }
 
 #[test]
-fn status_names_differing_and_failed_clients_only_with_node_read() {
+fn status_names_clients_with_an_acl_mismatch_or_a_failure_only_with_node_read() {
     let mut server = AclServer::new();
     let operator = server.token("operator", r#"operator = "read""#).secret;
     let cluster = &mut server.cluster;

@@ -69,7 +69,7 @@ fn an_expanded_token_shows_all_its_rules() {
 }
 
 #[test]
-fn a_client_accepts_a_token_that_it_saw_before_its_creation() {
+fn a_client_accepts_a_new_token_although_it_rejected_its_secret_earlier() {
     const SECRET: &str = "22222222-2222-4222-8222-222222222222";
     let mut server = AclServer::new();
     let join = format!("-retry-join={}", server.cluster.address("A"));
@@ -128,7 +128,7 @@ fn a_reload_keeps_a_token_set_through_the_api_and_warns_about_the_unused_setting
 }
 
 #[test]
-fn a_bootstrap_secret_keeps_its_case_and_its_token_can_give_up_its_permissions() {
+fn a_bootstrap_secret_keeps_its_case_and_its_token_can_drop_its_own_policies() {
     let server = AclServer::with("");
     let secret = MANAGEMENT_TOKEN.to_uppercase();
     let token = eventually("the bootstrap", || {
@@ -160,7 +160,7 @@ fn an_identity_rule_does_not_grant_access_to_intentions() {
 }
 
 #[test]
-fn source_token_gets_404_for_a_missing_intention() {
+fn a_token_for_the_source_service_gets_404_for_a_missing_intention() {
     let server = AclServer::new();
     let token = server.token("api", r#"service "api" { policy = "write" }"#);
     let path = |source| format!("connect/intentions/exact?source={source}&destination=web");

@@ -179,12 +179,9 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
             bearer(json!({ "exp": "never" })),
             "\"exp\" is not a timestamp",
         ),
-        (bearer(json!({ "iss": "evil" })), "its issuer is \"evil\""),
-        (
-            bearer(json!({ "aud": "vault" })),
-            "its audience is [\"vault\"]",
-        ),
-        (bearer(json!({ "team": {} })), "its claim \"team\""),
+        (bearer(json!({ "iss": "evil" })), "issuer is \"evil\""),
+        (bearer(json!({ "aud": "vault" })), "audience is [\"vault\"]"),
+        (bearer(json!({ "team": {} })), "token's claim \"team\""),
         (
             bearer(json!({ "team": "a b" })),
             "\"a b\" is not a valid service name",
@@ -198,8 +195,8 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
             unsigned,
             "the token is signed with \"none\", but the auth method only accepts ES256",
         ),
-        ("garbage".to_owned(), "it is not a JWT"),
-        (String::new(), "it is not a JWT"),
+        ("garbage".to_owned(), "is not a JWT"),
+        (String::new(), "is not a JWT"),
     ] {
         let reply = log_in(&http, "ci", &sent);
         let text = reply.text();
@@ -233,7 +230,7 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
 }
 
 #[test]
-fn logout_deletes_only_tokens_of_logins() {
+fn logout_deletes_only_tokens_that_were_created_by_a_login() {
     let server = AclServer::new();
     let http = server.http();
     let created = server.token("created", "key \"a\" { policy = \"read\" }");

@@ -384,7 +384,7 @@ fn may_read_acls(http: &Http, datacenter: &str, secret: &str) -> bool {
 }
 
 #[test]
-fn the_status_reports_hidden_entries_and_refused_rows_until_they_are_corrected() {
+fn the_status_reports_incomplete_replication_until_its_cause_is_corrected() {
     let both = Datacenters::of_servers("enable_token_replication = true");
     let wait_for_report = |words: &str, is_wanted: bool| {
         eventually(words, || {
@@ -678,7 +678,7 @@ fn a_token_outlives_its_policy_and_the_down_policy_grants_no_access_to_acls() {
 }
 
 #[test]
-fn a_deregistration_overtakes_a_write_that_waits_for_an_unresponsive_primary() {
+fn a_deregistration_is_not_blocked_by_a_write_that_waits_for_an_unresponsive_primary() {
     let both = Datacenters::of_servers(r#"token_ttl = "1ms""#);
     let secondary = both.secondary();
     let token = both.create(
@@ -740,7 +740,7 @@ fn a_secondary_without_acl_objects_forwards_a_logout_and_refuses_a_bootstrap_aft
 }
 
 #[test]
-fn a_token_of_the_primary_sets_the_replication_token_of_a_new_secondary() {
+fn a_primary_token_can_set_the_replication_token_of_a_new_secondary() {
     let mut dc1 = Cluster::new();
     let mut dc2 = Cluster::new();
     start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));

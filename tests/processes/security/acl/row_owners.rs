@@ -48,7 +48,7 @@ fn changing_the_case_of_a_node_name_needs_write_access_to_the_stored_name() {
 }
 
 #[test]
-fn concurrent_writes_neither_replace_nor_fail_a_new_instance() {
+fn concurrent_unauthorized_writes_cannot_replace_a_new_instance_or_mark_it_critical() {
     const ROUNDS: usize = 50;
     let server = server_with_db1();
     let web = server.token("web", WEB).secret;

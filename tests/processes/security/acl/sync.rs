@@ -82,7 +82,7 @@ fn web() -> Value {
 }
 
 #[test]
-fn lost_tokens_show_in_the_status_until_its_remedies_are_followed() {
+fn the_status_reports_lost_agent_tokens_until_the_suggested_remedies_are_applied() {
     let (cluster, agent_accessor) = server_and_client(r#"token_ttl = "1h""#);
     let [secret, accessor] = token(
         &cluster,

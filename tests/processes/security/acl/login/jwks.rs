@@ -192,7 +192,7 @@ fn keys_are_found_by_oidc_discovery() {
         &issuer.bearer("web", &json!({ "iss": url })),
     ));
     let why = refused(&http, "ci", &issuer.bearer("web", &json!({})));
-    assert!(why.contains("its issuer is \"corp\""), "{why}");
+    assert!(why.contains("issuer is \"corp\""), "{why}");
 
     // The issuer in the document must equal the URL in the settings.
     let mut slash = config;

@@ -165,7 +165,7 @@ fn call_back(http: &Http, back: &Url, more: &Value) -> Reply {
 }
 
 #[test]
-fn a_login_begins_at_one_agent_and_ends_at_another() {
+fn an_oidc_login_can_begin_at_one_agent_and_complete_at_another() {
     let cluster = cluster_with_acls();
     let provider = Provider::new();
     let begin = cluster[follower(&cluster)].http();
@@ -196,7 +196,7 @@ fn a_login_begins_at_one_agent_and_ends_at_another() {
 }
 
 #[test]
-fn logins_are_refused_with_a_reason() {
+fn invalid_oidc_logins_are_refused_with_a_reason() {
     let server = AclServer::new();
     let provider = Provider::new();
     let http = server.http();
@@ -222,7 +222,7 @@ fn logins_are_refused_with_a_reason() {
             json!({ "aud": "other" }),
             "does not include OIDCClientID \"me\"",
         ),
-        (json!({ "iss": "https://other" }), "its issuer is"),
+        (json!({ "iss": "https://other" }), "issuer is"),
     ] {
         let back = provider.log_in(&login_page(&http), &claims);
         refused(call_back(&http, &back, &json!({})), why);
