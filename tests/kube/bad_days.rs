@@ -172,7 +172,7 @@ fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
+fn a_claim_with_a_misspelt_storage_class_is_reported_and_retention_matches_the_spec() {
     let env = TestEnv::new("misspelt");
     env.apply(
         "c",
@@ -251,7 +251,7 @@ pub(crate) fn server_alone_on_its_node(env: &TestEnv) -> (String, String) {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
+fn a_server_on_a_dead_node_is_reported_and_can_be_replaced_as_documented() {
     let options = Options {
         exclusive: true,
         ..Default::default()
@@ -289,7 +289,7 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
 
 #[test]
 #[ignore = "make test-all"]
-fn two_dead_nodes_of_three_are_named_and_the_survivor_recovers() {
+fn two_dead_nodes_of_three_are_reported_and_the_survivor_recovers_the_quorum() {
     let first = kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]);
     let control_plane = first.expect("a node");
     let selector = format!("nodeSelector.kubernetes\\.io/hostname={control_plane}");

@@ -184,7 +184,7 @@ fn wait_field(env: &TestEnv, path: &str, pointer: &str, wanted: Value) {
 }
 
 #[test]
-fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
+fn services_and_the_catalog_are_synced_both_ways_until_the_sync_is_turned_off() {
     let env = trusted_env("sync");
     let namespace = &env.namespace;
     // Use an upper-case datacenter, because the sync's ACL policy needs the name in lower case.
@@ -281,7 +281,7 @@ fn services_and_the_catalog_follow_each_other_until_the_sync_is_turned_off() {
 
 #[test]
 #[ignore = "make test-all"]
-fn two_syncs_share_a_cluster_that_runs_elsewhere() {
+fn two_catalog_syncs_can_share_an_external_consul_cluster() {
     let env = trusted_env("sync-external");
     let namespace = &env.namespace;
     env.apply("c", json!({"servers": 1}));

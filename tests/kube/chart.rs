@@ -171,7 +171,7 @@ fn aggregated_to(role: &Value) -> Option<&'static str> {
 
 /// The chart grants exactly the permissions that `operator rbac` prints, to the operator and to users.
 #[test]
-fn the_chart_grants_what_the_operator_asks_for() {
+fn the_chart_grants_the_permissions_that_the_operator_needs() {
     let print =
         |more: &[&str]| run_command(Command::new(binary("operator")).arg("rbac").args(more));
     let own = print(&[]).expect("operator rbac");
@@ -413,7 +413,7 @@ fn the_pod_monitor_verifies_the_agents_with_a_ca() {
 }
 
 #[test]
-fn the_deletion_policy_is_installed_where_kubernetes_has_its_kind() {
+fn the_deletion_policy_is_installed_only_if_kubernetes_supports_its_kind() {
     let kind = "kind: ValidatingAdmissionPolicy";
     let served = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy";
     assert!(

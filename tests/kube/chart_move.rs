@@ -254,7 +254,7 @@ impl Writer {
 
 #[test]
 #[ignore = "make test-all"]
-fn the_move_and_the_way_back_keep_writes_tokens_logins_and_the_mesh_ca() {
+fn migrating_from_the_consul_chart_and_back_keeps_writes_tokens_logins_and_mesh_ca() {
     let release = Release::install("chart-move", Some(TOKEN));
     release.create_auth_method();
     let mut tokens = vec![release.create_token(), release.log_in()];
@@ -322,7 +322,7 @@ fn the_move_and_the_way_back_keep_writes_tokens_logins_and_the_mesh_ca() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_release_without_tls_and_acls_goes_back_before_and_after_the_switch() {
+fn a_helm_release_without_tls_and_acls_can_be_restored_before_and_after_the_switch() {
     let release = Release::install("chart-move-plain", None);
     let writer = Writer::start(&release);
     writer.assert_nothing_lost(&release, "consul");

@@ -127,7 +127,7 @@ fault_tests! {
 
 #[test]
 #[ignore = "make test-all"]
-fn losing_volume_0_while_it_forms_never_starts_a_second_bootstrap() {
+fn losing_volume_0_while_the_cluster_forms_never_starts_a_second_bootstrap() {
     first_server_loses_its_volume("Bootstrapping");
 }
 

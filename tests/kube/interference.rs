@@ -45,7 +45,7 @@ fn a_secondary_datacenter_becomes_ready_with_and_without_token_replication() {
 
 #[test]
 #[ignore = "make test-all"]
-fn an_older_copy_of_the_secret_is_reported_with_a_remedy_that_works() {
+fn restoring_an_outdated_security_secret_is_reported_with_a_working_remedy() {
     let env = TestEnv::new("older-secret");
     env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");

@@ -51,7 +51,7 @@ fn id(cluster: &Value) -> &Value {
 
 #[test]
 #[ignore = "make test-all"]
-fn the_tasks_of_the_manual_work_as_printed() {
+fn the_tasks_in_the_manual_work_as_documented() {
     let env = TestEnv::new("manual");
     let rules = Invariants::watch(&env.kube, &env.namespace, NAME);
     follow(&env, "docs/kubernetes/cluster.md", "Create a cluster");

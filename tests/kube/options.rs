@@ -108,7 +108,7 @@ fn change_cpu_request(env: &TestEnv, mut spec: Value) {
 
 #[test]
 #[ignore = "make test-all"]
-fn services_policies_and_sidecars_follow_the_spec() {
+fn services_policies_and_sidecars_match_the_spec() {
     let env = TestEnv::new("options");
     let service = |name: &str| Resource::SERVICES.one(&env.namespace, name);
     let policy = Resource::NETWORK_POLICIES.one(&env.namespace, "c-server");

@@ -40,7 +40,7 @@ fn wait_reason(env: &TestEnv, reason: &str) {
 
 #[test]
 #[ignore = "make test-all"]
-fn two_clusters_federate_rotate_their_keys_and_outlive_each_other() {
+fn two_clusters_federate_rotate_their_keys_and_each_survives_the_others_outage() {
     let primary = TestEnv::new("primary");
     let secondary = primary.beside("secondary");
     let _balancers = [&primary, &secondary].map(LoadBalancers::start);
