@@ -60,7 +60,7 @@ fn connections_need_mutual_tls_and_the_right_identity() {
 }
 
 #[test]
-fn traffic_follows_health_weights_and_prepared_queries() {
+fn traffic_is_routed_by_health_weights_and_prepared_queries() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
     let heavy = json!({"Weights": {"Passing": 3, "Warning": 1}});
@@ -100,7 +100,7 @@ fn traffic_follows_health_weights_and_prepared_queries() {
 }
 
 #[test]
-fn the_protocol_changes_while_sidecars_run() {
+fn the_protocol_of_a_service_can_change_while_its_sidecars_run() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
     // Connections between the sidecars keep the old protocol until they are drained, by default for 10 minutes.

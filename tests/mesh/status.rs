@@ -99,7 +99,7 @@ fn says(value: &Value, part: &str) -> bool {
 }
 
 #[test]
-fn unauthorized_rejecting_and_disconnected_proxies_are_reported_until_remedied() {
+fn unauthorized_disconnected_and_config_rejecting_proxies_are_reported_until_fixed() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -272,7 +272,7 @@ fn any_server_lists_an_agentless_proxy_that_another_server_serves() {
 }
 
 #[test]
-fn a_proxy_is_behind_when_servers_are_down_but_not_when_another_datacenter_is() {
+fn a_proxy_counts_as_behind_if_local_servers_are_down_but_not_if_another_datacenter_is() {
     if !unless_consul(NO_STATUS) {
         return;
     }

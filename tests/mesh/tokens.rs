@@ -101,7 +101,7 @@ fn each_proxy_gets_the_instances_that_its_token_may_read() {
 
 /// Nomad registers a gateway with its own token, and gives Envoy a service identity.
 #[test]
-fn a_local_proxy_uses_its_registration_token_for_reads_that_its_own_token_lacks() {
+fn a_local_proxy_falls_back_to_its_registration_token_for_reads_that_are_denied() {
     let mut mesh = Mesh::with_acls();
     let agent = mesh.start_server();
     let legacy = Backend::start("legacy", (mesh.new_ip(), 8080).into());
