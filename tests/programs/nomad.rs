@@ -130,7 +130,7 @@ fn wait_for_instances(secure: &Secure, count: usize) {
 
 #[test]
 #[ignore = "make test-all"]
-fn nomad_keeps_its_allocation_and_deregisters_it_at_the_end() {
+fn nomad_keeps_its_allocation_through_a_leader_change_and_deregisters_it_on_stop() {
     let mut secure = Secure::start();
     let nomad = Nomad::start(&secure);
     secure.kill_leader();

@@ -53,7 +53,7 @@ pub(crate) fn assert_stays_primary(member: &Member) {
 
 #[test]
 #[ignore = "make test-all"]
-fn patroni_keeps_its_primary_and_fails_over_afterwards() {
+fn patroni_keeps_its_primary_through_a_consul_leader_change_and_can_still_fail_over() {
     let environment = installed("patroni");
     let mut secure = Secure::start();
     let section = Section::of("Patroni");

@@ -95,7 +95,7 @@ impl Vault {
 
 #[test]
 #[ignore = "make test-all"]
-fn vault_stays_active_and_fails_over_afterwards() {
+fn vault_stays_active_through_a_consul_leader_change_and_can_still_fail_over() {
     let mut secure = Secure::start();
     let first = Vault::initialize(&secure);
     let mut second = Vault::start(&secure, first.storage.clone(), 22);
