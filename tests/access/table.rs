@@ -151,7 +151,7 @@ fn parse(table: &str) -> Vec<Line> {
 }
 
 #[test]
-fn every_route_has_a_request() {
+fn every_api_route_has_a_request_in_the_access_test() {
     let routes: Vec<_> = REQUESTS
         .iter()
         .map(|line| {
@@ -181,7 +181,7 @@ fn every_route_has_a_request() {
 }
 
 #[test]
-fn every_kind_of_config_entry_has_an_object() {
+fn every_config_entry_kind_has_an_object_in_the_access_test() {
     // Skip `bound-api-gateway`, which only the leader writes.
     for kind in kind_names().filter(|kind| *kind != "bound-api-gateway") {
         let start = format!(r#"/v1/config {{"Kind":"{kind}""#);
