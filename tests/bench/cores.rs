@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cores_are_divided_if_there_are_at_least_three() {
+    fn servers_and_load_generator_get_separate_cores_if_there_are_at_least_three() {
         for (count, servers, generator) in [
             (1, vec![0], vec![0]),
             (2, vec![0, 1], vec![0, 1]),

@@ -237,7 +237,7 @@ mod unit_tests {
     use super::*;
 
     #[test]
-    fn parts_are_chosen_by_name() {
+    fn benchmark_parts_are_selected_by_name() {
         let names =
             |part: &str| -> Vec<&str> { chosen(part).into_iter().map(|(name, ..)| name).collect() };
         assert_eq!(names("").len(), SUMMARY.len());
@@ -252,7 +252,7 @@ mod unit_tests {
     }
 
     #[test]
-    fn only_whole_runs_with_default_settings_change_the_page() {
+    fn only_complete_runs_with_default_settings_update_the_benchmark_page() {
         assert_eq!(section("", []), Some("summary"));
         assert_eq!(section("mesh", ["BENCH".to_owned()]), Some("mesh"));
         assert_eq!(section("kv", []), None);

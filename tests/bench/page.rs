@@ -115,7 +115,7 @@ mod tests {
     const EXAMPLE: &str = "# Benchmarks\n\nMethod.\n\n<!-- all: begin -->\nold\n<!-- all: end -->\n\n<!-- kube: begin -->\n<!-- kube: end -->\nThe end.\n";
 
     #[test]
-    fn only_the_section_is_replaced() {
+    fn replacing_a_section_leaves_the_rest_of_the_page_unchanged() {
         let new = replace(EXAMPLE, "all", "| new |\n").expect("both marks");
         let wanted = EXAMPLE.replace("old\n", "\n| new |\n\n");
         assert_eq!(new, wanted);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_has_the_sections_that_are_written() {
+    fn the_benchmark_page_has_markers_for_every_generated_section() {
         for section in crate::ALONE
             .iter()
             .map(|(name, _)| *name)

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_benchmark_checks_itself() {
+    fn the_benchmark_refuses_to_run_unless_it_is_a_release_build() {
         // A test binary is never in the directory of release builds.
         assert!(check(&[]).is_err());
     }

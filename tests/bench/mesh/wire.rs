@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_healthy_endpoints_count() {
+    fn only_healthy_endpoints_of_an_assignment_are_counted() {
         let locality = [0x12, 2, 0x10, 1, 0x12, 2, 0x10, 2, 0x12, 2, 0x10, 1];
         let assignment = [&[0x0a, 1, b'a', 0x12, 12][..], &locality].concat();
         assert_eq!(healthy_endpoints(&assignment), 2);
