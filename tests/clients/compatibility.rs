@@ -140,7 +140,7 @@ fn label(status: Status) -> &'static str {
 }
 
 #[test]
-fn the_page_matches_the_tables() {
+fn the_page_on_compatibility_matches_the_endpoint_and_command_tables() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     for (name, page) in [
         ("reference/compatibility.md", page()),
@@ -203,7 +203,7 @@ fn client_versions_match_the_pinned_ones() {
 }
 
 #[test]
-fn every_endpoint_has_a_row() {
+fn every_consul_endpoint_is_listed_in_the_compatibility_table() {
     let existing: BTreeSet<_> = endpoints()
         .flat_map(|(path, methods)| methods.iter().map(move |method| (*method, path)))
         .collect();
