@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn fixed_ids_are_compared() {
+    fn well_known_ids_are_kept_by_normalization_and_random_ones_are_not() {
         let text =
             "token 00000000-0000-0000-0000-000000000002 of 40e4a748-2192-161a-0510-9bf59fe950b5";
         let neutral = neutral_text(text, &identity());

@@ -26,7 +26,7 @@ fn requests() -> Vec<Request> {
 }
 
 #[test]
-fn every_consul_endpoint_has_a_request() {
+fn every_consul_endpoint_has_a_comparison_request() {
     let page = page("reference/compatibility.md");
     let requests = requests();
     let asked: BTreeSet<_> = requests
@@ -53,7 +53,7 @@ fn every_consul_endpoint_has_a_request() {
 }
 
 #[test]
-fn every_key_that_has_an_effect_is_validated() {
+fn every_effective_config_key_appears_in_a_validate_comparison() {
     let files: Vec<Value> = requests()
         .iter()
         .filter(|request| request.method == "VALIDATE")

@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_seed_determines_the_changes() {
+    fn the_same_seed_generates_the_same_random_changes() {
         for (_, draw) in GROUPS {
             assert_eq!(draw(1), draw(1));
             assert_ne!(draw(1), draw(2));

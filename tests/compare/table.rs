@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_have_bodies_and_settings() {
+    fn request_tables_are_parsed_with_their_bodies_and_settings() {
         let text = "agents {\"encrypt\": \"x\"}\ndiffers /Hash: Another hash.\n\n# Why.\nPUT /v1/a?b=c d\n  {\"a\":\n   1}\nkeep id /ID\n\
                     since 1.17 /*/New\nuntil x y\n\nGET /v1/b\nunordered\nonly status /0*\nsince 1.18\n";
         let group = parse(text).expect("a valid table");
