@@ -141,7 +141,7 @@ fn commands_of_every_page_work() {
 }
 
 #[test]
-fn commands_that_are_not_run_are_valid() {
+fn documented_commands_that_are_not_executed_are_still_valid() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let bin = programs(folder.path());
     let mut problems = Vec::new();

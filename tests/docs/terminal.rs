@@ -178,7 +178,7 @@ fn end_of_match(printed: &str, wanted: &str) -> Option<usize> {
 }
 
 #[test]
-fn an_excerpt_matches_within_one_line_and_in_order() {
+fn an_excerpt_with_an_ellipsis_matches_only_within_one_line_and_in_order() {
     let printed = "start a\nstop b now\n";
     assert_eq!(end_of_match(printed, "start"), Some(8));
     assert_eq!(end_of_match(printed, "stop ... now"), Some(printed.len()));
