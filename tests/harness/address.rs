@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_is_reserved_once() {
+    fn an_address_block_cannot_be_reserved_twice() {
         let first = AddressBlock::take();
         let second = AddressBlock::take();
         assert_ne!(first.prefix, second.prefix);
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_with_an_agent_of_an_earlier_run_is_skipped() {
+    fn an_address_block_still_used_by_an_agent_of_an_earlier_run_is_skipped() {
         let block = AddressBlock::take();
         let prefix = block.prefix;
         let _leftover = UdpSocket::bind(block.socket(3, 8301)).expect("free");
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_replaced_by_those_of_the_manual() {
+    fn test_addresses_in_log_lines_are_rewritten_to_those_in_the_manual() {
         let block = AddressBlock::take();
         let line = format!("Added peer {}:8300", block.ip(2));
         assert_eq!(

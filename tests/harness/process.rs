@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_both_streams_are_found() {
+    fn lines_are_found_in_both_stdout_and_stderr() {
         let mut process = shell("echo one; echo two >&2");
         assert!(!process.wait_for_line("one").stderr);
         assert!(process.wait_for_line("two").stderr);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_before_the_mark_are_ignored() {
+    fn wait_for_line_after_ignores_earlier_lines() {
         let process = shell("echo a 1; echo a 2");
         process.wait_for_line("a 1");
         assert_eq!(process.wait_for_line_after(1, "a ").text, "a 2");

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bootstrap_flags_are_not_counted() {
+    fn flags_that_only_resemble_bootstrap_are_not_counted() {
         for (args, flagged) in [
             (&["agent", "-server", "-bootstrap"][..], true),
             (&["--bootstrap=true"], true),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn two_pods_with_the_flag_are_reported() {
+    fn two_pods_with_the_bootstrap_flag_are_reported() {
         let mut observed = Observed::default();
         observed.pod("c-server-", &event("ADDED", "0", &["-bootstrap"]));
         observed.pod("c-server-", &event("DELETED", "0", &["-bootstrap"]));
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_pod_with_the_flag_after_a_second_voter_is_reported() {
+    fn a_new_pod_with_the_bootstrap_flag_after_a_second_voter_exists_is_reported() {
         let mut observed = Observed::default();
         observed.pod("c-server-", &event("ADDED", "0", &["-bootstrap"]));
         observed.second_voter = true;

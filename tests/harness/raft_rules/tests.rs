@@ -107,7 +107,7 @@ fn a_term_with_two_leaders_is_a_violation() {
 }
 
 #[test]
-fn a_leader_may_be_observed_again() {
+fn observing_the_same_leader_twice_in_a_term_is_no_violation() {
     rules_after([server(1).leads(1), server(2), server(1).leads(1)]);
 }
 
@@ -301,7 +301,7 @@ fn a_snapshot_ends_with_the_committed_entry() {
 }
 
 #[test]
-fn an_entry_must_not_cross_between_forked_histories() {
+fn an_entry_that_crosses_between_forked_histories_is_a_violation() {
     let original = rules_after([server(1).has(&[entry(1, 1), entry(2, 2)], 2)]);
     let mut fork = RaftRules::default();
     let check = |fork: &RaftRules, ObservationBuilder(observation)| {
@@ -317,7 +317,7 @@ fn an_entry_must_not_cross_between_forked_histories() {
 }
 
 #[test]
-fn each_side_of_an_allowed_fork_is_checked() {
+fn violations_are_still_detected_on_each_side_of_an_allowed_fork() {
     let first = [entry(1, 1), entry(1, 2)];
     let second = [entry(1, 1), entry(2, 2), entry(2, 3)];
     let forked = || {
@@ -345,7 +345,7 @@ fn each_side_of_an_allowed_fork_is_checked() {
 }
 
 #[test]
-fn two_recovered_servers_may_use_one_position_after_different_entries() {
+fn two_recovered_servers_may_reuse_a_term_and_index_after_different_entries() {
     let first = [entry(1, 1), entry(9, 2), entry(9, 3)];
     let mut rules = rules_after([server(1).leads(9).has(&first, 3).commits(3, 3)]);
     rules.allow_fork();
