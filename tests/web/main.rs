@@ -101,14 +101,14 @@ fn browse(cluster: &Cluster, servers: &[&str], files: &[PathBuf]) {
 }
 
 #[test]
-fn sources_are_formatted_and_typed() {
+fn web_interface_sources_pass_the_formatter_and_the_type_checker() {
     run(Command::new("npm")
         .args(["run", "check"])
         .current_dir(SOURCES.path()));
 }
 
 #[test]
-fn pages_work() {
+fn web_interface_pages_pass_their_browser_tests() {
     let mut cluster = Cluster::new();
     for name in SERVERS {
         cluster[name].set_common_flags(&["-ui", "-hcl=history { enabled = true }"]);
