@@ -173,7 +173,7 @@ fn a_request_of_another_version_is_refused() {
     let mut stream = open(cluster.block.socket(2, 8300), CALL);
     send_frame(&mut stream, &call(0, &[9, 2]));
     assert_closed(stream);
-    cluster["B"].wait_for_line("a request in format version 9, this node reads 1");
+    cluster["B"].wait_for_line("a request in format version 9, but this node reads 1");
     // An unknown request of this version is refused. The connection stays open, because the next request may be known.
     let mut stream = open(cluster.block.socket(2, 8300), CALL);
     send_frame(&mut stream, &call(0, &[1, 120]));

@@ -159,7 +159,7 @@ fn a_rebuild_fails_if_a_mounted_secret_or_file_is_missing_or_invalid() {
     }
     let why = tried(Some(&mixed), Some(&clients)).unwrap_err();
     assert!(
-        why.contains("cert.pem: it cannot be verified with ca.pem"),
+        why.contains("cert.pem: the certificate cannot be verified with ca.pem"),
         "{why}"
     );
 }
