@@ -31,6 +31,7 @@ pub struct Intention {
     #[serde(deserialize_with = "super::null_is_default")]
     pub permissions: Vec<Value>,
     /// Metadata.
+    #[serde(deserialize_with = "super::null_is_default")]
     pub meta: BTreeMap<String, String>,
     /// Among matching intentions, the highest precedence decides.
     pub precedence: i64,
