@@ -157,10 +157,7 @@ impl Declared {
         let kept = grants(wanted);
         let deletions = rules(found)
             .filter(|rule| !kept.contains(&grant(rule)))
-            .map(|rule| {
-                let id = rule["ID"].as_str().unwrap_or_default();
-                acl::delete(acl::Kind::BindingRule, id).returning()
-            });
+            .map(|rule| acl::delete_found(acl::Kind::BindingRule, rule["ID"].as_str()).returning());
 
         let mut present = grants(found);
         let creations = rules(wanted)
