@@ -739,7 +739,7 @@ impl Fake {
                     .is_some_and(|f| f.log >= self.clusters[&id].committed);
             if full && let Some(cluster) = self.clusters.get_mut(&id) {
                 cluster.leader = Some(to.to_owned());
-                cluster.term = cluster.term + 1;
+                cluster.term += 1;
             }
         }
     }
