@@ -58,7 +58,8 @@ pub struct Options {
     pub heartbeat: Duration,
     /// Minimum time that a follower waits after the leader's lease has expired before it starts an election.
     pub election_timeout_min: Duration,
-    /// Maximum time that a follower waits before it starts an election. Also the length of the lease.
+    /// Maximum time that a follower waits after the leader's lease has expired before it starts an election. Also the length of
+    /// the lease.
     pub election_timeout_max: Duration,
     /// Number of entries after which a snapshot is taken, if the log is by then at least as large as the last snapshot.
     pub snapshot_threshold: u64,

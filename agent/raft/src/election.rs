@@ -16,7 +16,8 @@ use super::state_machine::StateMachine;
 /// Maximum time that a leader waits for a leadership transfer before it steps down. A successful election takes less time.
 const TRANSFER_TIME_MAX: Duration = Duration::from_millis(1500);
 
-/// Time without a commit after which a leader steps down: several append timeouts.
+/// Time without a commit after which a leader steps down, if the other voters could commit without it. It spans several append
+/// timeouts.
 const STALL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A disk counts as slow if saving a vote takes this long: an election then takes longer than its timeout.

@@ -135,8 +135,8 @@ struct Findings(Vec<(DataFile, String)>);
 impl Findings {
     /// Records a read error as damage. Errors that say nothing about the file's content are returned instead.
     ///
-    /// A permission error counts as damage only if a follower needs the file, because that follower would otherwise never catch
-    /// up.
+    /// A permission error counts as damage only in a pass that follows a failed read for a follower, because that follower would
+    /// otherwise never catch up.
     fn add(&mut self, file: DataFile, error: io::Error, cause: Cause) -> io::Result<()> {
         let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
         if Shortage::of(&error).is_some() || (is_denied && cause == Cause::Check) {
@@ -284,8 +284,8 @@ impl Scrubber {
         Ok(())
     }
 
-    /// Repairs the damage. After too many recent repairs, it repairs only files that a follower needs, because that follower
-    /// would otherwise never catch up.
+    /// Repairs the damage. After too many recent repairs, it repairs only if a read for a follower has failed, because that
+    /// follower would otherwise never catch up.
     async fn handle(
         &self,
         findings: Findings,

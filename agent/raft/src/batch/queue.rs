@@ -16,7 +16,7 @@ use tokio::time::timeout;
 /// the lease has expired, Raft refuses requests at once.
 const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Approximate size limit of a batch in bytes. It equals the size of one write of the log.
+/// Approximate size limit of a batch in bytes. It equals the maximum size of one write of the log.
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Maximum number of yields that let other tasks add to a batch. A higher number did not raise write throughput.
