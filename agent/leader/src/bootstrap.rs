@@ -194,8 +194,10 @@ fn conflicting_flag(server: &Member, expected: u32) -> Option<String> {
     (number != expected.to_string()).then(|| format!("-bootstrap-expect={number}"))
 }
 
-/// The sort key that makes all servers choose the same initiator: servers with `-bootstrap-expect` first, then by id. Only
-/// servers with that flag can be the initiator. Up to release 0.6.0, they were also the only ones that promised to join.
+/// The sort key for choosing the initial voters, so that all servers agree on them. The first server in this order is the
+/// initiator, which forms the cluster. Servers with `-bootstrap-expect` sort first, and ties are broken by node id. The flag has
+/// priority because only a server with it can be the initiator, and because servers of release 0.6.0 or older refuse to join a
+/// new cluster as an initial voter without it.
 pub(crate) fn formation_order(server: &Member) -> (bool, Uuid) {
     (!server.tags.contains_key("expect"), server.id)
 }
