@@ -259,7 +259,8 @@ impl Local {
         receiver
     }
 
-    /// Waits until the table's changes have been stored and synced to the catalog, or the attempts have ended.
+    /// Writes pending changes of services and checks to disk, then waits for one attempt to sync them to the catalog. Either step
+    /// may fail without an error here. The wait is limited to `REGISTRATION_WAIT`, and is skipped if no server is known.
     async fn settle(&self) {
         self.store().await;
         self.wait_for_catalog().await;
