@@ -22,7 +22,8 @@ struct MemberHistory {
 }
 
 impl MemberHistory {
-    /// Returns the names of the counters that the changes since the last update increment.
+    /// Compares `members` with the previous member list, and stores the new list. Returns the name of the counter to increment
+    /// for each join, leave, failure and flap, so a name can occur several times.
     fn update(&mut self, members: Vec<Arc<Member>>, now: Instant) -> Vec<&'static str> {
         let before = std::mem::replace(&mut self.members, members);
         let mut counted = Vec::new();
