@@ -39,7 +39,8 @@ pub enum AclCommand {
     Bootstrap {
         /// The token.
         token: Box<AclToken>,
-        /// Index of the last bootstrap; 0 for the first.
+        /// To bootstrap ACLs again, this must be the Raft index of the previous bootstrap. Ignored if ACLs were never
+        /// bootstrapped; pass 0 then.
         reset: u64,
     },
     /// Writes a token without a name.
