@@ -36,7 +36,8 @@ pub struct Input<'a> {
     pub schedule: &'a ConsulSnapshotSchedule,
     /// Its snapshots, in any order.
     pub made: &'a [ConsulSnapshot],
-    /// Its cluster, whose spec has the settings of pods.
+    /// The ConsulCluster that the schedule backs up; `None` if it does not exist. The test Job takes its pod settings from this
+    /// cluster's spec.
     pub cluster: Option<&'a ConsulCluster>,
     /// Agent image.
     pub image: Option<&'a str>,
