@@ -191,7 +191,7 @@ fn container(cluster: &ConsulCluster, image: &str, what: PodRole) -> Container {
     }
 
     if what == PodRole::Servers {
-        // The key is optional. It exists only while a server that bootstrapped a second cluster has to move its data aside.
+        // The key is optional. It is only set to make a server that bootstrapped a second cluster move its data aside.
         let name = names::config(own_name(cluster));
         let key = typed! { ConfigMapKeySelector { name, key: names::SET_ASIDE, optional: true } };
         let value_from = typed! { EnvVarSource { config_map_key_ref: key } };

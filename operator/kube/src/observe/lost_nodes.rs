@@ -130,7 +130,8 @@ fn lost_by_ordinal(
     })
 }
 
-/// When the node was lost, or `None` if it is not lost. For a deleted node, the time comes from the cluster's status.
+/// When the node was lost, or `None` if it is not lost. A deleted node leaves no timestamp behind, so the cluster's status
+/// records when it was first found missing.
 fn node_lost_since(snapshot: &Snapshot, placement: &Placement) -> Option<Timestamp> {
     if !placement.nodes.is_empty() {
         let times: Option<Vec<_>> = placement.nodes.iter().map(unready_since).collect();

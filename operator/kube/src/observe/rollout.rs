@@ -15,7 +15,7 @@ use operator_plan::observe::ImageCheckState;
 use operator_plan::plan::Mode;
 use operator_plan::plan::rollout::{Revision, Role, Workload};
 
-/// The workloads, by role, whose agents are updated one at a time with a trial.
+/// The workloads, by role, whose agents are updated by a rollout with a trial.
 pub(super) fn workloads(
     snapshot: &Snapshot,
     revisions: &[Wanted],

@@ -1,5 +1,6 @@
-//! Reads the Secret with the keys, certificates and tokens of a cluster, and those that the spec names. A lost Secret
-//! is rebuilt in memory, because the agents cannot be queried without it.
+//! Reads the cluster's own Secret, which holds its keys, certificates and tokens, and the user's Secrets that the spec refers to.
+//! If the cluster's Secret is missing, its content is rebuilt in memory from the Secrets that the pods mount, because the
+//! operator needs these credentials to query the agents.
 
 use std::collections::BTreeMap;
 
