@@ -41,8 +41,8 @@ pub struct Observed {
     pub servers: BTreeMap<String, Agent>,
     /// Clients by node name.
     pub clients: BTreeMap<String, Agent>,
-    /// The pending check of the spec's configuration or image. Absent once the servers may use both. Also absent while the
-    /// servers resume from a hibernation, because they resume with their previous image.
+    /// The pending check of the spec's configuration or image. Absent once the servers may use both. Also absent during a
+    /// hibernation and until the servers have resumed, because they resume with their previous image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_check: Option<ImageCheck>,
     /// Record of the hibernation. Present from when `spec.hibernate` stops the servers until they have resumed.

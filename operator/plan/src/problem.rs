@@ -56,8 +56,9 @@ impl ProblemKind {
     }
 }
 
-/// The agents that are neither started nor replaced while a problem lasts. They would start with the configuration of another
-/// owner, or with one that stays outdated.
+/// Which agents a [`Problem`] blocks: the operator does not start, restart or remove them until the problem is resolved. An agent
+/// is blocked if it depends on the object that cannot be applied, such as its ConfigMap. A new pod would otherwise use an
+/// outdated version of that object, or an object of the same name that has another owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Blocks {
     /// None.

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use super::Step;
 use crate::observe::{ImageCheckState, Observed};
 
-/// A permanent error of a step, which needs outside intervention.
+/// An error that keeps a step from being carried out. It need not be permanent: a quota or a webhook may accept a later attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Refusal {

@@ -55,7 +55,7 @@ pub struct Revision {
     pub settings: Option<String>,
 }
 
-/// The observed state of a role whose agents are updated one at a time.
+/// The observed state of a role whose agents are updated by a rollout.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Workload {
@@ -240,7 +240,7 @@ impl Rollouts {
         Some((&facts.good, &facts.change))
     }
 
-    /// Whether the agents of this role are updated by a rollout, one at a time.
+    /// Whether the agents of this role are updated by a rollout.
     pub fn has_turns(&self, role: Role) -> bool {
         self.roles.contains_key(&role)
     }

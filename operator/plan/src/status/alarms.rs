@@ -9,8 +9,8 @@ use operator_api::crd::{Alarm, ConsulClusterStatus, Remedy, condition};
 
 /// Maximum number of alarms in a status. One wrong join can raise an alarm for each agent of another cluster.
 const ALARMS_MAX: usize = 10;
-/// Maximum length of a node name in the CRD schema. Longer names are truncated, so that an agent of another cluster cannot make
-/// the API server reject the status.
+/// Maximum lengths of an alarm's node name and message in the CRD schema. Longer values are truncated, because an agent of
+/// another cluster chooses its own name and must not make the API server reject the status.
 const NODE_CHARS_MAX: usize = 253;
 const MESSAGE_CHARS_MAX: usize = 2048;
 

@@ -424,8 +424,9 @@ impl Rollout {
     }
 }
 
-/// Whether the rollback starts without waiting for its check, because the quorum needs the failed server. The planner stops no
-/// working server until the failed one is back, so restarting the failed server takes the place of the check.
+/// Whether the rollback starts without a passed check, because the quorum needs the failed server. The target of every agent
+/// becomes `Good`, but the planner stops no working server until the failed one is back. Restarting the failed server therefore
+/// takes the place of the check.
 fn skips_rollback_check(failure: &Failure, facts: &Facts) -> bool {
     let Some(member) = facts.member(&failure.agent) else {
         return false;
