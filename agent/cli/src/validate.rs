@@ -178,8 +178,8 @@ fn is_missing_file(error: &agent_tls::Error) -> bool {
 /// Checks that the certificates could be loaded, and that their CA is usable.
 fn check_tls(loaded: Result<Tls, agent_tls::Error>) -> Result<Tls, Failure> {
     let tls = loaded.map_err(Failure::because(FAILED))?;
-    // Treat a missing or expired CA as an error. Releases up to 0.4.0 accept such a CA, so an agent that works today would be
-    // disconnected from the cluster by an upgrade.
+    // Treat an issuer that lacks `CA:TRUE` or has expired as an error. Releases up to 0.4.0 accept such an issuer, so an agent
+    // that works today would be disconnected from the cluster by an upgrade.
     if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
         return Err(Failure::because(FAILED)(defect));
     }
