@@ -335,7 +335,7 @@ pub struct HttpConfig {
     /// Maximum size of a request's headers, in bytes: the key `max_header_bytes` plus 4096, as in Go's HTTP server. At most 1
     /// MiB. Default 64 KiB.
     pub header_bytes_max: usize,
-    /// Headers that are added to all responses. Default none.
+    /// Headers that are added to every response that does not already have them. Default none.
     pub response_headers: BTreeMap<String, String>,
     /// Whether `?cached` has an effect. Default true.
     pub use_cache: bool,

@@ -19,7 +19,8 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Minimum time after which a critical service may be deregistered.
 const DEREGISTER_MIN: Duration = Duration::from_secs(60);
 
-/// Upper bound for `OutputMaxSize`, in bytes. A failed check, including its output, must fit into one catalog write.
+/// Upper bound for `OutputMaxSize`, in bytes; larger values are capped. A failed check, including its output, must fit into one
+/// catalog write.
 const OUTPUT_MAX: i64 = 1 << 20;
 
 /// The validated definition of a check.
