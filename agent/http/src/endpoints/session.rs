@@ -206,8 +206,8 @@ impl Creation {
 
 /// Combines `NodeChecks` and the pre-1.7 `Checks` field into the checks that invalidate a session.
 ///
-/// As in Consul, the checks in `Checks` are added to the node's `serfHealth` check and do not replace it, so that a failed node's
-/// locks are released. Only an empty `Checks` list removes all checks.
+/// As in Consul, the checks in `Checks` are added to `NodeChecks`, which defaults to `serfHealth`. They do not replace that
+/// default, so that a failed node's locks are released. An empty list in either field removes all checks.
 fn node_checks(named: Option<Vec<String>>, old: Option<Vec<String>>) -> Vec<String> {
     let old = old.unwrap_or_else(|| vec![SERF_HEALTH.to_owned()]);
     if old.is_empty() {
