@@ -121,7 +121,7 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
 struct Driver<'a> {
     local: &'a Local,
     servers: &'a dyn Servers,
-    /// The incarnations of this node and of each server, as of the last step.
+    /// The [`MemberPeriod`] of this node and of each live server, as of the last step.
     members: BTreeSet<MemberPeriod>,
     full_sync_at: Instant,
     /// When a read that was refused or incomplete is repeated.

@@ -112,8 +112,8 @@ pub trait Servers: Send + Sync + 'static {
     fn servers_changed(&self) -> BoxFuture<'_, ()>;
 }
 
-/// One incarnation of a gossip member. When a member starts a new incarnation, the catalog may have lost rows that this agent
-/// wrote.
+/// A period in which a gossip member has not restarted, been declared failed or applied a snapshot restore. When a new period
+/// begins, the catalog may have lost rows that this agent wrote.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberPeriod {
     /// The node id.
