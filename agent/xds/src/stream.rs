@@ -190,7 +190,8 @@ impl Stream {
         clusters.backlog(is_relevant)
     }
 
-    /// Whether the endpoints of any cluster have become known but have never been sent.
+    /// Whether the endpoints of any cluster have become known but have never been sent. Such a cluster has finished
+    /// warming without them, so its acknowledgement does not show that it is usable.
     fn lacks_endpoints(&self) -> bool {
         let mut unsent = self.of(Kind::Endpoints).unsent();
         unsent.any(|(slot, _)| !slot.is_sent())
