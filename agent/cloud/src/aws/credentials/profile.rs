@@ -60,7 +60,7 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
         };
         let text = match text_file::read(&path) {
             Ok(text) => text,
-            // A service account often has no home directory, or no permission to read it.
+            // The system user that runs a service often has no home directory, or no permission to read it.
             Err(text_file::Error::Read { source, .. })
                 if source.kind() == ErrorKind::NotFound || env(variable).is_none() =>
             {
