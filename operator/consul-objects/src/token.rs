@@ -65,7 +65,7 @@ pub(super) fn renewal_time(token: &Value) -> Option<Timestamp> {
 }
 
 /// The verdict if a Secret with the desired name exists but has another owner. The resource does not stall immediately, because
-/// the deployment that created it may still delete that Secret.
+/// the same release of the manifests that created this resource may still delete that Secret.
 pub(super) fn foreign_secret(declared: &Declared, stored: Option<&Secret>) -> Option<Verdict> {
     let secret = stored?;
     if is_owned(secret, declared) || is_restored(secret, declared) {
