@@ -32,7 +32,7 @@ impl ProcessGroup {
         Self(id.and_then(Pid::from_raw))
     }
 
-    /// Sends a signal to the command and all its child processes.
+    /// Sends a signal to the whole process group: the command, and the processes that it has started directly or indirectly.
     pub fn signal(&self, signal: Signal) {
         if let Some(group) = self.0 {
             // An error means that all processes of the group have already exited.
