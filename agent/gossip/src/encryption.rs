@@ -272,7 +272,7 @@ impl Sealer {
     /// Changes the keyring and saves it.
     ///
     /// # Errors
-    /// The change is not allowed; the text is Consul's. The keyring is then unchanged.
+    /// The change is not allowed, or the keyring file cannot be written. The keyring is then unchanged.
     pub(super) fn change(&self, op: &KeyringOp) -> Result<(), KeyringError> {
         let _guard = self.changing.lock();
         let ring = self.ring.read();

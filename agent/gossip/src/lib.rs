@@ -713,7 +713,7 @@ impl Gossip {
     /// Changes or lists the keys of this node. Returns all keys in base64, the primary one first.
     ///
     /// # Errors
-    /// The change is not allowed. The text is Consul's.
+    /// The pool is not encrypted, the change is not allowed, or the keyring file cannot be written.
     pub async fn change_keys(&self, op: &KeyringOp) -> Result<Vec<String>, KeyringError> {
         self.shared.change_keys(op).await
     }

@@ -80,7 +80,8 @@ pub(crate) enum Refusal {
     #[error("{alarm}")]
     Foreign {
         alarm: Box<Alarm>,
-        /// The sender's cluster, if it has restored a snapshot of this node's cluster, so that this node could move to it.
+        /// The sender's cluster, if it has restored a snapshot of this node's current or former cluster, so that this node could
+        /// move to it.
         successor: Option<Uuid>,
     },
 }

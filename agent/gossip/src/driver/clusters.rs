@@ -100,8 +100,8 @@ impl Driver {
         pool_of(theirs)?.successor_of(&[&self.former_clusters[..], &[own]].concat())
     }
 
-    /// Moves this client to a cluster that has restored a snapshot of the client's current cluster. Does nothing if a server of
-    /// the current cluster has come back since the client searched for one.
+    /// Moves this client to a cluster that has restored a snapshot of the client's current or former cluster. Does nothing if a
+    /// server of the current cluster has come back since the client searched for one.
     pub(super) fn move_to(&mut self, successor: Uuid) {
         let own = cluster_of(&self.own_tags());
         let Some(own) = own.filter(|own| *own != successor && !self.has_living_server()) else {
