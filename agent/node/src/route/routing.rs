@@ -99,8 +99,8 @@ routes! {
         timeout: proxies::ASK_TIMEOUT,
         remote_timeout: None,
     },
-    // The server that receives one of these three requests asks the other servers in turn, so each timeout is a multiple of that
-    // server's own timeout.
+    // The server that receives one of these three requests waits up to `ASK_TIMEOUT` for the other servers, which it asks
+    // concurrently. So each timeout is a multiple of that.
     Proxies => Routing::AnyServer {
         selection: Selection::UntilAccepted,
         timeout: proxies::ASK_TIMEOUT * 3,
