@@ -39,8 +39,8 @@ pub enum AclCommand {
     Bootstrap {
         /// The token.
         token: Box<AclToken>,
-        /// To bootstrap ACLs again, this must be the Raft index of the previous bootstrap. Ignored if ACLs were never
-        /// bootstrapped; pass 0 then.
+        /// To bootstrap ACLs again, this must be the index of the previous bootstrap; 0 for the first. The leader sets it from
+        /// the reset file. The state machine ignores it if ACLs were never bootstrapped.
         reset: u64,
     },
     /// Writes a token without a name.

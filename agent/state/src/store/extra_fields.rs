@@ -35,7 +35,7 @@ pub struct ServicePort {
     pub name: String,
     /// The port.
     pub port: u16,
-    /// Whether clients that do not ask for a port name get this port. Each service has one default port.
+    /// Whether clients that do not ask for a port name get this port. A service with named ports has one default port.
     pub default: bool,
 }
 

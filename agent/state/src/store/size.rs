@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::snapshot::{self, RowSink};
 use super::{KvEntry, Store};
 
-/// Memory overhead of a key in bytes, in addition to its encoded form. For the measurements, see docs/operate/sizing.md.
+/// Memory overhead in bytes of a key, a service instance and any other row, in addition to the encoded form. For the
+/// measurements, see docs/operate/sizing.md.
 pub(super) const KEY_BYTES: u64 = 112;
 pub(super) const INSTANCE_BYTES: u64 = 1500;
 pub(super) const ROW_BYTES: u64 = 300;
