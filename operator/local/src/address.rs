@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use operator_plan::plan::{MAX_SERVERS, Mode};
 
-/// Default address of the first server, as in Consul's manual bootstrap guide.
+/// Default address of the first server, as in docs/start/bootstrap.md.
 pub const BASE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 1);
 
 /// Offset of the first client's address from the base. The lower addresses are reserved for servers.

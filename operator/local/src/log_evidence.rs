@@ -9,7 +9,7 @@ use super::cluster_dir::ClusterDir;
 use super::slots;
 use operator_plan::plan::{Desired, Slot};
 
-/// The log lines to show: those that Consul's manual bootstrap guide quotes, and warnings.
+/// The log lines to show: those that the documentation of the manual bootstrap refers to, and warnings.
 const LINES: [&str; 9] = [
     "cluster leadership acquired",
     "EnableSingleNode disabled, and no known peers. Aborting election.",
