@@ -257,7 +257,7 @@ mod tests {
             ),
             (
                 r#""type": "nodes", "args": "x", "key": "k""#,
-                "key is not valid for this type",
+                "key is not valid for this type of watch",
             ),
             (
                 r#""type": "nodes", "handler_type": "zz""#,

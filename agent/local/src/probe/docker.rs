@@ -235,7 +235,7 @@ mod tests {
         let (status, why) = run_at(&env, "unix:///nowhere.sock", "web", &["/c".into()]).await;
         assert_eq!(status, CheckStatus::Critical);
         assert!(
-            why.starts_with("failed to run \"/c\" in container \"web\" by unix:///nowhere.sock: "),
+            why.starts_with("failed to run \"/c\" in container \"web\" through the Docker engine at unix:///nowhere.sock: "),
             "{why}"
         );
         let (_, why) = run_at(&env, "npipe:x", "web", &["/c".into()]).await;

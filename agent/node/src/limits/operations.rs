@@ -402,7 +402,7 @@ mod tests {
             let shared = match rules.rate {
                 Some(ServerRate::Read) => "read rate",
                 Some(ServerRate::Write) => "write rate",
-                Some(ServerRate::Recovery) => "a second write rate",
+                Some(ServerRate::Recovery) => "write rate, counted separately",
                 None => "pass",
             };
             let row = format!("| {title} | {quota} | {client} | {shared} |");
