@@ -54,7 +54,7 @@ spec:
                       pattern: ^[A-Za-z0-9/_-]+$
                       type: string
                     bindType:
-                      description: What the token gets.
+                      description: Kind of permission that the token is bound to.
                       enum:
                       - policy
                       - role

@@ -2422,7 +2422,7 @@ spec:
                 - message: set either a snapshot, or a file and its destination
                   rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.file)'
               serverPods:
-                description: Settings of the servers alone. A change restarts them one at a time.
+                description: Settings that apply only to the servers. A change restarts them one at a time.
                 nullable: true
                 properties:
                   config:
@@ -3135,7 +3135,7 @@ spec:
               rule: '!has(self.federation) || !has(self.federation.secretName) || !has(self.gossip) || !(has(self.gossip.secretRef) || has(self.gossip.rotateDays))'
             - message: 'federation.primaryDatacenter sets primary_datacenter: remove that key from config'
               rule: '!has(self.federation) || !has(self.config) || !has(self.config.primary_datacenter)'
-            - message: 'federation: a cluster is a secondary datacenter of one primary from its creation on, because its ACLs are those of the primary: create another ConsulCluster instead'
+            - message: 'federation: the primary of a secondary datacenter is fixed at creation, because the secondary uses the primary''s ACLs: create another ConsulCluster instead'
               rule: '(has(self.federation) && has(self.federation.secretName) ? self.federation.primaryDatacenter : '''') == (has(oldSelf.federation) && has(oldSelf.federation.secretName) ? oldSelf.federation.primaryDatacenter : '''')'
             - message: 'bootstrap.from is only used when the cluster is created: it can be corrected or removed, but not added'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.from) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.from))'
