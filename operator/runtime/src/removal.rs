@@ -19,7 +19,7 @@ use operator_kube::{Error, Shared, patch_params};
 /// -f` may delete the cluster a moment after the resource. Timestamps have a resolution of one second.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// How long to wait before acting on a deletion. Never longer than [`SETTLE_TIME`], even with clock skew.
+/// How long to wait before acting on a deletion. Never longer than `SETTLE_TIME`, even with clock skew.
 pub fn time_to_settle(deleted: &ObjectMeta, now: Timestamp) -> Option<Duration> {
     let age = now.duration_since(deleted.deletion_timestamp.as_ref()?.0);
     let age = Duration::try_from(age).ok()?;

@@ -1,9 +1,9 @@
 //! Rolls out a change: it is checked, reaches one agent at a time, and is rolled back if an agent fails (rules 19, 22 and 24).
 //!
 //! 1. [`health`] classifies the health of each agent.
-//! 2. [`facts`] collects the health of one role's agents, and the results of the [`check`]s.
+//! 2. `facts` collects the health of one role's agents, and the results of the [`check`]s.
 //! 3. [`machine`] computes the next state of that role's rollout, and the target revision of each agent.
-//! 4. The planner's stages restart, resize or reload agents that differ from their targets, and [`report`] explains a wait.
+//! 4. The planner's stages restart, resize or reload agents that differ from their targets, and `report` explains a wait.
 //! 5. The driver stores the [`Record`] before it acts on the targets.
 
 pub mod check;
