@@ -8,6 +8,9 @@ use clap::Parser;
 use operator::cli::{Cli, Stalled, completions};
 use operator_kubectl::program as plugin;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let given: Vec<_> = std::env::args_os().collect();
     if plugin::is_plugin(&given) {
