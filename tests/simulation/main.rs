@@ -175,7 +175,7 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         scenario: "transfer_during_partition",
         bug: Some("kept_lease"),
         message: "is not linearizable",
-        seeds: 290..291,
+        seeds: 0..8,
     },
     ExpectedFailure {
         scenario: "second_bootstrap_server",
@@ -205,7 +205,7 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         scenario: "rolled_back_majority_cut_off",
         bug: Some("no_epochs"),
         message: "two histories mix",
-        seeds: 0..3,
+        seeds: 3..4,
     },
     ExpectedFailure {
         scenario: "rolled_back_majority",

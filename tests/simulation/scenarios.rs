@@ -251,10 +251,14 @@ pub(crate) fn transfer_during_partition(seed: u64) -> u64 {
         let Some(leader) = cluster.leader() else {
             continue;
         };
-        cluster.transfer(leader);
-        let time = cluster.time_up_to(Duration::from_millis(4));
-        cluster.run(Duration::from_millis(2) + time);
         let others = SERVERS.into_iter().filter(|other| *other != leader);
+        let term = |cluster: &Cluster, server| cluster.server_info(server).map(|info| info.term);
+        let old_term = term(&cluster, leader);
+        cluster.transfer(leader);
+        // Cut the network when the successor campaigns, before its vote request reaches the leader.
+        cluster.run_until(seconds(1), |cluster| {
+            others.clone().any(|other| term(cluster, other) > old_term)
+        });
         for other in others.clone() {
             cluster.net.cut(ip(leader), ip(other));
         }
