@@ -4,9 +4,9 @@
 //! `BENCH_HOLLOW` (default 20,000) is the number of clients. `BENCH_HOLLOW_STEPS` (default `rest,restart,outage`) lists the steps
 //! that run after startup. `BENCH_HOLLOW_PERCENT` scales the duration of these steps.
 
-pub(crate) mod calibration;
 mod clients;
 mod datacenter;
+pub(crate) mod namespace;
 mod rest;
 mod storms;
 
@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use tests::Agent;
 
-use crate::fleet::{bring_up_loopback, run_inside};
 use crate::setting;
 use crate::table::{Row, row};
 use crate::usage::memory;
@@ -27,12 +26,12 @@ const PERCENT: &str = "BENCH_HOLLOW_PERCENT";
 const MINUTE: Duration = Duration::from_secs(60);
 
 pub(crate) fn measure() -> Vec<Row> {
-    run_inside("hollow")
+    namespace::run_inside()
 }
 
 /// Runs the measurement inside the network namespace.
 pub(crate) fn inside() -> Vec<Row> {
-    bring_up_loopback();
+    tests::ip("link set lo up");
     let size = setting("BENCH_HOLLOW", 20_000) as usize;
     let steps = std::env::var(STEPS).unwrap_or_else(|_| "rest,restart,outage".to_owned());
     let (mut datacenter, start) = Datacenter::start(size);
@@ -41,7 +40,7 @@ pub(crate) fn inside() -> Vec<Row> {
     for step in steps.split_terminator(',') {
         eprintln!("  {step}");
         match step {
-            "rest" => rows.extend(rest_rows(start, Rest::measure(&datacenter.real, size))),
+            "rest" => rows.extend(rest_rows(start, Rest::measure(&datacenter))),
             "restart" => rows.push(datacenter.restart()),
             "outage" => rows.extend(datacenter.outage()),
             _ => panic!("{STEPS}: {step:?} is not one of rest, restart, outage"),

@@ -9,7 +9,6 @@ mod cluster;
 mod cores;
 mod dns;
 mod fill;
-mod fleet;
 mod health;
 mod hollow;
 mod instructions;
@@ -59,14 +58,13 @@ const SUMMARY: [Part; 7] = [
 ];
 
 /// The parts that have their own section of the page.
-const ALONE: [Part; 9] = [
+const ALONE: [Part; 8] = [
     ("health", health::measure),
     ("watches", watches::measure),
     ("large", large::measure),
     ("production", large::production::measure),
     ("mesh", mesh::measure),
     ("hollow", hollow::measure),
-    ("agents", hollow::calibration::measure),
     ("kube", kube::measure),
     ("instructions", instructions::measure),
 ];
@@ -81,11 +79,8 @@ fn main() -> anyhow::Result<()> {
     );
     allow_connections();
     cores::take_those_of_servers();
-    if let Some(what) = fleet::inside() {
-        fleet::hand_over(&match what.as_str() {
-            "agents" => hollow::calibration::inside(),
-            _ => hollow::inside(),
-        });
+    if hollow::namespace::is_inside() {
+        println!("{}", serde_json::json!(hollow::inside()));
         return Ok(());
     }
 

@@ -1,26 +1,29 @@
 //! A datacenter with three real servers, two real clients and many hollow clients.
 
+use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tests::{Agent, SERVERS};
+use tests::{AddressBlock, Agent, Cluster, SERVERS};
 
 use super::clients::{Clients, SERVICES};
 use super::megabytes;
-use crate::fleet::Fleet;
+use crate::servers::servers_with;
 use crate::usage::peak_memory;
 
-pub(super) const REAL_CLIENTS: usize = 2;
+const REAL_CLIENTS: usize = 2;
 
 /// The longest wait for the catalog, and the polling interval.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Datacenter {
-    // Declared before `real`, so that the hollow clients stop before the servers.
+    // Declared before `cluster`, so that the clients stop before the servers, and before their directory is deleted.
     pub(super) hollow: Clients,
-    pub(super) real: Fleet,
+    pub(super) real_clients: Vec<Agent>,
+    _addresses: AddressBlock,
+    pub(super) cluster: Cluster,
     /// Number of hollow clients.
     pub(super) size: usize,
 }
@@ -35,21 +38,25 @@ pub(super) struct Start {
 }
 
 /// The configuration of all agents.
-pub(super) fn config() -> Value {
+fn config() -> Value {
     json!({"encrypt": "aG9sbG93IGNsaWVudHMgaW4gYSBiZW5jaG1hcmsgLi4=", "log_level": "warn"})
 }
 
 impl Datacenter {
     /// Starts the real agents, and then `size` hollow clients at once.
     pub(super) fn start(size: usize) -> (Self, Start) {
-        let mut real = Fleet::new(config());
-        real.grow(REAL_CLIENTS, SERVICES);
-        let servers = SERVERS.map(|name| format!("{}:8301", real.cluster.address(name)));
+        let cluster = servers_with(&config());
+        let addresses = AddressBlock::take();
+        let real_clients = start_real_clients(&cluster, &addresses);
+        let servers = SERVERS.map(|name| format!("{}:8301", cluster.address(name)));
         let mut datacenter = Self {
             hollow: Clients::new(&config(), &servers),
-            real,
+            real_clients,
+            _addresses: addresses,
+            cluster,
             size,
         };
+        datacenter.wait_for_services_of(REAL_CLIENTS);
         let start = datacenter.start_hollow_clients();
         (datacenter, start)
     }
@@ -57,29 +64,30 @@ impl Datacenter {
     fn start_hollow_clients(&mut self) -> Start {
         let begun = Instant::now();
         self.hollow.start(1..=self.size);
-        let instances = (self.size + REAL_CLIENTS) * SERVICES + SERVERS.len();
-        wait("all services", || {
-            let usage = self.get("/v1/operator/usage")?;
-            equal(&usage["Usage"]["dc1"]["ServiceInstances"], instances)
-        });
+        self.wait_for_services_of(self.size + REAL_CLIENTS);
         let registered = begun.elapsed();
         self.wait_for_health(0);
-        let peak = self
-            .real
-            .servers()
-            .map(|server| peak_memory(server.pid()))
-            .max();
+        let peak = self.servers().map(|server| peak_memory(server.pid())).max();
         Start {
             registered,
             peak_megabytes: megabytes(peak.unwrap_or(0)),
         }
     }
 
+    /// Waits until the catalog has the services of this many clients.
+    fn wait_for_services_of(&self, clients: usize) {
+        let instances = clients * SERVICES + SERVERS.len();
+        wait("all services", || {
+            let usage = self.get("/v1/operator/usage")?;
+            equal(&usage["Usage"]["dc1"]["ServiceInstances"], instances)
+        });
+    }
+
     /// Waits until every real agent lists all members, `failed` of them as failed, and the catalog agrees.
     pub(super) fn wait_for_health(&self, failed: usize) {
         // The hub is a member, too.
         let all = self.size + 1 + REAL_CLIENTS + SERVERS.len();
-        for agent in self.agents() {
+        for agent in self.servers().chain(&self.real_clients) {
             wait(&format!("the members of {}", agent.name), || {
                 let found = [count(agent, "members")?, count(agent, "failed")?];
                 (found == [all, failed])
@@ -96,16 +104,35 @@ impl Datacenter {
     }
 
     fn get(&self, path: &str) -> Result<Value, String> {
-        let reply = self.real.cluster["A"].http().get(path);
+        let reply = self.cluster["A"].http().get(path);
         let reply = reply.map_err(|error| error.to_string())?;
         (reply.status == 200)
             .then(|| reply.json())
             .ok_or(reply.text())
     }
 
-    pub(super) fn agents(&self) -> impl Iterator<Item = &Agent> {
-        self.real.servers().chain(&self.real.agents)
+    pub(super) fn servers(&self) -> impl Iterator<Item = &Agent> {
+        SERVERS.into_iter().map(|name| &self.cluster[name])
     }
+}
+
+/// Starts the real clients. Each registers as many services as a hollow client, named `s0`, `s1` and so on.
+fn start_real_clients(cluster: &Cluster, addresses: &AddressBlock) -> Vec<Agent> {
+    let mut config = config();
+    config["services"] = (0..SERVICES)
+        .map(|n| json!({"name": format!("s{n}"), "port": 8000 + n, "tags": ["v1"]}))
+        .collect();
+    let file = cluster.path("client.json").display().to_string();
+    fs::write(&file, config.to_string()).expect("a file in a temporary directory");
+
+    let start = |number: usize| {
+        let name = format!("f{number}");
+        let mut agent = Agent::new(&name, addresses.ip(number as u8 + 1), &cluster.path(&name));
+        let server = cluster.address(SERVERS[number]);
+        agent.start(&["-config-file", &file, "-retry-join", &server]);
+        agent
+    };
+    (0..REAL_CLIENTS).map(start).collect()
 }
 
 /// Waits for a condition that may take minutes, and prints its state periodically.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tests::Agent;
 
+use super::datacenter::Datacenter;
 use super::{MINUTE, largest_megabytes, shortened};
-use crate::fleet::Fleet;
 use crate::usage::CpuMark;
 
 #[derive(Clone, Copy)]
@@ -21,25 +21,25 @@ pub(super) struct Rest {
 }
 
 impl Rest {
-    /// Measures the real agents of a datacenter whose `size` clients have just started.
-    pub(super) fn measure(fleet: &Fleet, size: usize) -> Self {
+    /// Measures the real agents of a datacenter whose clients have just started.
+    pub(super) fn measure(datacenter: &Datacenter) -> Self {
         // After this interval, the clients begin their periodic full syncs with the catalog.
-        let first_sync = agent::local::full_sync_interval(size);
+        let first_sync = agent::local::full_sync_interval(datacenter.size);
         sleep(shortened(first_sync).max(MINUTE / 2));
         // Each client syncs once per interval.
         let time = shortened(first_sync.min(MINUTE * 6)).max(MINUTE / 2);
         let mark = |agent: &Agent| CpuMark::of(agent.pid());
-        let servers: Vec<_> = fleet.servers().map(mark).collect();
-        let clients: Vec<_> = fleet.agents.iter().map(mark).collect();
+        let servers: Vec<_> = datacenter.servers().map(mark).collect();
+        let clients: Vec<_> = datacenter.real_clients.iter().map(mark).collect();
         sleep(time);
         let server = servers.iter().map(CpuMark::used_since).max();
         let client =
             clients.iter().map(CpuMark::used_since).sum::<Duration>() / clients.len() as u32;
         Self {
             server_cores: server.unwrap_or_default().div_duration_f64(time),
-            server_megabytes: largest_megabytes(fleet.servers()),
+            server_megabytes: largest_megabytes(datacenter.servers()),
             client_millis: client.div_duration_f64(time) * 60e3,
-            client_megabytes: largest_megabytes(fleet.agents.iter()),
+            client_megabytes: largest_megabytes(datacenter.real_clients.iter()),
         }
     }
 }

@@ -16,7 +16,7 @@ impl Datacenter {
     /// Kills and restarts all servers.
     pub(super) fn restart(&mut self) -> Row {
         let served = self.hollow.read_on_each(REQUEST_PERIOD);
-        let cluster = &mut self.real.cluster;
+        let cluster = &mut self.cluster;
         SERVERS.iter().for_each(|name| cluster[*name].kill());
         SERVERS.iter().for_each(|name| cluster[*name].start(&[]));
         write_until_accepted(&cluster.http_clients(&SERVERS), "first");
