@@ -95,13 +95,13 @@ fn main() -> anyhow::Result<()> {
         eprintln!("This run is partial or has a BENCH_ variable, so it will not write the page.");
     }
 
-    let begun = Instant::now();
     let rows: Vec<Row> = chosen(&part).into_iter().flat_map(measured).collect();
-    let about = page::describe(begun.elapsed(), versions(&rows, consul));
-    let text = format!("{}\n{about}", table::render(&rows));
-    println!("{text}");
+    let caption = page::caption(&versions(&rows, consul));
+    let text = format!("{}\n{caption}", table::render(&rows));
+    let machine = page::machine();
+    println!("{text}\n{machine}");
     if let Some(section) = section {
-        page::write(section, &text);
+        page::write(section, &text, &machine);
     }
     Ok(())
 }

@@ -1,7 +1,6 @@
-//! Writes the generated sections of the benchmarks page. Each has the table, and a description of the versions and the machine.
+//! Writes the generated sections of the benchmarks page. Each has a table, and a caption with the date and the versions.
 
 use std::fs;
-use std::time::Duration;
 
 use crate::cores;
 
@@ -10,41 +9,31 @@ const PAGE: &str = concat!(
     "/../docs/reference/benchmarks.md"
 );
 
-/// The date, software and hardware of a run.
-struct Run {
-    /// The date, formatted like `2026-07-01`.
-    date: String,
-    took: Duration,
-    /// Names and versions.
-    programs: Vec<String>,
-    processor: String,
-    cores: usize,
-    /// The number of cores that are reserved for the load generator.
-    generator_cores: usize,
-    memory_bytes: u64,
-    kernel: String,
+/// Returns the sentence below a table. `programs` are names with versions.
+pub(crate) fn caption(programs: &[String]) -> String {
+    let date = jiff::Timestamp::now().strftime("%Y-%m-%d");
+    format!("Measured on {date} with {}.", programs.join(", "))
 }
 
-/// Describes a run on this machine. `took` is its duration.
-pub(crate) fn describe(took: Duration, programs: Vec<String>) -> String {
+/// Describes this machine.
+pub(crate) fn machine() -> String {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let processor = field(&read("/proc/cpuinfo"), "model name");
+    // On some architectures, `/proc/cpuinfo` has no model name.
+    let processor = field(&read("/proc/cpuinfo"), "model name")
+        .unwrap_or_else(|| std::env::consts::ARCH.to_owned());
+    let use_of_cores = match cores::of_generator() {
+        0 => "shared by the servers and the load generator".to_owned(),
+        count => format!("{count} of them for the load generator alone"),
+    };
     let memory = field(&read("/proc/meminfo"), "MemTotal");
-    let kilobytes = memory.and_then(|text| text.split(' ').next()?.parse().ok());
-    sentence(&Run {
-        date: jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(),
-        took,
-        programs,
-        // On some architectures, `/proc/cpuinfo` has no model name.
-        processor: processor.unwrap_or_else(|| std::env::consts::ARCH.to_owned()),
-        cores: cores::count(),
-        generator_cores: cores::of_generator(),
-        memory_bytes: kilobytes.unwrap_or(0_u64) * 1024,
-        kernel: rustix::system::uname()
-            .release()
-            .to_string_lossy()
-            .into_owned(),
-    })
+    let kilobytes = memory.and_then(|text| text.split(' ').next()?.parse::<u64>().ok());
+    format!(
+        "Machine: {processor}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
+        cores::count(),
+        // Round up to the nominal size, because `MemTotal` excludes the memory that the kernel reserves.
+        kilobytes.unwrap_or(0).div_ceil(1 << 20),
+        rustix::system::uname().release().to_string_lossy(),
+    )
 }
 
 /// The value of the first line `NAME : VALUE`.
@@ -54,36 +43,25 @@ fn field(text: &str, name: &str) -> Option<String> {
     Some(value.trim().to_owned())
 }
 
-fn sentence(run: &Run) -> String {
-    let use_of_cores = match run.generator_cores {
-        0 => "shared by the servers and the load generator".to_owned(),
-        count => format!("{count} of them for the load generator alone"),
-    };
-    let duration = match run.took.as_secs().div_ceil(60) {
-        1 => "1 minute".to_owned(),
-        minutes => format!("{minutes} minutes"),
-    };
-    format!(
-        "Measured on {}. The run took {duration} and used {}.\nMachine: {}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
-        run.date,
-        run.programs.join(", "),
-        run.processor,
-        run.cores,
-        // Round up to the nominal size, because `MemTotal` excludes the memory that the kernel reserves.
-        run.memory_bytes.div_ceil(1 << 30),
-        run.kernel,
-    )
-}
-
 /// Writes a section into the page.
-pub(crate) fn write(section: &str, text: &str) {
+pub(crate) fn write(section: &str, text: &str, machine: &str) {
     let written = fs::read_to_string(PAGE)
         .map_err(|error| error.to_string())
-        .and_then(|page| replace(&page, section, text))
+        .and_then(|page| replace(&page, section, &with_machine(&page, text, machine)))
         .and_then(|page| fs::write(PAGE, page).map_err(|error| error.to_string()));
     match written {
         Ok(()) => eprintln!("written to {PAGE}"),
         Err(why) => panic!("{PAGE} was not changed: {why}"),
+    }
+}
+
+/// Appends the description of the machine to a section's text, unless the introduction of the page already has it.
+fn with_machine(page: &str, text: &str, machine: &str) -> String {
+    let mut introduction = page.lines().take_while(|line| !line.starts_with("## "));
+    if introduction.any(|line| line == machine) {
+        text.to_owned()
+    } else {
+        format!("{text}\n{machine}")
     }
 }
 
@@ -154,24 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn the_description_of_a_run_names_the_versions_and_the_machine() {
-        let mut run = Run {
-            date: "2026-07-01".to_owned(),
-            took: Duration::from_secs(725),
-            programs: vec!["consulcluster 0.2.0".to_owned(), "etcd 3.6.4".to_owned()],
-            processor: "Some CPU".to_owned(),
-            cores: 2,
-            generator_cores: 0,
-            memory_bytes: 24_000_000_000,
-            kernel: "6.1.0".to_owned(),
-        };
+    fn a_table_names_its_machine_only_if_the_introduction_describes_another() {
+        let page = "# Benchmarks\nMachine: A.\n\n## Summary\nMachine: B.\n";
+        assert_eq!(with_machine(page, "table", "Machine: A."), "table");
         assert_eq!(
-            sentence(&run),
-            "Measured on 2026-07-01. The run took 13 minutes and used consulcluster 0.2.0, etcd 3.6.4.\n\
-             Machine: Some CPU, 2 cores, shared by the servers and the load generator; 23 GB of memory, Linux 6.1.0."
+            with_machine(page, "table", "Machine: B."),
+            "table\nMachine: B."
         );
-        run.generator_cores = 1;
-        assert!(sentence(&run).contains("1 of them for the load generator alone"));
     }
 
     #[test]
