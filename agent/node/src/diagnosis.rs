@@ -247,7 +247,7 @@ fn expiring_intermediate(
 ) -> Option<Problem> {
     let steps = vec![match &observed.primary {
         None => Step::agent(
-            "Only the former primary datacenter could renew it. Create a new root:",
+            "Only the former primary datacenter could renew this certificate. Create a new root:",
             "connect ca rotate",
             &["-force"],
         ),
@@ -295,7 +295,7 @@ fn failing_checks(catalog: &CatalogHealth) -> Vec<Problem> {
         let what = format!("{critical} of {total} {things} {verb} a critical {part}.");
         let mut arguments = vec!["-type=checks", "-state=critical"];
         arguments.extend(catalog.stale.then_some("-stale"));
-        let text = "List the critical checks, and repair what their output reports:";
+        let text = "List the critical checks, and fix the errors in their output:";
         Problem::new(
             kind,
             Warning,

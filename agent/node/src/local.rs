@@ -100,7 +100,7 @@ impl Node {
             let may_read = permissions.may(resource, name, Access::Read);
             if !may_read && let Row::Service(id) | Row::Check(id) = &mut unsynced.row {
                 "<hidden>".clone_into(id);
-                "names and details need service:read and node:read"
+                "to see names and details, use a token with service:read and node:read"
                     .clone_into(&mut unsynced.refusal.text);
             }
         }

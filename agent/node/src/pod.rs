@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_of_the_daemon_set_finds_its_cluster() {
+    fn daemon_set_pod_derives_its_cluster_from_its_name_and_resolv_conf() {
         let resolv_conf =
             "search prod.svc.cluster.local svc.cluster.local\nnameserver 10.96.0.10\n";
         let found = of_daemon_set("c-client-agent-x7k2p", resolv_conf);

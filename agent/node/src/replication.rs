@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn replication_continues_with_later_rows_after_one_is_refused() {
+    async fn replication_continues_with_the_next_command_after_one_is_refused() {
         let commands = || (1..=4).map(|up_to| Command::ReapTombstones { up_to });
         let mut tried = 0;
         let result = apply_all(commands(), |command| {

@@ -113,7 +113,7 @@ async fn voters(node: &Node, n: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_manual_bootstrap_sequence_works() {
+async fn manual_bootstrap_forms_three_voters_and_the_first_server_can_rejoin() {
     let fixture = Fixture::new();
     let a = fixture.start(1, r#", "bootstrap": true"#).await;
     until("a leads", async || status(&a).is_leader()).await;
@@ -167,7 +167,7 @@ async fn the_manual_bootstrap_sequence_works() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn concurrent_calls_of_finish_joint_do_not_disturb_a_removal() {
+async fn server_removal_succeeds_while_finish_joint_is_called_concurrently() {
     let fixture = Fixture::new();
     let a = fixture.start(1, r#", "bootstrap": true"#).await;
     until("a leads", async || status(&a).is_leader()).await;
@@ -467,7 +467,7 @@ async fn futures_of_frequent_requests_are_small() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_datacenters_can_send_only_client_requests() {
+async fn server_only_requests_from_another_datacenter_are_refused() {
     use agent_rpc::{Promise, Request, Response};
     let fixture = Fixture::new();
     let a = fixture.start(1, r#", "bootstrap": true"#).await;

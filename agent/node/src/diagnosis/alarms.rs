@@ -52,7 +52,7 @@ fn replace_data(alarm: &Alarm, node: &str) -> Vec<Step> {
         AlarmKind::DivergedHistory => format!(
             "Decide which history to keep. These steps discard the history of {node}, including writes that exist only there."
         ),
-        _ => "The majority has the right state.".to_owned(),
+        _ => "The majority of the servers has the correct state.".to_owned(),
     };
     vec![
         set_aside(&decision, node),
@@ -88,10 +88,10 @@ fn refused_join(
             // With ACLs, the stray cluster has different tokens or none, so advise the offline form of `set-aside`.
             if *has_acls || observed.has_acls {
 Step::manual(format!(
-                    "Writes that exist only on that server are lost. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
+                    "Writes that exist only on that server will be lost. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
                 ))
 } else {
-set_aside("Writes that exist only on that server are lost.", node)
+set_aside("Writes that exist only on that server will be lost.", node)
 },
             Step::manual(format!("Start the agent on {node} again.")),
         ]),

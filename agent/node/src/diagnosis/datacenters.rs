@@ -96,7 +96,7 @@ fn describe(datacenter: &UnreachableDatacenter, is_primary: bool) -> (String, Ve
             "Start the servers of {name}, or allow TCP and UDP to their WAN gossip port (8302 by default)."
         )),
         Step::manual(
-            "If they are new or have new addresses, add one to `retry_join_wan`, and run `agent join -wan` with it.",
+            "If those servers are new or have new addresses, add the address of one server to `retry_join_wan`, and run `agent join -wan` with it.",
         ),
     ];
     // A secondary datacenter needs its primary, so never advise removing the primary's servers.

@@ -20,7 +20,7 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
     });
     let stuck = observed.stuck.as_ref().map(|what| {
         let remedy = format!(
-            "Restart the agent on {node}, unless its liveness probe or systemd does. Then report this bug with its log."
+            "Restart the agent on {node}, unless its liveness probe or systemd restarts it. Then report this bug, and attach the agent's log."
         );
         let what = format!("The agent on {node} is stuck: {what}.");
         Problem::new(Kind::Stuck, Severity::Critical, what, vec![Step::manual(remedy)])

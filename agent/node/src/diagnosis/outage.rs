@@ -122,7 +122,7 @@ fn not_joined(observed: &ClusterObservations) -> (String, Vec<Step>) {
     if !unanswered.is_empty() {
         let addresses: Vec<String> = unanswered.iter().map(ToString::to_string).collect();
         steps.push(Step::manual(format!(
-            "If the join fails, find out which process listens at {}, and compare its gossip key and TLS settings with those of {node}. A recovery is refused until that process has joined or stopped. If it is no server of this cluster, see docs/operate/recovery.md.",
+            "If the join fails, find out which process listens at {}, and compare its gossip key and TLS settings with those of {node}. A recovery is refused until that process has joined or stopped. If the process is not a server of this cluster, see docs/operate/recovery.md.",
             list(&addresses)
         )));
     }
@@ -234,13 +234,13 @@ fn recovery(
 ) -> Vec<Step> {
     let (condition, loss) = if are_all_up {
         (
-            "Only if no data directory with these entries is left",
+            "Only if no remaining data directory has the missing log entries",
             "The missing writes are lost.",
         )
     } else {
         (
-            "Only if they are permanently lost, and will never start with their old data",
-            "Writes that only they had are lost.",
+            "Only if the unavailable servers are permanently lost, and will never start with their old data",
+            "Writes that exist only on the unavailable servers will be lost.",
         )
     };
     let Some(Survivor {
@@ -303,7 +303,7 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
         (
             format!("no server with data is alive: {}", names(&down)),
             format!(
-                "Start {} again with their data directories. Only if those are lost: stop the clients and all new servers, form a new cluster with empty data directories, restore a snapshot, and start the clients again with the new servers in `retry_join`.",
+                "Start {} again with their data directories. Only if the data directories are lost: stop the clients and all new servers, form a new cluster with empty data directories, restore a snapshot, and start the clients again with the new servers in `retry_join`.",
                 names(&down)
             ),
         )
@@ -318,7 +318,7 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
         (
             format!("these servers belong to no cluster yet: {}", names(&alive)),
             format!(
-                "If any server has already been started with `-bootstrap`, its cluster exists: {join}. Only if none ever was, restart one server with `-bootstrap`."
+                "If any server has already been started with `-bootstrap`, its cluster exists: {join}. Only if no server has ever run with `-bootstrap`, restart one server with `-bootstrap`."
             ),
         )
     };

@@ -93,7 +93,7 @@ fn unauthorized(proxies: &[&ProxyStatus]) -> Option<Problem> {
             ),
         ],
         (_, Some(accessor)) if first.kind == CONNECT_PROXY => vec![Step::agent(
-            "Grant that permission. In this datacenter, a service identity has all that a sidecar needs:",
+            "Grant that permission. In this datacenter, a service identity grants all permissions that a sidecar needs:",
             "acl token update",
             &[
                 &format!("-accessor-id={accessor}"),
@@ -164,7 +164,7 @@ fn problem(
     };
     if proxies.len() > 1 {
         steps.push(Step::agent(
-            "List the others, each with its cause:",
+            "List the other affected proxies, each with its cause:",
             "connect proxy-status",
             &[],
         ));

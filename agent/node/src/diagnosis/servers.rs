@@ -242,7 +242,7 @@ impl Cluster<'_> {
             return None;
         }
         let name = &self.servers.iter().rfind(|s| s.voter && !s.leader)?.name;
-        let text = format!("Or remove one, for example {name}. Run on {name}:");
+        let text = format!("Or remove one server, for example {name}. Run on {name}:");
         Some(warning(
             Kind::EvenVoters,
             format!(

@@ -146,7 +146,7 @@ fn token_steps(
     }
     if rows.iter().any(|row| !row.needs_agent_token) {
         steps.push(Step::manual(
-            "Register each of these services and checks again with a valid token that has service:write on the service, or node:write for a check of the node. A check that came inside a service is registered with it. For a definition in a file, set its `token` or `acl.tokens.config_file_service_registration`, and run `agent reload`.",
+            "Register each of these services and checks again with a valid token that has service:write on the service, or node:write for a check of the node. For a check that is part of a service definition, register that service again. For a definition in a file, set its `token` or `acl.tokens.config_file_service_registration`, and run `agent reload`.",
         ));
     }
     steps

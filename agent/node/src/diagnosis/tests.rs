@@ -215,7 +215,7 @@ fn diagnosis_explains_why_servers_have_not_formed_a_cluster() {
 type Row = (fn(&mut Cluster), Severity, &'static str, &'static str);
 
 #[test]
-fn each_problem_has_a_remedy() {
+fn each_fault_is_reported_with_the_expected_severity_and_remedy() {
     use Severity::{Critical, Warning};
     #[rustfmt::skip]
     let rows: [Row; 24] = [
@@ -275,7 +275,7 @@ fn voter_failed_in_gossip_counts_for_the_quorum_only_if_caught_up() {
 }
 
 #[test]
-fn stalled_disk_or_stuck_agent_suppresses_other_explanations_of_a_missing_leader() {
+fn stalled_disk_or_stuck_agent_is_the_only_reported_cause_of_a_missing_leader() {
     let stall = agent_env::PendingCall {
         operation: "sync",
         directory: std::path::Path::new("/data/raft").into(),
@@ -302,7 +302,7 @@ fn stalled_disk_or_stuck_agent_suppresses_other_explanations_of_a_missing_leader
 }
 
 #[test]
-fn recovery_picks_the_highest_term_then_index_then_first_name() {
+fn recovery_picks_the_server_with_the_most_recent_log_and_breaks_ties_by_name() {
     for (ends, wanted) in [
         ([(2, 900), (3, 10), (2, 950)], "s2"),
         ([(2, 900), (2, 10), (2, 950)], "s3"),
@@ -388,7 +388,7 @@ fn server_that_has_left_is_advised_to_rejoin_instead_of_recovering() {
 }
 
 #[test]
-fn joining_voters_unknown_to_gossip_is_advised_before_a_recovery() {
+fn diagnosis_advises_joining_voters_of_unknown_state_before_it_advises_a_recovery() {
     let cluster = after_leave();
     assert_eq!(cluster.survivor().as_deref(), Some("s1"));
     let problem = &cluster.problems()[0];
@@ -400,7 +400,7 @@ fn joining_voters_unknown_to_gossip_is_advised_before_a_recovery() {
 }
 
 #[test]
-fn recovery_also_compares_servers_outside_the_raft_configuration() {
+fn recovery_can_pick_a_server_that_is_not_in_the_raft_configuration() {
     let mut cluster = Cluster::with_survivors([(2, 900), (2, 900), (3, 950)]);
     cluster.servers.remove(2);
     assert_eq!(cluster.survivor().as_deref(), Some("s3"));
@@ -409,7 +409,7 @@ fn recovery_also_compares_servers_outside_the_raft_configuration() {
 }
 
 #[test]
-fn set_aside_is_advised_only_if_the_other_raft_history_has_a_leader() {
+fn diverged_server_is_advised_to_discard_its_data_only_if_the_others_have_a_leader() {
     let mut cluster = Cluster::with_survivors([(2, 900); 3]);
     let (alarm, _) = alarm_of(AlarmKind::DivergedHistory);
     cluster
@@ -473,7 +473,7 @@ fn roots(ends: i64) -> Vec<Arc<CaRoot>> {
 }
 
 #[test]
-fn expected_states_are_not_reported_as_problems() {
+fn harmless_states_such_as_a_leaving_server_are_not_reported_as_problems() {
     let none: [fn(&mut Cluster); 5] = [
         // A server restarts or leaves.
         |c| c.lose(2, Status::Leaving),
@@ -616,7 +616,7 @@ impl Cluster {
 }
 
 #[test]
-fn dead_server_is_the_only_cause_and_its_consequences_stay_in_the_list() {
+fn dead_server_is_reported_as_the_root_cause_followed_by_its_consequences() {
     let cluster = without_second_server();
     assert_eq!(cluster.causes(), [Kind::ServerDown]);
 
@@ -688,7 +688,7 @@ fn unhealthy_server_counts_as_restarting_only_shortly_after_a_graceful_restart()
 }
 
 #[test]
-fn bootstrap_server_is_not_expected_back_if_three_voters_remain() {
+fn bootstrap_server_that_left_is_not_reported_if_three_voters_remain() {
     let mut cluster = Cluster::of(4);
     cluster.lose(2, Status::Left);
     cluster.servers.remove(1);
@@ -698,7 +698,7 @@ fn bootstrap_server_is_not_expected_back_if_three_voters_remain() {
 }
 
 #[test]
-fn leave_counts_as_a_restart_only_for_the_server_with_the_bootstrap_flag() {
+fn server_that_left_is_reported_as_restarting_only_if_it_had_the_bootstrap_flag() {
     let mut cluster = Cluster::of(3);
     cluster.lose(2, Status::Left);
     cluster.servers.remove(1);

@@ -96,7 +96,7 @@ impl Health {
             // Add a suffix to the name, because a healthy server may be using the same name by now.
             (
                 format!("{name} (no member)"),
-                format!("Server {name}, whose Raft ID no current member has,"),
+                format!("Server {name}, whose Raft ID belongs to no current member,"),
             )
         } else {
             (name.clone(), format!("Server {name}"))
@@ -127,7 +127,7 @@ impl Health {
                     "If {name} was stopped, or its data was set aside, this alarm ends within two minutes. Otherwise stop it, and run `agent operator raft set-aside -data-dir=DIR` there before it starts again."
                 )
             } else {
-                "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside -data-dir=DIR` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned()
+                "A data directory was copied, restored from an older backup, or left out of a recovery. Decide which history to keep, and stop the servers of the other history. To add a stopped server again, run `agent operator raft set-aside -data-dir=DIR` on it and start it; to read its old data, run `agent clone` on a copy of its data directory.".to_owned()
             },
         };
         (alarm, cause)

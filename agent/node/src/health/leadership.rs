@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocked_port_is_reported_instead_of_missing_entries() {
+    fn blocked_port_takes_precedence_over_a_lagging_log_as_the_reason_for_no_election() {
         let status = Status::of_leader(1, 1, 10);
         let committed = WireLogId { term: 1, index: 11 };
         let found = |blocked: BTreeSet<RaftId>| {

@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn table_in_the_limits_documentation_matches_the_rules_of_each_request_kind() {
+    fn limits_documentation_lists_the_correct_limits_for_each_request_kind() {
         let manual = include_str!("../../../../docs/reference/limits.md");
         let session = agent_state::Session::plain(Uuid::nil(), "n");
         let node = session.node.clone();
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_classified_by_its_content_not_by_its_wrapper() {
+    fn request_has_the_same_rate_limit_class_with_or_without_a_token_and_datacenter() {
         let delete = Command::Kv(KvCommand {
             key: "k".into(),
             op: KvOp::Delete,
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_that_the_cluster_needs_are_exempt_from_limits() {
+    fn restore_autopilot_and_raft_requests_are_exempt_from_rate_limits() {
         let restore = Command::Restore(RestoreCommand::Commit {
             id: Uuid::nil(),
             parts: 0,

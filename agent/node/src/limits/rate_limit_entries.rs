@@ -27,7 +27,7 @@ pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<
                 log(entry, limit.as_ref());
             }
             for (client, rate) in &clients {
-                tracing::info!(target: "rpc", ?client, rate, "the rate-limit config entry limits a client");
+                tracing::info!(target: "rpc", ?client, rate, "applying a per-client limit from the rate-limit config entry");
             }
             limiter.rates.set_client_rates(clients);
         }

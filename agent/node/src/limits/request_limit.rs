@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_over_a_limit_are_refused_and_dropped_permits_are_released() {
+    fn request_over_the_limit_is_refused_until_a_permit_is_dropped() {
         let limit = RequestLimit::with_limits(2, 100, 1);
         let first = limit.proposal(60).unwrap();
         assert!(limit.proposal(41).is_none(), "too many bytes");

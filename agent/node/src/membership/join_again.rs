@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_always_retry_the_join_but_clients_only_if_no_server_with_data_is_alive() {
+    fn client_skips_the_periodic_join_while_a_server_with_data_is_alive_but_a_server_does_not() {
         let alive = server(1, Status::Alive, true);
         let failed = server(2, Status::Failed, true);
         let left = server(3, Status::Left, true);

@@ -6,10 +6,10 @@ use agent_acl::{Access, Permissions, Resource};
 use agent_rpc::{ProxyList, ProxyState, ProxyStatus};
 use agent_state::RegisteredProxy;
 
-const NO_REPORT: &str =
-    "its agent has not reported: it is down, older than 0.4.0, or its agent token lacks node:write";
-const NO_RESPONSE: &str = "a server that may serve it does not respond, or is older than 0.4.0";
-const NO_STREAM: &str = "its checks pass, but it has had no stream since its agent started";
+const NO_REPORT: &str = "the proxy's agent has not reported: the agent is down, older than 0.4.0, or its agent token lacks node:write";
+const NO_RESPONSE: &str =
+    "a server that may serve this proxy does not respond, or is older than 0.4.0";
+const NO_STREAM: &str = "the proxy's checks pass, but it has had no stream since its agent started";
 const HIDDEN: &str =
     "hidden: needs service:write on this service, or read access to all services and nodes";
 
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_prefers_the_newest_report_of_one_agent_and_an_open_stream_among_agents() {
+    fn merged_proxy_status_prefers_the_newer_status_unless_another_agent_has_an_open_stream() {
         let of_client = |state, second| row("client", "client", state, second);
         assert_eq!(
             merged(of_client(InSync, 1), Some(of_client(Disconnected, 2))),

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn open_stream_overrides_a_refusal_and_states_decay_to_behind_or_disconnected() {
+    fn proxy_with_an_open_stream_is_not_shown_as_refused_and_old_states_expire() {
         let mut streams = Streams::default();
         let now = Instant::now();
         let open = OpenStream {

@@ -205,7 +205,7 @@ impl Server {
             UndoProposal::Outdated => return Ok(Some(Outcome::Bool(false))),
             UndoProposal::TooLarge(key) => {
                 return Err(Error::Refused(format!(
-                    "this undo must skip keys that belong to sessions, such as {key:?}, and is too large to do so: undo its subfolders one by one, each with -index"
+                    "this undo must skip keys that belong to sessions, such as {key:?}, and is too large to do so in one transaction: undo the subfolders one by one, each with -index"
                 )));
             }
             UndoProposal::Txn(ops) => Command::Txn(ops),

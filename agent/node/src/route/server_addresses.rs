@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn address_book_prefers_the_live_then_the_configured_server() {
+    fn address_of_a_duplicated_server_is_the_live_one_or_else_the_configured_one() {
         let server = |host: u8, status| {
             let tags = [("port", "8300"), ("raft_id", "7")];
             let member = Member::clone(&member(host, 1, status, true));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_are_reported_as_gone_or_back_after_failure_recovery_and_restart() {
+    fn server_is_reported_as_gone_when_it_fails_and_as_back_when_it_returns() {
         let mut servers = AliveServers::default();
         let a = SocketAddr::from(([127, 0, 0, 1], 8300));
         let back = || Changes {

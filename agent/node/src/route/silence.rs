@@ -359,7 +359,7 @@ impl Pinger {
             let next_attempt = Instant::now() + interval;
             interval_max = interval * 4;
             if timeout(SILENCE_TIME, router.is_silent_to_leader(self.server)).await == Ok(true) {
-                tracing::warn!(target: "rpc", "server responds neither to this agent nor to the leader, using the others: server={}", self.server);
+                tracing::warn!(target: "rpc", "server responds neither to this agent nor to the leader, using the other servers: server={}", self.server);
                 self.monitor.set(Liveness::Down);
                 return;
             }

@@ -247,7 +247,7 @@ impl Server {
         let id = self.env.random.uuid();
         let Ok(pieces) = u32::try_from(saved.pieces.len()) else {
             return Err(Error::Refused(
-                "the snapshot has too many pieces".to_owned(),
+                "the snapshot has too many pieces to be transferred".to_owned(),
             ));
         };
         held.add(id, saved.pieces, slot);
@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn snapshot_save_waits_for_a_slot_until_a_held_snapshot_is_fetched_or_abandoned() {
+    async fn snapshot_save_waits_while_too_many_earlier_snapshots_are_being_downloaded() {
         let held = HeldSnapshots::default();
         let start = Instant::now();
         let [a, b, c] = [1, 2, 3].map(Uuid::from_u128);

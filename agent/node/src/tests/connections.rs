@@ -237,7 +237,7 @@ async fn client_without_servers_rejoins_its_own_cluster_but_not_another_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_leader_is_reported_without_a_quorum() {
+async fn server_reports_that_it_has_no_leader_after_the_quorum_is_lost() {
     let quick = r#", "performance": {"rpc_hold_timeout": "50ms"}"#;
     let bootstrap = format!(r#"{quick}, "bootstrap": true"#);
     // The survivor is first the former leader, then a follower.

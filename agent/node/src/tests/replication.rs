@@ -205,7 +205,7 @@ async fn restored_secondary_recognizes_its_primary_by_acls_ca_roots_or_config_en
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_secondary_that_has_turned_the_mesh_off_keeps_its_entries() {
+async fn restored_secondary_without_a_mesh_does_not_replicate_entries_from_a_rebuilt_primary() {
     let fixture = Fixture::new();
     let (_, saved) = former_federation(&fixture).await;
     let without_mesh = r#", "connect": {"enabled": false}"#;
@@ -269,7 +269,7 @@ async fn secondary_replicates_from_a_promoted_datacenter_without_running_accept_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn secondary_refuses_a_config_entry_from_a_client_that_lacks_primary_datacenter() {
+async fn client_without_primary_datacenter_cannot_write_config_entries_in_a_secondary() {
     let fixture = Fixture::new();
     let server = leader(&fixture, 1, "dc2", "dc1").await;
     let client = fixture.start(9, r#", "datacenter": "dc2""#).await;
@@ -299,7 +299,7 @@ async fn a_read_limit_in_the_primary_does_not_hold_up_replication() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secondary_writes_no_bootstrap_entries() {
+async fn secondary_datacenter_does_not_write_its_bootstrap_config_entries() {
     let fixture = Fixture::new();
     let more = r#", "bootstrap": true, "primary_datacenter": "dc9",
         "config_entries": {"bootstrap": [{"kind": "service-defaults", "name": "web"}]}"#;

@@ -122,7 +122,7 @@ fn table_hashes_depend_on_the_acl_token_secrets() {
 }
 
 #[test]
-fn comparison_is_due_after_a_change_but_takes_at_most_one_percent_of_the_time() {
+fn state_comparisons_are_spaced_so_that_hashing_takes_at_most_one_percent_of_the_time() {
     let holders = |generation| (1, BTreeSet::from([(1, generation)]));
     for (covered, hash_seconds, generation, seconds, expected) in [
         (Some(7), 0, 1, 9999, false),

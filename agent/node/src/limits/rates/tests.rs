@@ -105,7 +105,7 @@ fn requests_over_a_limit_are_counted_in_every_mode_but_disabled() {
 }
 
 #[test]
-fn log_lines_about_refused_requests_are_rate_limited_and_omitted_ones_are_counted() {
+fn log_lines_over_the_log_rate_limit_are_counted_as_dropped() {
     let rates = server(limits(RequestMode::Permissive, Some(0.0), None));
     let exceeded = Exceeded {
         operation: READ,
@@ -228,7 +228,7 @@ fn an_address_over_its_limit_is_refused_unless_it_is_a_server() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn health_recoveries_are_limited_separately_from_other_writes() {
+async fn updates_that_improve_health_have_a_separate_rate_limit_from_other_writes() {
     let rates = server(limits(RequestMode::Enforcing, None, Some(0.1)));
     let kind = crate::limits::operations::Kind::Recovery;
     for operation in [WRITE, Operation { kind, ..WRITE }] {

@@ -71,7 +71,7 @@ fn letters(number: usize) -> String {
 }
 
 #[test]
-fn runaway_writer_is_stopped_within_half_the_reserve_so_other_apps_can_fail_over() {
+fn runaway_writer_can_use_at_most_half_of_the_quota_reserve() {
     let leaks: [fn(usize) -> Command; 11] = [
         |n| key(format!("apps/jobs/{n}"), 0),
         |n| key(format!("apps/jobs/{}/state", letters(n)), 100),
@@ -111,7 +111,7 @@ fn runaway_writer_is_stopped_within_half_the_reserve_so_other_apps_can_fail_over
 }
 
 #[test]
-fn reserve_refunds_deleted_rows_but_not_rows_of_pending_writes() {
+fn quota_reserve_is_freed_by_deletes_but_stays_charged_for_pending_writes() {
     let mut leader = Leader::default();
     let write = |n| key(format!("a/{n}"), 50_000);
     for n in 0..100 {
@@ -125,7 +125,7 @@ fn reserve_refunds_deleted_rows_but_not_rows_of_pending_writes() {
 }
 
 #[test]
-fn lock_is_admitted_next_to_a_runaway_writer_of_random_keys() {
+fn lock_is_admitted_although_a_runaway_writer_fills_the_same_key_prefix() {
     let mut leader = Leader::default();
     assert!((1..5000).any(|n| !leader.write(key(format!("service/{}/state", letters(n)), 200))));
     let write = KvWrite {

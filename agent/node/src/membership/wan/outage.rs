@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn datacenter_is_unreachable_if_all_servers_failed_and_the_primary_also_if_none_is_known() {
+    fn datacenter_with_only_failed_servers_or_primary_without_servers_is_unreachable() {
         let members = [
             ("dc2", Status::Alive),
             ("dc2", Status::Failed),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn primary_counts_as_new_unless_it_is_the_known_cluster_or_was_restored_from_it() {
+    fn primary_datacenter_counts_as_rebuilt_if_its_cluster_is_unrelated_to_the_known_one() {
         let former = server("dc1", Status::Failed, &[(MEMBER_OF, 2), (RESTORED_FROM, 1)]);
         let known = [KnownServer::of(&former, 0)];
         for (datacenter, clusters, is_new) in [

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_from_a_leaderless_server_neither_replaces_nor_confirms_a_newer_result() {
+    fn outdated_reply_from_a_leaderless_server_does_not_refresh_the_cache() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let seen = |known: &Known, now| (known.reply.index, known.age(at(now)).as_secs());

@@ -211,7 +211,7 @@ mod tests {
     use agent_gossip::Tags;
 
     #[test]
-    fn acl_settings_of_the_stricter_half_of_the_servers_apply_unless_those_servers_left() {
+    fn stricter_acl_settings_apply_if_at_least_half_of_the_current_servers_have_them() {
         let server = |status, acls| {
             Arc::new(Member {
                 name: "server".to_owned(),

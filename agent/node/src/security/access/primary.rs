@@ -283,7 +283,7 @@ impl Authorizer {
                 match not_replicated(acl, token, links.required(store)) {
                     // Refuse the token, because the missing policy or role may contain a deny rule.
                     Some(name) => unresolved(&format!(
-                        "its policy or role {name:?} is not replicated yet; see /v1/acl/replication, and check acl.tokens.replication"
+                        "the token's policy or role {name:?} is not replicated yet; see /v1/acl/replication, and check acl.tokens.replication"
                     )),
                     None => Ok(TokenRules::of(acl, token, &self.datacenter)),
                 }
@@ -398,8 +398,7 @@ impl Route<'_> {
             matches!(fetched, Fetched::Missing) || self.scope.caller.secret() == ANONYMOUS_SECRET;
         let server = self.server();
         if is_lost && server.is_some_and(|server| server.sees_new_primary(&server.shared.load())) {
-            let why =
-                "it is a new cluster, which has not restored a snapshot of the previous primary";
+            let why = "the primary is a new cluster, which has not restored a snapshot of the previous primary";
             return Fetched::Failed(Error::Refused(why.to_owned()));
         }
         fetched
@@ -473,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn rate_limit_error_does_not_extend_the_cache_and_only_async_cache_uses_expired_tokens() {
+    fn rate_limit_error_from_the_primary_does_not_extend_the_life_of_a_cached_token() {
         for (down_policy, uses_old) in [
             (DownPolicy::ExtendCache, false),
             (DownPolicy::AsyncCache, true),
@@ -501,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn token_is_refused_until_its_policies_are_replicated_unless_they_were_deleted() {
+    fn token_is_refused_while_one_of_its_existing_policies_is_not_replicated() {
         let id = uuid::Uuid::from_u128(7);
         let mut token = AclToken::default();
         token.grants.policies = vec![agent_state::GLOBAL_MANAGEMENT, id];

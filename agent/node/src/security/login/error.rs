@@ -18,10 +18,10 @@ pub(super) enum VerifyError {
     #[error("cannot query Kubernetes: {0}")]
     Kubernetes(agent_client::Error),
     #[error(
-        "its type is \"oidc\", which requires a browser login: use the web interface, or login -type=oidc"
+        "the auth method's type is \"oidc\", which requires a browser login: use the web interface, or login -type=oidc"
     )]
     NeedsBrowser,
-    #[error("its provider has no metadata")]
+    #[error("the OIDC provider has no metadata")]
     NoMetadata,
     #[error("the provider rejected the authorization code: {0}")]
     CodeRejected(agent_client::Error),
@@ -30,14 +30,14 @@ pub(super) enum VerifyError {
     /// The userinfo request failed. This is only logged.
     #[error(transparent)]
     Userinfo(agent_client::Error),
-    #[error("it could not be verified in time")]
+    #[error("the login could not be verified in time")]
     Timeout,
 }
 
 /// Why an issuer's key set could not be fetched.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeySetError {
-    #[error("its issuer cannot be queried: {0}")]
+    #[error("the auth method's issuer cannot be queried: {0}")]
     FetchMetadata(FetchError),
     #[error("{url} cannot be read: {error}")]
     ParseMetadata {
@@ -46,13 +46,13 @@ pub(super) enum KeySetError {
     },
     #[error("{url} reports the issuer {reported:?}: OIDCDiscoveryURL must match it exactly")]
     IssuerMismatch { url: String, reported: String },
-    #[error("its issuer's jwks_uri: {0}")]
+    #[error("the issuer's jwks_uri: {0}")]
     KeysUrl(EndpointError),
-    #[error("its keys cannot be fetched: {0}")]
+    #[error("the auth method's keys cannot be fetched: {0}")]
     FetchKeys(FetchError),
     #[error("{url}: {error}")]
     ParseKeys { url: String, error: login::Error },
-    #[error("its issuer does not respond")]
+    #[error("the auth method's issuer does not respond")]
     Timeout,
 }
 

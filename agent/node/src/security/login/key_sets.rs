@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn unreachable_issuer_is_retried_after_a_pause_while_its_cached_keys_last_an_hour() {
+    async fn cached_keys_stay_valid_for_an_hour_while_the_issuer_is_unreachable() {
         let fixture = Fixture::new();
         for _ in 0..5 {
             let why = fixture.find(Wanted::Any, false).await.unwrap_err();

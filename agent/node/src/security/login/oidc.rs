@@ -93,7 +93,7 @@ impl Server {
             AuthMethodConfig::Oidc(oidc) => Ok((method, oidc)),
             AuthMethodConfig::Jwt(_) | AuthMethodConfig::Kubernetes(_) => {
                 let why = format!(
-                    "it is of type {:?}, and requires a bearer token",
+                    "the auth method is of type {:?}, and requires a bearer token",
                     method.kind
                 );
                 Err(refused(&method, why))
