@@ -73,7 +73,7 @@ pub(super) enum Pass {
 /// Why a message is not passed to Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("this server is being recovered without the sender")]
+    #[error("this server is in a quorum recovery that excludes the sender")]
     LeftOut,
     #[error("the histories differ: {0}")]
     Fork(Fork),

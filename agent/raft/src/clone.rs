@@ -100,7 +100,7 @@ pub async fn write_voter(
     };
     let mut last = replayed
         .last
-        .ok_or_else(|| io::Error::other("it has no log entries"))?;
+        .ok_or_else(|| io::Error::other("the Raft directory has no log entries"))?;
 
     let known = replayed.known.get(former.raft_id());
     let name = known.map(|node| node.name.clone()).unwrap_or_default();

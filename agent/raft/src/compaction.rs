@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_is_due_when_the_log_is_long_or_large_and_exceeds_the_last_snapshot() {
+    fn snapshot_is_due_when_the_log_exceeds_a_threshold_and_the_size_of_the_last_snapshot() {
         let options = Options {
             snapshot_threshold: 30,
             snapshot_log_bytes: 3000,

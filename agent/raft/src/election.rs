@@ -91,7 +91,9 @@ pub(super) struct Leadership {
 /// Why a leader steps down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum StepDown {
-    #[error("another server knows of a later leader, or of committed entries that this log lacks")]
+    #[error(
+        "another server knows of a later leader, or of committed entries that this server's log lacks"
+    )]
     Superseded,
     #[error("no server has taken over the leadership")]
     TransferExpired,
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_steps_down_when_a_transfer_or_a_stall_times_out() {
+    fn leader_steps_down_if_a_leadership_transfer_or_a_commit_takes_too_long() {
         let reason = |transfer_time, stall_time| {
             reason_to_step_down(Leadership {
                 is_superseded: false,

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_diverged_process_is_a_copy_only_if_it_does_not_answer_at_the_known_address() {
+    async fn diverged_server_counts_as_a_copy_only_if_another_process_answers_at_its_address() {
         let led_by = |leader| {
             let mut epochs = Epochs::default();
             epochs.record_leader(2, leader);

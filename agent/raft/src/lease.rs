@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn leadership_transfer_waives_the_lease_for_the_term() {
+    fn leadership_transfer_invalidates_the_lease_for_the_rest_of_the_term() {
         let lease = Lease::new(LENGTH);
         let now = now();
         let active = lease.active(&leader(), &confirmed(3, now)).unwrap();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn single_voter_has_a_lease_without_confirmations_until_it_votes() {
+    fn single_voter_holds_the_lease_without_heartbeats_until_it_votes_in_a_later_term() {
         let lease = Lease::new(LENGTH);
         let before = now();
         let membership = openraft::Membership::new_with_defaults(vec![[1].into()], [2]);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn no_lease_without_leadership_or_before_an_entry_of_the_term_is_applied() {
+    fn lease_requires_a_leader_that_has_applied_an_entry_of_its_own_term() {
         let lease = Lease::new(LENGTH);
         let now = now();
         let mut metrics = leader();

@@ -401,7 +401,7 @@ impl Peer {
                 self.matched = None;
                 tracing::warn!(
                     target: "raft",
-                    "{} has lost log entries that it had stored, so its disk was rolled back: sending them again",
+                    "{} has lost log entries that it had stored, so its disk was rolled back: sending the entries again",
                     self.name
                 );
             }

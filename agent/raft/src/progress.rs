@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn stage_counts_as_stalled_only_while_its_pending_work_makes_no_progress() {
+    fn sync_or_commit_counts_as_stalled_only_while_pending_work_makes_no_progress() {
         let mut progress = Progress::default();
         let start = Instant::now();
         let mut stage_at = |second, samples| {
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn staleness_is_measured_from_the_arrival_of_the_last_applied_commit_index() {
+    fn state_counts_as_current_as_of_the_time_its_commit_index_was_received() {
         let mut freshness = Freshness::default();
         let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);

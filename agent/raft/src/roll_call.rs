@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_voter_delays_the_roll_call_until_joining_ends_and_the_listen_time_passes() {
+    fn startup_waits_for_an_absent_voter_until_joining_ends_and_a_minimum_time_passes() {
         assert!(!after(LISTEN_TIME / 2, &[Responded, Absent]).is_complete());
         let mut call = after(LISTEN_TIME, &[Responded, Absent]);
         assert!(call.is_complete());
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn single_voter_waits_for_the_listen_time_and_for_servers_in_gossip() {
+    fn single_voter_waits_a_minimum_time_and_for_answers_from_servers_in_gossip() {
         assert!(!after(Duration::ZERO, &[]).is_complete());
         let mut call = after(LISTEN_TIME, &[]);
         assert!(call.is_complete());

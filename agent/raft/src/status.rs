@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn quorum_of_successors_excludes_silent_lagging_full_and_stalled_voters() {
+    fn silent_lagging_full_or_stalled_voters_do_not_count_as_possible_new_leaders() {
         assert!(leader_of_three().has_quorum_of_successors());
         let changes: [fn(&mut Status); 4] = [
             |status| status.contacts.extend([(3, Duration::from_secs(1))]),

@@ -81,7 +81,9 @@ pub enum Error {
     #[error("too many concurrent calls to {0}")]
     Busy(SocketAddr),
     /// The two sides have no protocol version in common. Nothing was sent.
-    #[error("protocol version {found}, this node speaks {own}: run the same version everywhere")]
+    #[error(
+        "the peer speaks protocol version {found}, this node speaks {own}: run the same version everywhere"
+    )]
     Version {
         /// Versions of the other side.
         found: VersionRange,

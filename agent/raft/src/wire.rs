@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn transfer_ends_only_the_lease_of_the_preceding_term() {
+    fn vote_request_of_a_transfer_overrides_only_the_lease_of_the_preceding_term() {
         let own = Vote::new_committed(4, 2);
         for (term, leadership_transfer, expected) in [
             (5, true, Some(own)),
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_is_the_same_whether_or_not_its_last_command_is_copied() {
+    fn append_frame_has_the_same_bytes_with_and_without_zero_copy_encoding() {
         const LARGE: usize = COPIED_BYTES_MAX + 1;
         let cases: [(&[usize], usize); 5] = [
             (&[], 0),
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn route_round_trips_and_leaves_the_following_bytes() {
+    fn route_header_round_trips_without_consuming_the_payload() {
         let route = Route {
             cluster: Uuid::from_u128(5),
             from: 1,

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn batch_of_several_requests_yields_to_collect_more_but_a_single_request_does_not() {
+    async fn batch_waits_for_more_requests_only_if_it_already_has_several() {
         // Initial requests, yields during which another request arrives, and expected batch size.
         for (first, more, expected) in [
             (1, 9, 1),

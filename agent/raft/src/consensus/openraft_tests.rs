@@ -209,7 +209,7 @@ impl Fixture {
 }
 
 #[tokio::test(start_paused = true)]
-async fn election_succeeds_although_a_pre_vote_refusal_names_the_former_leader() {
+async fn election_succeeds_although_a_rejected_pre_vote_names_the_previous_leader() {
     Fixture::follower().await.lead().await;
 }
 
@@ -235,7 +235,7 @@ async fn full_queues_do_not_deadlock_raft_after_a_slow_vote_sync() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn append_success_is_ignored_after_a_later_conflict() {
+async fn follower_acknowledgement_does_not_count_after_the_follower_loses_its_log() {
     for has_lost_log in [false, true] {
         let server = Fixture::follower().await;
         server.lead().await;
@@ -253,7 +253,7 @@ async fn append_success_is_ignored_after_a_later_conflict() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshot_that_covers_logged_entries_is_acknowledged_only_after_they_are_synced() {
+async fn snapshot_is_acknowledged_only_after_the_log_entries_that_it_covers_are_synced() {
     let server = Fixture::follower().await;
     server.disk.set_sync_suspended(true);
     let request = AppendEntriesRequest {

@@ -153,7 +153,7 @@ async fn learner_is_added_while_an_older_snapshot_is_being_taken() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn role_watch_wakes_only_for_the_first_heartbeat_of_a_leader() {
+async fn role_watcher_is_woken_by_the_first_heartbeat_but_not_by_the_next() {
     let consensus = start_empty(Arc::new(MemoryDisk::new()), Options::with_multiplier(5)).await;
     let mut status = consensus.watch();
     for is_first in [true, false] {

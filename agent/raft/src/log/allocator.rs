@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn reserving_a_segment_writes_no_zeros_but_filling_syncs_them_in_chunks() {
+    fn zeros_are_written_and_synced_in_chunks_only_for_a_filled_segment() {
         // The file is created, extended, synced and renamed.
         let reserved = 4;
         let writes = 16;

@@ -143,7 +143,7 @@ pub enum Error {
         found: u64,
     },
     /// The log cannot be reset to an entry before the last purged one. Nothing was changed.
-    #[error("cannot reset the log to entry {asked}: it is purged up to {purged}")]
+    #[error("cannot reset the log to entry {asked}: the log is already purged up to {purged}")]
     ResetBeforePurged {
         /// Last purged index.
         purged: u64,

@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn only_written_entries_leave_the_cache() {
+    fn cache_evicts_only_entries_that_are_written_to_disk() {
         let mut index = index_of(&[(1, 0), (1, 1), (1, 2), (1, 3)], 2 * weight(&entry(1, 0)));
         assert_eq!(indexes(&index.plan(0, 9, usize::MAX)).1, [0, 1, 2, 3]);
         index.written(0, location(1, 512));

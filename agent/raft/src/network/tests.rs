@@ -88,7 +88,7 @@ async fn commit_index_is_sent_after_the_delay_if_no_entries_follow() {
 }
 
 #[tokio::test]
-async fn log_probe_is_not_coalesced_with_a_request_at_another_log_position() {
+async fn appends_at_different_log_positions_are_not_coalesced() {
     let requests = vec![append(5, 0, 1), append(2, 1, 1), append(3, 0, 2)];
     assert_eq!(sent(requests).await, [(5, 0, 1), (2, 1, 1), (3, 0, 2)]);
 }
@@ -153,7 +153,7 @@ async fn leader_connects_to_a_dead_server_less_than_ten_times_a_second() {
 
 /// openraft does not purge entries while it is sending them, and only a failure tells it that sending has stopped.
 #[tokio::test(start_paused = true)]
-async fn every_stream_to_a_dead_server_fails_despite_the_shared_backoff() {
+async fn append_streams_to_a_dead_server_fail_instead_of_hanging_in_the_reconnect_backoff() {
     let server = peer(Arc::new(FakeNet::new(Server::Down, Duration::ZERO))).server;
     let node = PeerNode {
         addr: server.configured,
@@ -207,7 +207,7 @@ async fn heartbeat_timeout_is_longer_than_the_heartbeat_interval() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn transfer_and_campaign_waive_the_lease_of_the_term_that_they_end() {
+async fn sending_a_transfer_or_vote_request_invalidates_the_lease_of_the_ending_term() {
     let mut peer = peer(Arc::new(FakeNet::new(Server::Down, Duration::ZERO)));
     let lease = peer.server.shared.lease.clone();
     let option = || RPCOption::new(Duration::from_millis(60));

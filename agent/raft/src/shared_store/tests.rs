@@ -74,7 +74,7 @@ fn list(prefix: &str) -> Query {
 }
 
 #[test]
-fn already_changed_query_returns_at_once() {
+fn blocking_query_with_an_outdated_index_returns_at_once() {
     let mut store = Store::default();
     let index = set(&mut store, "a", "1");
     let shared = SharedStore::new(store);
@@ -85,7 +85,7 @@ fn already_changed_query_returns_at_once() {
 }
 
 #[test]
-fn a_publication_between_reading_and_waiting_is_not_missed() {
+fn write_between_reading_and_waiting_wakes_the_blocking_query() {
     let mut store = Store::default();
     let shared = SharedStore::new(store.clone());
     let query = get("a");
@@ -148,7 +148,7 @@ fn write_wakes_only_its_key_and_prefixes() {
 }
 
 #[test]
-fn query_with_a_second_uncounted_wait_is_counted_as_one_waiting_query() {
+fn query_that_waits_for_two_changes_is_counted_once() {
     let shared = SharedStore::new(Store::default());
     let query = get("a");
     let other = Query::Sessions;
@@ -236,7 +236,7 @@ fn replaced_store_wakes_every_query_even_with_lower_indexes() {
 }
 
 #[test]
-fn checkpoint_is_the_state_at_the_noop_even_if_later_commands_share_its_batch() {
+fn checkpoint_excludes_commands_that_follow_its_noop_in_the_same_batch() {
     let shared = SharedStore::new(Store::default());
     let mut store = Store::default();
     set(&mut store, "a", "before");
@@ -255,7 +255,7 @@ fn checkpoint_is_the_state_at_the_noop_even_if_later_commands_share_its_batch() 
 }
 
 #[test]
-fn waiter_that_joins_during_a_publication_is_woken() {
+fn query_that_starts_waiting_during_a_write_is_woken() {
     const ROUNDS: u64 = 20_000;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -314,7 +314,7 @@ impl std::task::Wake for Flag {
 }
 
 #[tokio::test]
-async fn cached_indexes_of_a_large_prefix_are_right_for_every_version() {
+async fn cached_indexes_of_a_large_prefix_equal_the_computed_ones_in_every_store_version() {
     use agent_state::{Command, KvCommand, KvOp, KvWrite, Stamped};
     let kv = |key: String, op| Command::Kv(KvCommand { key, op });
     let set = |key: &str, flags| {

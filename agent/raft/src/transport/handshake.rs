@@ -79,7 +79,7 @@ async fn is_confirmed(stream: &mut BoxStream) -> io::Result<bool> {
 
 /// The reason for closing a connection to a server of another cluster.
 #[derive(Debug, thiserror::Error)]
-#[error("the server there belongs to cluster {found}, not to {expected}")]
+#[error("the server at this address belongs to cluster {found}, not to {expected}")]
 pub(super) struct OtherCluster {
     found: Uuid,
     expected: Uuid,

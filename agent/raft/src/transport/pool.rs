@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connection_is_retired_after_a_long_call_timeout_but_not_after_a_short_one() {
+    async fn timeout_of_a_call_discards_the_connection_only_if_the_timeout_was_long() {
         let pool = pool(ms(0));
         let connections = || pool.connections.lock().len();
         for (timeout, expected) in [(ms(10), 1), (ms(1000), 0)] {

@@ -77,7 +77,7 @@ fn assert_no_violation(all: &[Bounds]) {
 
 #[test]
 #[rustfmt::skip]
-fn no_property_is_broken_with_one_fault() {
+fn model_violates_no_safety_property_with_one_fault() {
     assert_no_violation(&[
         Bounds { crashes: 1, ..ONE_ELECTION },
         Bounds { rollbacks: 1, ..ONE_ELECTION },
@@ -108,7 +108,7 @@ fn no_property_is_violated_in_the_larger_soak_test_searches() {
 }
 
 #[test]
-fn each_rule_is_necessary() {
+fn disabling_any_admission_rule_violates_a_safety_property() {
     for (rule, violation, steps) in COUNTEREXAMPLES {
         assert_eq!(replay(steps, Some(rule)).err(), Some(violation), "{rule:?}");
         assert_eq!(replay(steps, None).err(), None, "{rule:?}");
@@ -129,7 +129,7 @@ fn search_finds_a_violation_when_a_rule_is_disabled() {
 /// In both cases the roll call reaches a server whose log has every committed entry.
 #[test]
 #[rustfmt::skip]
-fn rollback_loses_a_write_if_nobody_reports_the_last_commit_or_leader() {
+fn disk_rollback_can_lose_a_write_if_no_peer_reports_the_last_commit_or_leader() {
     let unknown_commit = [
         Write(0), Append(0, 1), Commit(0), Restart(0, Rollback, &[1, 2]),
         Campaign(2), Ask(2, 0), Lead(2), Append(2, 0), Commit(2),

@@ -45,7 +45,7 @@ fn disk_of(files: &[(PathBuf, Vec<u8>)]) -> MemoryDisk {
 }
 
 #[test]
-fn every_flipped_byte_is_reported_or_harmless() {
+fn flipping_any_log_byte_causes_an_error_or_leaves_all_entries_intact() {
     run(async {
         let Log { disk, entries } = closed_log().await;
         let files = segment_files(&disk);
@@ -118,7 +118,7 @@ fn segment_whose_file_name_has_the_wrong_number_is_reported() {
 }
 
 #[test]
-fn every_truncation_is_reported_or_loses_nothing() {
+fn truncating_a_segment_causes_an_error_or_leaves_all_entries_intact() {
     run(async {
         let Log { disk, entries } = closed_log().await;
         let files = segment_files(&disk);
