@@ -82,7 +82,7 @@ impl AclDuty {
         {
             tracing::warn!(
                 target: "acl",
-                "the next leader creates the deleted management token again: change acl.tokens.initial_management of all servers, restart them, and then delete the token if it exists"
+                "the next leader will recreate the deleted management token. To prevent that, change acl.tokens.initial_management of all servers, restart them, and then delete the token if it exists"
             );
         }
     }
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn initial_token_is_waited_for_only_if_one_is_configured() {
+    fn leader_waits_for_the_initial_token_only_if_one_is_configured() {
         assert!(duty("").is_settled());
         let duty = duty("s");
         assert!(!duty.is_settled());

@@ -77,7 +77,7 @@ impl Subject {
     fn remedy(&self) -> Option<&'static str> {
         match self {
             Subject::Autopilot => Some(
-                "set it with 'operator autopilot set-config', and correct the autopilot block of the servers",
+                "set the autopilot configuration with 'operator autopilot set-config', and correct the autopilot block of the servers",
             ),
             Subject::InitialToken => Some("correct acl.tokens.initial_management of the servers"),
             Subject::ConfigEntry { .. } => Some(
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_refusal_is_reported_once_even_if_each_attempt_outlasts_the_pause() {
+    fn repeated_refusal_is_reported_once_even_if_attempts_take_longer_than_the_backoff() {
         let mut backoff = Backoff::default();
         let mut now = Instant::now();
         let mut reports = 0;
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_change_pauses_only_its_own_subject_and_each_reason_is_reported_once() {
+    fn refused_change_delays_only_further_changes_to_the_same_member_or_server() {
         let mut backoff = Backoff::default();
         let now = Instant::now();
         assert!(backoff.refused(member(), "taken", now));
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn consecutive_expiry_commands_are_never_paused() {
+    fn expiry_commands_cause_no_backoff_however_frequent() {
         let mut backoff = Backoff::default();
         let now = Instant::now();
         for _ in 0..100 {

@@ -203,7 +203,7 @@ impl LeadershipState {
         if self.backoff.made(subject, now) {
             tracing::warn!(
                 target: "consul",
-                "the leader's changes to {name} keep being overwritten, backing off: something else also writes it"
+                "the leader's changes to {name} keep being overwritten, backing off: another client or agent writes the same data"
             );
         }
     }

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn lock_delays_end_together_when_their_time_is_over() {
+    fn lock_delays_that_are_due_are_ended_by_a_single_command() {
         let mut store = store_with_lock_delays(&["a", "b"]);
         let now = Instant::now();
         let mut expiry = expiry(now);
@@ -232,7 +232,7 @@ mod tests {
 
     /// This keeps one deleted row from blocking the expiry of the others.
     #[test]
-    fn expiry_commands_succeed_even_if_their_rows_no_longer_exist() {
+    fn expiry_commands_succeed_even_if_their_targets_no_longer_exist() {
         let mut store = store_with_lock_delays(&["a"]);
         let delayed = store.lock_delays().map(|(key, _)| key).collect();
         let coordinate = NodeCoordinate {

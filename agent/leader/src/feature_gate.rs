@@ -83,7 +83,7 @@ impl FeatureGate {
             // If the state already uses the feature, an older server cannot read it anyway and must not block the others.
             Some(feature) if !self.supports(feature) && !store.uses(feature) => {
                 Err(Error::Refused(format!(
-                    "a server in this cluster runs a version without the feature {}, and would stop at this command: upgrade it first",
+                    "a server in this cluster runs a version without the feature {}, and would stop when it applies this command: upgrade that server first",
                     feature.tag()
                 )))
             }
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn down_peer_blocks_only_new_features_that_it_has_not_announced() {
+    fn failed_server_blocks_a_new_feature_unless_it_has_announced_support() {
         let mut raft = agent_raft::Status::of_leader(1, 1, 1);
         raft.peers.insert(2, PeerNode::default());
         let passes = |members: &[Arc<Member>], step| {

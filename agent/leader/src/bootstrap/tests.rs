@@ -50,7 +50,7 @@ fn expected_servers_form_a_cluster_only_after_trying_all_join_addresses() {
 }
 
 #[test]
-fn existing_raft_state_overrides_every_flag() {
+fn server_with_raft_state_ignores_bootstrap_and_bootstrap_expect() {
     let members = [member(1, &[])];
     for mode in [Bootstrap::Never, Bootstrap::Alone, expects(3)] {
         let s = Situation {
@@ -142,7 +142,7 @@ fn no_cluster_is_formed_with_too_few_servers_or_conflicting_flags() {
 }
 
 #[test]
-fn servers_without_bootstrap_expect_count_as_expected_servers_but_are_chosen_last() {
+fn servers_with_bootstrap_expect_are_preferred_as_founding_voters() {
     let flag = [("expect", "3")];
     let members = [
         member(1, &[]),

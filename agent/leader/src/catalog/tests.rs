@@ -271,7 +271,7 @@ fn member_in_backoff_does_not_delay_the_other_members() {
 }
 
 #[test]
-fn a_new_leader_waits_for_nodes_that_gossip_has_not_found_yet() {
+fn new_leader_waits_before_removing_catalog_nodes_that_are_missing_from_gossip() {
     let server = member(1, "consul", Status::Alive);
     let client = member(2, "node", Status::Alive);
     let mut store = Store::default();
@@ -292,7 +292,7 @@ fn a_new_leader_waits_for_nodes_that_gossip_has_not_found_yet() {
 }
 
 #[test]
-fn changed_members_are_compared_at_once_and_the_others_in_slices() {
+fn changed_members_are_reconciled_at_once_and_the_others_in_periodic_batches() {
     let numbered = |number: usize, status| {
         Arc::new(Member {
             name: format!("n{number:04}"),
@@ -350,7 +350,7 @@ fn changed_members_are_compared_at_once_and_the_others_in_slices() {
 }
 
 #[test]
-fn slice_is_split_over_two_calls_if_members_plus_nodes_exceed_its_size() {
+fn reconcile_batch_is_split_if_it_has_too_many_members_and_catalog_nodes() {
     let named = |letter: char| {
         (0..SLICE - 1).map(move |number| {
             Arc::new(Member {

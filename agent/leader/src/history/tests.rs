@@ -225,7 +225,7 @@ fn servers_formed_with_bootstrap_expect_are_recorded_as_voters_from_the_start() 
 }
 
 #[test]
-fn new_leader_records_the_entries_that_the_former_leader_missed() {
+fn new_leader_records_the_history_events_that_the_previous_leader_missed() {
     let mut leader = Leader::with_cluster_id(&[1], true);
     leader.write();
     leader.join(2);
@@ -349,7 +349,7 @@ fn stopped_server_is_recorded_as_failed_only_after_the_restart_window() {
 
 /// A leader of 0.6.0 reads an entry about a run as "is a voter", and would then never record the promotion.
 #[test]
-fn process_of_a_learner_is_recorded_only_after_its_promotion() {
+fn version_of_a_learner_is_recorded_only_after_its_promotion() {
     let mut leader = Leader::with_cluster_id(&[1], true);
     leader.write();
     leader.join(2);

@@ -207,7 +207,7 @@ fn a_server_that_is_back_as_a_client_is_removed() {
 }
 
 #[test]
-fn left_server_is_removed_but_a_single_failed_voter_of_three_is_kept() {
+fn server_that_left_is_removed_but_one_failed_voter_of_three_is_kept() {
     for (status, expected) in [
         (Status::Left, true),
         (Status::Leaving, true),

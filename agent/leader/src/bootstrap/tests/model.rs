@@ -175,7 +175,7 @@ fn servers_form_one_cluster_if_any_of_them_has_bootstrap_expect() {
 }
 
 #[test]
-fn servers_that_expect_different_majorities_never_form_two_clusters() {
+fn three_servers_with_different_bootstrap_expect_never_form_two_clusters() {
     for model in Model::all(3, &[Bootstrap::Never, expects(2), expects(3)]) {
         for state in model.explore(vec![Disk::Empty; 3]) {
             assert!(count_clusters(&state) <= 1, "{:?}: {state:?}", model.modes);
