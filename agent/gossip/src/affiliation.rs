@@ -273,9 +273,9 @@ impl Clash<'_> {
                 );
             }
             Some(Outsider::Stray { node, .. }) => {
-                format!("that of '{node}' is probably the stray one")
+                format!("the cluster of '{node}' is probably the stray one")
             }
-            None => "decide which one to discard".to_owned(),
+            None => "decide which cluster to discard".to_owned(),
         };
         format!(
             "If both are meant to exist, correct the join address. Otherwise {choice}: stop its servers, move their data directories aside, start them without `-bootstrap`, and join again."
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn both_sides_name_the_same_cluster_to_discard_and_never_the_larger_one() {
+    fn both_sides_of_a_cluster_conflict_advise_discarding_the_smaller_newer_cluster() {
         let real = server("real", "dc1", 1);
         let stray = server("stray", "dc1", 2);
         let large = pool(&[&real], 3, 900_000);
@@ -333,12 +333,15 @@ mod tests {
                 what.contains("(voters: 1, log index: 7, age: 7 s)"),
                 "{what}"
             );
-            assert!(remedy.contains("that of 'stray' is probably"), "{remedy}");
+            assert!(
+                remedy.contains("the cluster of 'stray' is probably"),
+                "{remedy}"
+            );
         }
         let old = pool(&[&real], 1, 900_000);
         let new = pool(&[&stray], 3, 7);
         let remedy = old.clash_with(&new).unwrap().remedy();
-        assert!(remedy.contains("decide which one"), "{remedy}");
+        assert!(remedy.contains("decide which cluster"), "{remedy}");
     }
 
     #[test]

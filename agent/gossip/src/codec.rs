@@ -69,7 +69,7 @@ pub(crate) enum DecodeError {
     #[error("version {0} of the gossip protocol is not supported")]
     Version(u8),
     /// The message is encrypted, and this node has no key.
-    #[error("it is encrypted, and this node has no gossip key ('encrypt')")]
+    #[error("the message is encrypted, and this node has no gossip key ('encrypt')")]
     Encrypted,
     /// A value is invalid.
     #[error("invalid {0}")]

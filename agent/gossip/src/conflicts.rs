@@ -21,7 +21,7 @@ const RETENTION: Duration = Duration::from_secs(65);
 const CONFLICTS_MAX: usize = 32;
 
 /// The remedy for two processes with one node id.
-pub(crate) const DUPLICATE_REMEDY: &str = "One of the two runs on a copy of the other's data directory: stop the copy. To make a separate cluster from it, run `agent clone DATA_DIR`; to make a new node, start it with an empty data directory.";
+pub(crate) const DUPLICATE_REMEDY: &str = "One of the two processes runs on a copy of the other's data directory: stop the copy. To make a separate cluster from it, run `agent clone DATA_DIR`; to make a new node, start it with an empty data directory.";
 
 /// A contact that was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -497,7 +497,7 @@ impl Driver {
             Ok(_) if !self.settings.allows(from) => {
                 Err(format!("{from} is not in an allowed network"))
             }
-            Ok(data) if self.is_refused(data) => Err("its sender is not a member".to_owned()),
+            Ok(data) if self.is_refused(data) => Err("the sender is not a member".to_owned()),
             Ok(data) => self
                 .swim
                 .handle_data(data, &mut self.outbox)

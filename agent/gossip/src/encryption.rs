@@ -82,18 +82,18 @@ impl Encryption {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum OpenError {
     /// The message is not encrypted.
-    #[error("it is not encrypted, but encrypt_verify_incoming requires it")]
+    #[error("the message is not encrypted, but encrypt_verify_incoming requires encryption")]
     Plain,
     /// The message looks like HashiCorp Consul's gossip.
     #[error(
-        "it looks like an agent of Consul, which cannot be in one cluster with this one: see docs/start/migration.md"
+        "the sender looks like an agent of Consul, which cannot be in the same cluster as this agent: see docs/start/migration.md"
     )]
     Consul,
     /// No installed key decrypts the message.
     #[error("No installed keys could decrypt the message")]
     NoKey,
     /// A message with this number was received before.
-    #[error("it is a replay of an earlier message")]
+    #[error("the message is a replay of an earlier message")]
     Replayed,
     /// The message is too short.
     #[error("truncated")]
@@ -235,7 +235,7 @@ impl Sealer {
         if let (Some(file), Some(key)) = (&settings.file, &settings.key)
             && !ring.keys.has(key)
         {
-            tracing::warn!(target: "agent", "the keyring {} exists and does not contain the key of 'encrypt', which is ignored", file.display());
+            tracing::warn!(target: "agent", "the keyring {} exists and does not contain the key of 'encrypt', so 'encrypt' is ignored", file.display());
         }
     }
 

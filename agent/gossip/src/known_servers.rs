@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_oldest_unlisted_servers_are_evicted() {
+    fn full_list_evicts_the_oldest_servers_that_are_no_longer_members() {
         let mut known = KnownServers::default();
         for n in 1..=12 {
             let member = server(n.into(), &format!("s{n}"), Status::Alive);

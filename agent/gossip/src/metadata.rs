@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn intent_applies_to_its_generation_and_earlier_ones() {
+    fn leave_intent_does_not_apply_to_a_later_generation_of_the_member() {
         let mut metadata = MemberMetadata::new(OWN);
         assert!(metadata.learn_intent(OTHER, 5, Intent::Left));
         assert!(
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn record_or_intent_about_this_node_is_not_merged_but_marked_for_refutation() {
+    fn gossip_that_contradicts_this_nodes_own_state_is_refuted_instead_of_merged() {
         let mut metadata = MemberMetadata::new(OWN);
         metadata.set_own_record(record(3, 0));
         assert!(!metadata.learn_intent(OWN, 3, Intent::Forced));
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn announced_record_counts_as_missing_until_it_arrives() {
+    fn announced_member_metadata_is_requested_until_it_arrives() {
         let mut metadata = MemberMetadata::new(OWN);
         assert!(metadata.wants_record(&identity(1)), "nothing is known");
         metadata.learn_record(OTHER, record(1, 0));
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn reported_death_becomes_a_suspicion() {
+    fn live_member_that_another_node_reports_as_dead_is_only_suspected() {
         let mut metadata = MemberMetadata::new(OWN);
         let b = identity(5);
         let dead = |who: &Identity| Member::new(who.clone(), 3, State::Down);

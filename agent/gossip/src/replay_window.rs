@@ -77,7 +77,7 @@ mod tests {
     proptest! {
         /// Compares the window with a set of all numbers.
         #[test]
-        fn window_behaves_like_a_set_of_recent_numbers(steps in proptest::collection::vec(1_u64..1500, 1..400)) {
+        fn replay_window_accepts_exactly_the_recent_numbers_that_it_has_not_seen(steps in proptest::collection::vec(1_u64..1500, 1..400)) {
             let mut window = ReplayWindow::default();
             let mut all = BTreeSet::new();
             let mut highest = 0;

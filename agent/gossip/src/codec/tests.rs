@@ -181,7 +181,7 @@ proptest! {
     }
 
     #[test]
-    fn header_round_trips_and_encoding_it_records_the_own_incarnation(
+    fn header_round_trips_and_the_codec_remembers_the_senders_incarnation(
         src in identities(),
         src_incarnation in any::<u16>(),
         dst in identities(),

@@ -38,7 +38,7 @@ impl Driver {
     pub(super) fn on_rejoin(&mut self, who: &Identity) {
         tracing::warn!(
             target: "serf",
-            "declared dead by other members, returning: generation={}", who.generation,
+            "this node was declared dead by other members, rejoining: generation={}", who.generation,
         );
         let now = Instant::now();
         self.rejoins.retain(|at| now - *at < FLAPPING_PERIOD);

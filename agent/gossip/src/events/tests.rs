@@ -105,7 +105,7 @@ fn member_is_listed_once_its_record_is_known() {
 }
 
 #[test]
-fn dead_member_is_left_if_it_announced_its_leave_and_otherwise_failed() {
+fn dead_member_has_status_left_if_it_announced_its_leave_and_failed_otherwise() {
     let b = identity(2, "B", 1);
     let mut fixture = Fixture::with_member(&b);
     assert_eq!(fixture.down(&b), ["Failed 2"]);

@@ -142,7 +142,7 @@ async fn client_does_not_move_to_a_restored_cluster_while_its_server_may_be_froz
 }
 
 #[tokio::test]
-async fn client_moves_only_to_a_cluster_restored_from_its_current_or_former_cluster() {
+async fn client_moves_only_to_a_cluster_that_was_restored_from_one_it_belonged_to() {
     let mut own = server("A", 1).await;
     let mut client = client("C").await;
     client.join(&own).await.unwrap();
@@ -159,7 +159,7 @@ async fn client_moves_only_to_a_cluster_restored_from_its_current_or_former_clus
 }
 
 #[tokio::test]
-async fn server_that_returns_in_another_cluster_is_reported_by_both_sides() {
+async fn server_that_returns_with_another_cluster_id_causes_a_conflict_on_both_sides() {
     let a = server("A", 1).await;
     let b = server("B", 1).await;
     b.join(&a).await.unwrap();

@@ -203,7 +203,7 @@ async fn stats_list_consul_agents_unless_their_host_is_a_member() {
 }
 
 #[tokio::test]
-async fn silent_consul_agent_expires_from_the_recent_list_but_stays_in_stats() {
+async fn consul_agent_without_recent_contact_is_listed_only_in_stats() {
     let a = Peer::new("A").await;
     let other = std::net::IpAddr::from([127, 0, 0, 9]);
     tokio::time::pause();

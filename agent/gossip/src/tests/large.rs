@@ -72,7 +72,7 @@ async fn skip(time: Duration) {
 }
 
 #[tokio::test]
-async fn join_returns_a_sample_unless_the_joiner_does_not_support_paging() {
+async fn join_of_a_large_pool_returns_a_partial_member_list_if_the_joiner_supports_paging() {
     let (peers, _) = faulty_pool(&NAMES, large).await;
     let new = request(&peers[1], FrameKind::Join, Vec::new(), Some(Paging::Offer)).await;
     let names = Vec::from_iter(new.entries.iter().map(|entry| &*entry.member.id().name));
@@ -83,7 +83,7 @@ async fn join_returns_a_sample_unless_the_joiner_does_not_support_paging() {
 }
 
 #[tokio::test]
-async fn page_response_does_not_request_the_responders_own_entry() {
+async fn paged_sync_requests_only_the_entries_that_the_responder_lacks() {
     let peer = Peer::with("A", large).await;
     let states = 0;
     let events = 0;
@@ -181,7 +181,7 @@ async fn mass_departure_triggers_comparisons_that_find_missed_deaths() {
 }
 
 #[tokio::test]
-async fn partitioned_pool_merges_and_reforms_after_all_members_restart() {
+async fn large_pool_recovers_from_a_partition_and_from_a_restart_of_all_members() {
     let (peers, faults) = faulty_pool(&NAMES, large).await;
     let cut_off = peers[6..].iter().map(|peer| peer.settings.advertise.ip());
     faults.lock().isolated.extend(cut_off);

@@ -96,7 +96,7 @@ async fn member_with_a_new_address_replaces_its_old_entry() {
 }
 
 #[tokio::test]
-async fn node_returns_after_losing_its_snapshot_and_a_clock_reset() {
+async fn node_rejoins_after_its_snapshot_is_lost_and_its_clock_is_reset() {
     struct ResetClock;
     impl agent_env::Clock for ResetClock {
         fn unix_ms(&self) -> u64 {
