@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_apply_only_with_priority_and_a_missing_rate_is_unlimited() {
+    fn rate_limit_entry_applies_only_if_its_priority_field_is_true() {
         let limit = |config: Value| RateLimit::with_priority(&entry(&config).unwrap());
         assert_eq!(limit(json!({"ReadRate": 0})), None);
         assert_eq!(limit(json!({"ReadRate": 0, "Priority": false})), None);

@@ -381,7 +381,7 @@ fn with_other_part(value: &mut Value, mut at: usize, other: Value) {
 proptest! {
     /// No function that derives values from entries panics on any accepted entry.
     #[test]
-    fn derived_values_never_panic_for_any_entry(
+    fn computing_chains_and_gateways_from_mutated_entries_never_panics(
         changes in proptest::collection::vec((0..20_usize, any::<u32>(), trees()), 0..12),
     ) {
         let mut raw = samples();
@@ -523,7 +523,7 @@ fn removing_an_unknown_source_keeps_an_entry_that_only_requires_a_jwt() {
 }
 
 #[test]
-fn maps_may_be_lists_of_blocks_and_proxy_defaults_need_no_name() {
+fn proxy_defaults_without_a_name_and_with_maps_written_as_lists_are_accepted() {
     let entry = shown(
         json!({"Kind": "proxy-defaults", "Config": [{"protocol": "http"}], "Meta": [{"a": "1"}, {"b": "2"}]}),
     );

@@ -67,7 +67,7 @@ fn every_operator_and_its_negation_give_opposite_results() {
 }
 
 #[test]
-fn missing_fields_are_empty_and_equal_nothing() {
+fn missing_field_counts_as_empty_and_matches_no_value() {
     for (text, wanted) in [
         ("Node.Meta.zone == a", false),
         ("Node.Meta.zone != a", true),
@@ -256,7 +256,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_can_be_a_value(text in ".*") {
+    fn any_escaped_string_matches_itself_in_a_filter(text in ".*") {
         let quoted: String = text.chars().flat_map(|c| format!("\\U{:08x}", u32::from(c)).chars().collect::<Vec<_>>()).collect();
         let filter = Filter::new(&format!("Node == \"{quoted}\""), &NODE).expect("valid");
         let value = json!({"Node": text});
@@ -292,7 +292,7 @@ fn fuzzed_expressions_never_panic() {
 }
 
 #[test]
-fn expressions_have_size_limits() {
+fn oversized_filter_expressions_are_refused() {
     let error = |text: &str| Filter::new(text, &SERVICE_HEALTH).unwrap_err().to_string();
     let nested = |depth| format!("{}ServiceX{}", "(".repeat(depth), ")".repeat(depth));
     for depth in [65, 20_000] {

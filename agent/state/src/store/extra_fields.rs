@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn extra_fields_and_connect_are_stored_side_by_side() {
+    fn setting_locality_and_ports_does_not_change_the_connect_settings_of_a_service() {
         let locality = Locality {
             region: "r1".into(),
             zone: "z1".into(),

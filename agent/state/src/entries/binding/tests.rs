@@ -64,7 +64,7 @@ fn http_route(parent: Value, hostnames: &[&str], rule: Value) -> Value {
 }
 
 #[test]
-fn oldest_tcp_route_keeps_its_listener_and_gateway_status_reports_each_conflict() {
+fn older_of_two_tcp_routes_gets_the_listener_and_the_conflict_is_reported() {
     let route = |name: &str| {
         let parents = json!([{"Name": "edge"}, {"Name": "edge", "SectionName": "raw"}]);
         json!({"Kind": TCP_ROUTE, "Name": name, "Parents": parents, "Services": [{"Name": "db"}]})

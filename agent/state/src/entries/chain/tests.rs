@@ -85,7 +85,7 @@ fn service_without_entries_has_a_single_default_resolver() {
 }
 
 #[test]
-fn router_leads_to_splitters_and_resolvers_with_a_default_route_to_its_own_service() {
+fn router_compiles_to_its_configured_routes_plus_a_default_route() {
     let chain = compiled(
         "web",
         &[
@@ -171,7 +171,7 @@ fn nested_splitters_are_merged() {
 }
 
 #[test]
-fn redirects_are_followed_and_failover_is_listed() {
+fn chain_follows_redirects_and_lists_failover_targets() {
     let chain = compiled(
         "web",
         &[
@@ -335,7 +335,7 @@ fn inconsistent_entries_fail_with_consuls_messages() {
 }
 
 #[test]
-fn chains_have_size_limits() {
+fn oversized_discovery_chains_are_refused() {
     let to = |at: usize| {
         splitter(
             &format!("s{at}"),

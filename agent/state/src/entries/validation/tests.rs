@@ -27,7 +27,7 @@ fn upstream_defaults(fields: &Value) -> Value {
 
 /// 0 disables ejection, while a missing value stands for Envoy's default.
 #[test]
-fn zero_is_stored_as_distinct_from_missing_where_consul_distinguishes_them() {
+fn explicit_zero_in_upstream_limits_and_health_checks_is_stored() {
     let snake = json!({"passive_health_check": {"enforcing_consecutive_5xx": 0,
         "enforcing_consecutive_gateway_failure": 100, "consecutive_5xx": 7,
         "consecutive_gateway_failure": 0, "max_ejection_percent": null}, "limits": {"max_connections": 0}});
@@ -177,7 +177,7 @@ fn routes_accept_limits_and_certificates_for_their_services() {
 }
 
 #[test]
-fn route_weights_default_to_one_and_zero_is_kept_among_other_weights() {
+fn route_weight_defaults_to_one_but_an_explicit_zero_is_kept_beside_other_weights() {
     let services = json!([{"Name": "a"}, {"Name": "b", "Weight": 0}, {"Name": "c", "Weight": -1}, {"Name": "d", "Weight": 9}]);
     let found = stored(http_route(&Value::Null, &services));
     let services = found["Rules"][0]["Services"].as_array().unwrap();

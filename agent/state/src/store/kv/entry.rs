@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn long_values_are_shared() {
+    fn long_values_are_stored_without_copying() {
         let value = Bytes::from(vec![b'x'; SHORT_VALUE_MAX + 1]);
         let entry = KvEntry::new("key", &value, KvMeta::default());
         assert_eq!(entry.value_bytes().as_ptr(), value.as_ptr());

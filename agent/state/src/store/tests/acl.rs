@@ -96,7 +96,7 @@ fn is_refused(outcome: &Outcome, with: Refusal, words: &str) {
 }
 
 #[test]
-fn built_in_rows_exist_and_cannot_be_deleted() {
+fn built_in_acl_objects_exist_and_cannot_be_deleted() {
     let mut f = Fixture::new();
     assert!(f.store.acl().is_empty());
     assert_eq!(
@@ -174,7 +174,7 @@ fn names_and_secrets_are_unique() {
 }
 
 #[test]
-fn check_and_set_refuses_a_changed_row() {
+fn check_and_set_refuses_an_outdated_index() {
     let mut f = Fixture::new();
     set_policy(&mut f, 11, "a", 0);
     let first = f.store.last_index();
@@ -193,7 +193,7 @@ fn check_and_set_refuses_a_changed_row() {
 }
 
 #[test]
-fn referenced_acl_rows_must_exist_at_write_time_but_may_be_deleted_later() {
+fn linked_policies_and_roles_must_exist_at_write_time_but_may_be_deleted_later() {
     let mut f = Fixture::new();
     let outcome = set_role(&mut f, 21, "r", &[11]);
     is_refused(&outcome, Refusal::InvalidAcl, "No such ACL policy with ID");
@@ -401,7 +401,7 @@ fn restoring_a_snapshot_with_tokens_replaces_acls() {
 }
 
 #[test]
-fn token_names_are_returned_and_stored_separately_from_the_rows() {
+fn token_name_is_returned_by_queries_and_can_be_cleared() {
     let mut f = Fixture::new();
     let named = |name: &str| AclToken {
         name: name.into(),

@@ -61,7 +61,7 @@ fn unchanged_roots_keep_their_index() {
 }
 
 #[test]
-fn answers_hold_no_private_key() {
+fn ca_queries_never_return_the_private_key() {
     let mut f = Fixture::new();
     set(&mut f, "{}", vec![root("a")], 0);
     for query in [Query::CaRoots, Query::CaConfig] {

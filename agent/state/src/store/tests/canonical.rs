@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn skipping_a_command_changes_the_canonical_form_only_if_the_command_had_an_effect(
+    fn canonical_form_changes_exactly_when_a_command_changes_the_store(
         steps in prop::collection::vec((0..KINDS, 0..24_usize, 0..24_usize), 1..60),
     ) {
         let mut store = Store::default();
@@ -242,7 +242,7 @@ proptest! {
 }
 
 #[test]
-fn primary_record_and_virtual_ip_retention_are_hashed_under_their_own_table_names() {
+fn canonical_form_includes_the_primary_datacenter_and_virtual_ip_retention() {
     let mut store = Store::default();
     let before = canonical(&store);
     let primary = crate::PrimaryLineage {

@@ -106,7 +106,7 @@ fn keys_are_truncated_after_the_separator_and_deduplicated() {
 }
 
 #[test]
-fn absent_key_reports_the_table_index_but_wakes_only_on_its_own_changes() {
+fn query_for_an_absent_key_returns_the_table_index_but_is_not_woken_by_other_keys() {
     let mut f = Fixture::new();
     f.set("other", "1");
     assert_eq!((f.shown(&key("a")), f.changed(&key("a"))), (1, 0));

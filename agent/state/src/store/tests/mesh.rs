@@ -89,7 +89,7 @@ impl Fixture {
 
 /// Only the leader may be stricter: a stricter state machine would change the outcome of old log entries.
 #[test]
-fn leader_check_of_config_entries_is_stricter_than_the_state_machine_check() {
+fn leader_refuses_a_conflicting_config_entry_that_the_state_machine_would_accept() {
     let mut f = Fixture::new();
     let defaults = |name: &str, protocol: &str| {
         set(json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol}))

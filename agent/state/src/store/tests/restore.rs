@@ -146,7 +146,7 @@ fn index_offset_applies_to_later_writes_and_survives_a_raft_snapshot() {
 }
 
 #[test]
-fn saved_snapshot_folds_the_index_offset_into_its_last_index() {
+fn last_index_of_a_saved_snapshot_includes_the_index_offset() {
     let mut f = Fixture::new();
     raise(&mut f, 5000);
     f.set("a", "1");

@@ -103,7 +103,7 @@ fn deleted_value_is_kept_only_if_the_history_is_enabled_for_its_key() {
 }
 
 #[test]
-fn edits_show_values_and_writer_and_omit_failed_transactions() {
+fn kv_history_shows_values_and_writers_but_no_failed_transactions() {
     let mut f = with_history(1 << 20);
     let created = f.set("a", "1");
     let set = |value| KvCommand {
@@ -139,7 +139,7 @@ fn edits_show_values_and_writer_and_omit_failed_transactions() {
 }
 
 #[test]
-fn nested_attributed_commands_do_not_decode() {
+fn command_with_nested_writer_attribution_fails_to_decode() {
     let once = |command| Command::Attributed {
         writer: None,
         command: Box::new(command),
@@ -207,7 +207,7 @@ fn single_key_deletes_that_empty_a_prefix_are_undone_as_one_change() {
 }
 
 #[test]
-fn undo_plan_reports_excluded_and_purged_keys_even_without_tombstones() {
+fn undo_plan_lists_keys_and_prefixes_whose_earlier_values_are_unknown() {
     let mut f = with_history(1 << 20);
     for key in ["kept", "purged", "secret/a"] {
         f.set(key, "x");

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_grown_folder_is_reported_and_deleting_it_reduces_the_size() {
+fn fastest_growing_prefix_is_reported_and_deleting_it_reduces_the_state_size() {
     let mut f = Fixture::new();
     let total =
         |f: &Fixture| -> u64 { f.store.counted_bytes().iter().map(|(_, bytes)| bytes).sum() };
@@ -66,7 +66,7 @@ fn only_new_rows_and_larger_values_count_as_growth() {
 }
 
 #[test]
-fn a_reported_prefix_matches_exactly_the_keys_that_it_counts() {
+fn key_count_of_a_reported_prefix_equals_the_number_of_keys_with_that_prefix() {
     for (stem, wanted) in [
         ("job-", "job-"),
         ("job", "job1"),
@@ -92,7 +92,7 @@ fn a_reported_prefix_matches_exactly_the_keys_that_it_counts() {
 }
 
 #[test]
-fn a_registration_is_bad_news_only_if_it_strictly_worsens_health() {
+fn registration_counts_as_a_health_failure_only_if_a_check_worsens_and_none_improves() {
     use CheckStatus::{Critical, Passing, Warning};
     let check = |id: &str, status| Check {
         check_id: id.into(),
@@ -136,7 +136,7 @@ fn a_registration_is_bad_news_only_if_it_strictly_worsens_health() {
 }
 
 #[test]
-fn health_change_is_classified_even_if_the_registration_resends_the_service() {
+fn health_change_is_detected_even_if_the_registration_repeats_the_service() {
     use CheckStatus::{Critical, Passing, Warning};
     let web = |port| Service {
         id: "web".into(),

@@ -273,7 +273,7 @@ fn session_ends_when_a_transaction_deletes_its_node() {
 }
 
 #[test]
-fn results_have_a_size_limit() {
+fn transaction_with_oversized_results_is_refused() {
     let mut f = Fixture::new();
     f.set("big", &"x".repeat(TXN_RESULT_BYTES_MAX / 2));
     let twice = vec![read("", KvRead::GetTree), read("", KvRead::GetTree)];
@@ -292,7 +292,7 @@ fn results_have_a_size_limit() {
 }
 
 #[test]
-fn the_deletes_of_one_command_extend_one_tombstone_in_place() {
+fn deletes_in_one_transaction_share_one_tombstone() {
     let mut f = Fixture::new();
     let ops = ["a", "b", "c"].map(|key| {
         f.set(key, "1");

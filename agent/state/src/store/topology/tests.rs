@@ -135,7 +135,7 @@ fn drawn(links: &[Link]) -> Vec<(&str, &str, bool)> {
 }
 
 #[test]
-fn sidecar_upstreams_list_the_sidecars_service_as_their_downstream() {
+fn service_is_listed_as_a_downstream_of_each_upstream_of_its_sidecar() {
     let bench = Bench::default()
         .sidecars("web", to(&["db", "Cache", "absent"]))
         .sidecars("db cache other", json!({}));
@@ -168,7 +168,7 @@ fn prepared_query_upstreams_are_ignored() {
 }
 
 #[test]
-fn links_have_the_decision_of_their_intention() {
+fn topology_shows_whether_intentions_allow_each_connection() {
     let entry = json!({
         "Kind": "service-intentions",
         "Name": "db",
@@ -244,7 +244,7 @@ fn transparent_proxies_have_the_upstreams_that_intentions_allow() {
 }
 
 #[test]
-fn connection_with_l7_permissions_is_included() {
+fn topology_includes_a_connection_whose_intention_has_l7_permissions() {
     let permissions = json!([{"Action": "allow", "HTTP": {"PathPrefix": "/"}}]);
     let entry = json!({
         "Kind": "service-intentions",
@@ -319,7 +319,7 @@ fn downstreams_are_found_through_a_router() {
 }
 
 #[test]
-fn service_without_instances_is_included_if_it_has_routing() {
+fn topology_includes_a_service_without_instances_if_a_resolver_redirects_it() {
     let mut bench = Bench::default()
         .sidecars("web", transparent())
         .sidecars("db", json!({}))

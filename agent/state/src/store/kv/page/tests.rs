@@ -96,7 +96,7 @@ fn expected(store: &Store, form: &KvForm) -> Copy {
 
 proptest! {
     #[test]
-    fn copy_built_from_pages_and_changes_equals_the_readable_keys(rounds in vec(vec(commands(), 0..10), 1..8)) {
+    fn client_copy_built_from_paged_reads_equals_the_keys_that_the_client_may_read(rounds in vec(vec(commands(), 0..10), 1..8)) {
         let keys = |separator: &str| KvForm::Keys { separator: separator.to_owned() };
         for form in [KvForm::Entries, keys(""), keys("/")] {
             let (mut store, mut copy, mut cursor) = Default::default();
@@ -112,7 +112,7 @@ proptest! {
 }
 
 #[test]
-fn changes_are_listed_only_for_a_cursor_with_the_same_permissions_and_an_earlier_index() {
+fn cursor_with_other_permissions_or_a_future_index_gets_the_whole_list() {
     let mut store = Store::default();
     apply(&mut store, set("a/old", 1));
     let read = |store: &Store, since, permissions: &[u8]| {
