@@ -95,7 +95,7 @@ impl Verdict {
                 "On {node}, run `agent operator raft set-aside -node={node}` and start the agent again: it gets the state from the leader. On Kubernetes, delete its volume claim and its pod."
             )),
             Self::NoMajority(_) => Some(
-                "Move no data aside yet. Bring missing servers back and run `agent operator raft verify`. If there is still no majority, run `agent snapshot save -stale` on each server, and restore the right snapshot.".to_owned(),
+                "Do not set aside the data of any server yet. Bring missing servers back and run `agent operator raft verify`. If there is still no majority, run `agent snapshot save -stale` on each server, and restore the snapshot that has the correct state.".to_owned(),
             ),
         }
     }

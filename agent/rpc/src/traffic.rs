@@ -300,7 +300,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn request_is_reported_for_a_minute_but_a_blocking_query_for_as_long_as_it_waits() {
+    async fn traffic_stats_keep_finished_requests_for_a_minute_and_blocking_queries_while_they_wait()
+     {
         let traffic = Traffic::new();
         drop(request(&traffic, 1, "a"));
         let mut query = request(&traffic, 1, "a").unwrap();
