@@ -36,7 +36,7 @@ pub(super) enum Rejection {
     Denied(#[from] Denied),
     #[error("operations of the transaction are denied")]
     Operations(Vec<TxnError>),
-    #[error("the row needed for the permission check does not exist")]
+    #[error("the object needed for the permission check does not exist")]
     Missing,
 }
 

@@ -104,7 +104,7 @@ mod tests {
     use agent_state::entries;
 
     #[test]
-    fn every_kind_has_permissions() {
+    fn only_rate_limit_config_entries_fall_under_the_operator_scope() {
         for kind in entries::kind_names() {
             let is_operators = matches!(scope(kind), EntryScope::Operator);
             assert_eq!(

@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_keeps_its_policy_and_role_until_it_has_their_replacements() {
+    fn token_never_refers_to_a_missing_policy_or_role_during_replication() {
         let [mut own, primary] = [(10, "old"), (11, "new")].map(|(number, name)| {
             let link = |token: &mut AclToken| {
                 (token.grants, token.roles) = (grants(&[number]), vec![id(number)])
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn replication_handles_swapped_names_and_changed_secrets() {
+    fn replication_applies_swapped_policy_names_and_changed_token_secrets() {
         let primary = store([
             policy(10, "a"),
             policy(11, "b"),
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_to_replicated_rows_are_routed_to_the_primary_datacenter() {
+    fn writes_to_replicated_acl_objects_are_routed_to_the_primary_datacenter() {
         let local = |of: &Uuid| *of == id(1);
         let of_primary = |step: AclCommand| is_of_primary(&step, local);
         assert!(of_primary(policy(1, "a")) && of_primary(role(1, "a", &[])));

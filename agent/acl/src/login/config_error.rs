@@ -200,7 +200,7 @@ pub enum SigningKeyError {
     #[error("no PEM-encoded PRIVATE KEY found")]
     NotPem,
     /// The key has another type.
-    #[error("it is not an RSA key")]
+    #[error("the key is not an RSA key")]
     NotRsa,
     /// The cryptography library rejects the key with this text.
     #[error("{0}")]

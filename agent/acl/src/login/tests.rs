@@ -199,7 +199,7 @@ fn empty_alg_use_and_kid_fields_do_not_restrict_a_jwk() {
 }
 
 #[test]
-fn key_is_used_only_for_its_published_purpose() {
+fn jwk_verifies_only_tokens_that_match_its_key_id_and_algorithm() {
     let issuer = Issuer::new();
     let claims = json!({ "iat": NOW });
     let settings = settings(&json!({}));
@@ -416,7 +416,7 @@ fn token_reviews_are_parsed() {
 }
 
 #[test]
-fn login_requests_have_size_limits() {
+fn oversized_login_requests_are_refused() {
     let login = |bearer: usize, meta: usize| {
         let login = Login {
             bearer: Secret("x".repeat(bearer)),

@@ -46,7 +46,7 @@ fn a_prepared_query_keeps_its_token_when_written_back_with_the_placeholder() {
 }
 
 #[test]
-fn hidden_token_cannot_be_used_to_select_other_instances() {
+fn changing_the_target_of_a_prepared_query_with_a_hidden_token_needs_acl_write() {
     let writes = "query_prefix \"\" { policy = \"write\" }";
     let changes: [fn(&mut PreparedQuery); 3] = [
         |query| query.service.service = "db".into(),

@@ -181,7 +181,7 @@ fn reusing_an_intention_id_needs_write_access_to_its_destination() {
 }
 
 #[test]
-fn new_prepared_query_cannot_replace_one_without_write_access() {
+fn reusing_a_prepared_query_id_needs_write_access_to_the_existing_query() {
     let mut store = store();
     let query = |name: &str| PreparedQuery {
         id: Uuid::from_u128(0x61),
@@ -196,7 +196,7 @@ fn new_prepared_query_cannot_replace_one_without_write_access() {
 }
 
 #[test]
-fn node_write_can_change_a_service_check_only_to_report_failure_or_recovery() {
+fn node_write_permission_allows_only_status_changes_to_a_service_check() {
     use agent_state::CheckStatus::{Critical, Passing, Warning};
     let web = Service {
         id: "w".into(),
@@ -236,7 +236,7 @@ fn node_write_can_change_a_service_check_only_to_report_failure_or_recovery() {
 }
 
 #[test]
-fn reporting_a_recovery_with_node_write_cannot_add_move_or_redefine_a_check() {
+fn node_write_permission_cannot_add_move_or_redefine_a_passing_service_check() {
     use agent_state::CheckStatus::{Critical, Passing};
     let service = |id: &str| Service {
         id: id.into(),

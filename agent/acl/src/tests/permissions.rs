@@ -70,7 +70,7 @@ fn unresolved_permissions_allow_nothing() {
 }
 
 #[test]
-fn write_to_a_missing_row_is_answered_without_a_raft_proposal() {
+fn write_to_a_missing_service_or_session_is_answered_without_a_raft_proposal() {
     let respond = |mut command| match permissions("").authorize(&store(), &mut command) {
         Ok(Decision::Respond(outcome)) => outcome.filter(|| Permissions::Unresolved),
         _ => panic!("{command:?} gets no response"),
@@ -149,7 +149,7 @@ fn reserved_check_ids_and_session_checks_need_additional_permissions() {
 }
 
 #[test]
-fn denial_names_the_owner_only_if_the_token_may_read_it() {
+fn denial_names_the_node_of_a_session_only_if_the_token_may_read_the_session() {
     for (rules, is_named) in [("", false), (r#"session "n1" { policy = "read" }"#, true)] {
         let denied = holder(rules).check_command(
             &store(),
@@ -162,7 +162,7 @@ fn denial_names_the_owner_only_if_the_token_may_read_it() {
 }
 
 #[test]
-fn only_commands_that_change_a_rows_owner_lock_it_exclusively() {
+fn exclusive_lock_is_taken_only_if_a_command_changes_which_acl_rule_covers_an_object() {
     for (command, is_exclusive) in [
         (with_check(check("of-web", "web1")), false),
         (

@@ -138,7 +138,7 @@ fn only_allowed_redirect_uris_are_accepted() {
 
 /// Servers keep thousands of these unauthenticated requests in memory.
 #[test]
-fn oidc_start_requests_have_size_limits() {
+fn oversized_oidc_start_requests_are_refused() {
     let start = |keys: usize, redirect_uri: String| OidcStart {
         redirect_uri,
         meta: (0..keys)

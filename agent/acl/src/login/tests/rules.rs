@@ -112,7 +112,7 @@ fn every_matching_binding_rule_applies() {
 }
 
 #[test]
-fn a_mapped_claim_that_the_jwt_lacks_is_absent_for_selectors() {
+fn selector_treats_a_mapped_claim_as_absent_if_the_jwt_lacks_it() {
     let settings = settings(&json!({ "ClaimMappings": { "svc": "svc" } }));
     let bed = Bed::new().rule("\"svc\" in value", "service", "with").rule(
         "\"svc\" not in value",
@@ -193,7 +193,7 @@ fn selectors_can_only_match_fields_that_identities_have() {
 }
 
 #[test]
-fn names_with_variables_are_parsed() {
+fn interpolation_lists_its_variables_and_rejects_malformed_ones() {
     for (text, variables) in [
         ("", vec![]),
         ("a-b", vec![]),
