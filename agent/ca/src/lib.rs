@@ -51,7 +51,7 @@ pub enum Error {
     Settings(#[from] settings::Error),
     /// The current root cannot cross-sign the new root, for this reason.
     #[error(
-        "the current root cannot sign the new one ({0}): ForceWithoutCrossSigning or `agent connect ca rotate -force` skips this, but clients that do not know the new root yet will fail to connect"
+        "the current root cannot sign the new one ({0}): ForceWithoutCrossSigning or `agent connect ca rotate -force` skips cross-signing, but clients that do not know the new root yet will fail to connect"
     )]
     CrossSign(Box<Error>),
     /// The certificate request was refused.

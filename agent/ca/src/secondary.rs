@@ -50,7 +50,9 @@ pub fn next_step(
     let request = |why| Ok(Step::RequestIntermediate(settings.key, why));
 
     if store.ca_config().map(|row| row.cluster_id) != Some(cluster_id) {
-        return request("this datacenter has no certificate for this trust domain");
+        return request(
+            "this datacenter has no intermediate certificate for the primary's trust domain",
+        );
     }
     let Some(own) = store.ca_roots().iter().find(|root| root.active) else {
         return request("this datacenter has no active root");
@@ -60,7 +62,11 @@ pub fn next_step(
     }
     let signer = match Signer::of(own) {
         Ok(signer) if !signer.is_root => signer,
-        _ => return request("this datacenter has no certificate for this root"),
+        _ => {
+            return request(
+                "this datacenter has no intermediate certificate signed by the primary's active root",
+            );
+        }
     };
 
     let issued_ms = signer.not_before_ms + DRIFT_MS;
@@ -69,7 +75,7 @@ pub fn next_step(
         return request("half of the current certificate's validity has passed");
     }
     if cert::key_type(signer.issuer.key()) != cert::new_key_type(settings.key) {
-        return request("a different key type is configured");
+        return request("the configured key type differs from that of the current certificate");
     }
 
     let intermediate = Intermediate {
@@ -124,7 +130,7 @@ pub fn install_intermediate(
     let (cluster_id, active) = active_root(primary)?;
     if signed.root_id != active.id {
         return Err(Error::Primary(
-            "the primary datacenter's root changed meanwhile".to_owned(),
+            "the primary datacenter's root changed while the intermediate certificate was being signed".to_owned(),
         ));
     }
     let intermediate = Intermediate {

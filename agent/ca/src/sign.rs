@@ -221,7 +221,9 @@ fn subject(csr: &CertificateSigningRequestParams) -> Result<(&str, spiffe::Id), 
 /// Rejects names with which a client could impersonate a server. Server certificates are only issued by administrators.
 fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Result<(), Error> {
     if names.len() > most {
-        return refuse(format!("CSR must contain at most {most} other names"));
+        return refuse(format!(
+            "CSR must contain at most {most} names besides its SPIFFE ID"
+        ));
     }
     let domain = scope.domain;
     let datacenter = scope.datacenter;

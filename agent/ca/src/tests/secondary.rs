@@ -94,7 +94,7 @@ fn services_in_a_secondary_datacenter_verify_with_the_primarys_root() {
     let root = datacenters.primary.root();
     assert_eq!(
         datacenters.follow(NOW),
-        "this datacenter has no certificate for this trust domain"
+        "this datacenter has no intermediate certificate for the primary's trust domain"
     );
     let half = NOW + 8760 * HOUR_MS / 2;
     assert_eq!(datacenters.next(NOW), Step::Wait(half));
@@ -300,11 +300,11 @@ fn invalid_requests_for_an_intermediate_are_refused() {
         &datacenters.defaults,
         NOW,
     );
-    assert!(matches!(late, Err(Error::Primary(why)) if why.contains("changed meanwhile")));
+    assert!(matches!(late, Err(Error::Primary(why)) if why.contains("root changed while")));
 }
 
 #[test]
-fn a_datacenter_with_a_user_provided_root_signs_as_a_secondary() {
+fn secondary_with_its_own_configured_root_signs_under_the_primarys_root() {
     let mut datacenters = Datacenters::new();
     let key = include_str!("own-ca.key");
     let cert = include_str!("own-ca.pem");
