@@ -223,7 +223,7 @@ async fn expired_certificate_is_refused() {
 }
 
 #[tokio::test]
-async fn new_files_apply_to_new_connections_and_invalid_ones_are_rejected() {
+async fn reload_applies_valid_tls_files_to_new_connections_and_rejects_invalid_files() {
     let files = Files::new();
     let more = "verify_outgoing = true verify_incoming = true";
     let a = files.tls("ca", "server", more);

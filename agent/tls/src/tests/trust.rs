@@ -90,7 +90,7 @@ async fn only_certificates_issued_by_a_valid_ca_are_trusted() {
 }
 
 #[test]
-fn certificate_with_the_same_subject_is_not_mistaken_for_the_issuer_of_a_self_signed_one() {
+fn self_signed_certificates_with_the_same_subject_are_not_reported_as_defective() {
     let files = Files::new();
     for name in ["own", "peer"] {
         files.trust(name, |params| {
