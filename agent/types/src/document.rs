@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn duplicate_entries_are_removed_but_differing_values_and_blocks_are_kept() {
+    fn repeated_key_is_removed_only_if_it_has_the_same_value_and_is_not_a_block() {
         let text = "a = 1\nb = [\"x\"]\na = 1\nb = [\"x\"]\nc = 1\nc = 2\nd { e = true e = true }\nd { e = true }";
         let mut root = parse(text).unwrap();
         remove_repetitions(&mut root);

@@ -7,10 +7,10 @@ use rustls_pki_types::pem::{Error as PemError, PemObject as _};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The text has no certificate.
-    #[error("there is no certificate in it")]
+    #[error("there is no certificate in the PEM text")]
     NoCertificate,
     /// A section of the text is damaged.
-    #[error("it is not in PEM format: {reason}")]
+    #[error("the text is not in PEM format: {reason}")]
     NotPem {
         /// The parser's error, as described by [`reason`].
         reason: String,
@@ -68,7 +68,7 @@ pub fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
 /// Describes why a normalized PEM text cannot be parsed. The library's own message is not used, because it quotes bytes of the
 /// text, which may be a private key.
 pub fn reason(error: &PemError, pem: &str) -> String {
-    let damaged = "it is damaged: copy the whole file again";
+    let damaged = "the PEM data is damaged: copy the whole file again";
     match error {
         PemError::NoItemsFound => {
             let mut labels = pem.lines().filter_map(|line| line.strip_prefix(BEGIN));

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn other_ids_are_recognized_and_invalid_ones_rejected() {
+    fn server_and_gateway_ids_parse_as_other_and_malformed_ids_are_rejected() {
         for other in [
             "spiffe://11111111-2222-3333-4444-555555555555.consul",
             "spiffe://d.consul/agent/server/dc/dc1",

@@ -136,7 +136,7 @@ fn json_encoding_matches_consul() {
 
 /// Vivaldi is a heuristic: now and then a few nodes settle in a local minimum.
 #[test]
-fn nodes_on_a_plane_converge_in_nine_of_ten_layouts() {
+fn coordinates_converge_for_at_least_90_percent_of_random_node_layouts() {
     let errors = (0..30).map(|seed| {
         let random = SeededRandom::new(seed);
         let place = || random.below(100_000) as f64 / 1e6;
