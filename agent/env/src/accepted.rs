@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn socket_is_reregistered_only_on_input_and_without_a_pending_write() {
+    async fn socket_moves_to_another_thread_only_on_input_while_no_write_is_pending() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap())
             .await

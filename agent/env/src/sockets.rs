@@ -137,7 +137,7 @@ mod tests {
     const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
     #[test]
-    fn only_ipv4_addresses_on_ipv6_sockets_are_mapped() {
+    fn ipv4_addresses_are_mapped_to_ipv6_only_on_ipv6_sockets() {
         for (plain, in_kernel) in [
             ("10.0.0.1:8301", "[::ffff:10.0.0.1]:8301"),
             ("[fd00::1]:8301", "[fd00::1]:8301"),

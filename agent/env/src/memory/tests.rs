@@ -63,7 +63,7 @@ fn written_data_survives_a_killed_process() {
 }
 
 #[test]
-fn torn_crash_keeps_whole_sectors_and_depends_on_the_seed() {
+fn torn_write_keeps_or_loses_whole_sectors_depending_on_the_seed() {
     let mut outcomes = std::collections::BTreeSet::new();
     for seed in 0..50 {
         let disk = disk_with("/d/f", &[1; 4096]);

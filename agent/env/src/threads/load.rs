@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn burst_adds_no_threads_while_cores_are_busy_but_does_once_the_load_ends() {
+    fn burst_adds_no_thread_until_the_measurement_of_busy_cores_has_expired() {
         let mut machine = Machine::new(2, 1.0, 64);
         assert_eq!(machine.run(2.0).last(), Some(&1));
         assert_eq!(machine.loads.record_burst(10_000, machine.now), 1);

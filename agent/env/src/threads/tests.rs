@@ -20,7 +20,7 @@ fn is_on_pool() -> bool {
 }
 
 #[test]
-fn task_on_the_pool_does_not_block_its_own_thread_and_returns_when_it_waits() {
+fn task_moved_to_the_pool_returns_to_its_own_thread_at_its_next_await() {
     with_threads(1, async |threads| {
         let (release, released) = mpsc::channel();
         let (started, has_started) = oneshot::channel();
@@ -81,7 +81,7 @@ fn timers_run_while_the_request_thread_is_blocked() {
 }
 
 #[test]
-fn stream_that_blocks_its_thread_does_not_block_requests_and_shares_their_pool() {
+fn blocked_stream_thread_does_not_block_requests() {
     with_threads(1, async |threads| {
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let (release, released) = mpsc::channel();
@@ -121,7 +121,7 @@ fn for_all_requests_moves_tasks_spawned_by_a_stream_to_the_main_thread() {
 }
 
 #[test]
-fn a_connection_that_has_moved_no_longer_needs_its_first_thread() {
+fn connection_moved_to_another_thread_is_served_while_its_first_thread_is_blocked() {
     with_threads(2, async |threads| {
         let mut listener = RealNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
         let address = listener.local_addr().unwrap();
