@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn no_descriptor_use_can_take_the_reserve_or_the_share_of_another_use() {
+    fn each_connection_type_keeps_its_share_of_descriptors_when_others_exhaust_theirs() {
         // The figures of docs/reference/limits.md.
         for (limit, reserve, share, most) in [
             (256, 128, 4, 100),

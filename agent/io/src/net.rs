@@ -68,7 +68,9 @@ pub async fn connect_to_host(net: &dyn Net, host: &str, port: u16) -> io::Result
     loop {
         attempts.extend(addresses.next().map(|address| net.connect(address)));
         if attempts.is_empty() {
-            return Err(first.unwrap_or_else(|| io::Error::other("the name has no address")));
+            return Err(
+                first.unwrap_or_else(|| io::Error::other("the host name resolves to no address"))
+            );
         }
         let (result, position) = tokio::select! {
             biased;
