@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn directory_path_uses_consuls_file_name_unless_the_old_name_exists() {
+    fn log_directory_gets_consuls_file_name_unless_a_file_with_the_legacy_name_exists() {
         let dir = tempfile::tempdir().unwrap();
         let mut folder = dir.path().as_os_str().to_owned();
         folder.push("/");

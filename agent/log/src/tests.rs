@@ -61,7 +61,7 @@ fn json_lines_have_consuls_keys() {
 }
 
 #[test]
-fn events_of_libraries_are_filtered() {
+fn verbose_library_events_are_logged_at_a_lower_level() {
     for (target, level, wanted) in [
         ("raft", Level::WARN, ("raft", Level::WARN)),
         ("acl", Level::INFO, ("acl", Level::INFO)),
