@@ -173,7 +173,7 @@ async fn connect(net: &dyn Net, address: &SinkAddress) -> io::Result<Connection>
             // Prefer IPv4, as Go does: `localhost` resolves to both families, and most sinks listen on IPv4.
             let found = net.resolve(host, *port).await?;
             let to = found.into_iter().min_by_key(SocketAddr::is_ipv6);
-            let to = to.ok_or_else(|| io::Error::other("the name has no address"))?;
+            let to = to.ok_or_else(|| io::Error::other("the host name resolves to no address"))?;
             let source = match to.ip() {
                 ip if ip.is_loopback() => ip,
                 IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -202,7 +202,7 @@ mod tests {
     use agent_env::{InProcess, SystemClock};
 
     #[tokio::test(start_paused = true)]
-    async fn stalled_sink_loses_pushes_and_is_reconnected() {
+    async fn stalled_sink_is_reconnected_and_dropped_pushes_are_counted() {
         let sink = Sink {
             name: "statsite",
             address: SinkAddress::Tcp("sink".into(), 8125),

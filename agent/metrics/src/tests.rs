@@ -42,7 +42,7 @@ fn number_of_label_values_from_requests_is_limited() {
 }
 
 #[test]
-fn a_window_is_summarized_in_consuls_format() {
+fn metrics_summary_shows_the_last_complete_interval_in_consuls_format() {
     let (clock, metrics) = metrics(Settings {
         host: Some("h".into()),
         prometheus: false,
@@ -187,7 +187,7 @@ fn values_are_not_buffered_for_pushing_if_no_sink_is_configured() {
 }
 
 #[test]
-fn former_leader_does_not_report_leader_gauges() {
+fn server_that_lost_leadership_does_not_report_leader_gauges() {
     let (_, metrics) = metrics(Settings::default());
     metrics.gauge("streams", &[], 1.0);
     metrics.replace_gauges([("autopilot.healthy", 1.0), ("server.isLeader", 1.0)]);
