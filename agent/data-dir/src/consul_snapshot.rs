@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn report_says_whether_the_request_token_was_restored() {
+    fn restore_notes_say_whether_the_snapshot_contains_the_callers_token() {
         let snapshot = read(WITH_ACLS).expect("readable");
         let note = |token: &str| snapshot.report(token, true).notes.pop().expect("a note");
         let known = note("5f0b7c1e-0000-4000-8000-000000000001");

@@ -76,7 +76,7 @@ To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}
     )]
     NotSaved,
     #[error(
-        "Consul has written to its log since 'agent takeover save', so the snapshot may lack writes. Besides applications, the agents write their network coordinates every few seconds. Use 'agent takeover swap', or start Consul with disable_coordinates = true, stop what writes to it, and repeat 'agent takeover save'."
+        "Consul has written to its log since 'agent takeover save', so the snapshot may lack writes. Even without application writes, the agents write their network coordinates every few seconds. Use 'agent takeover swap', or start Consul with disable_coordinates = true, stop all applications that write to Consul, and repeat 'agent takeover save'."
     )]
     Written,
     #[error(

@@ -127,7 +127,7 @@ async fn follower_starts_only_if_consul_has_stopped_in_the_prepared_term() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn former_leader_starts_only_with_a_saved_snapshot_and_waiting_followers() {
+async fn consuls_last_leader_starts_only_if_its_snapshot_is_saved_and_its_followers_wait() {
     let host = Host::new(true);
     host.prepare(1, 3, None);
     assert!(matches!(host.start().await, Err(Error::NotSaved)));
@@ -203,7 +203,7 @@ async fn follower_responds_only_to_a_leader_with_the_same_plan() {
 }
 
 #[tokio::test]
-async fn follower_in_a_later_term_starts_if_waiting_voters_rule_out_a_consul_election() {
+async fn follower_with_a_later_term_starts_only_if_consul_cannot_have_elected_a_leader() {
     let host = Host::new(true);
     let mut plan = host.prepare(5, 5, None);
     serve(&mut plan, 3, &host.config).await;
@@ -216,7 +216,7 @@ async fn follower_in_a_later_term_starts_if_waiting_voters_rule_out_a_consul_ele
 }
 
 #[tokio::test]
-async fn leader_refuses_a_snapshot_from_before_a_follower_ran_consul_again() {
+async fn leader_refuses_its_snapshot_if_a_follower_has_run_consul_since_it_was_saved() {
     let host = Host::new(true);
     let mut plan = host.prepare(1, 2, Some(Fence::NoQuorum));
     serve(&mut plan, 1, &host.config).await;
@@ -311,7 +311,7 @@ fn node_is_kept_for_fifteen_minutes_while_its_agent_has_not_joined() {
 }
 
 #[tokio::test]
-async fn undo_writes_the_current_registrations_back_after_takeover_copied_them_once() {
+async fn registrations_survive_a_takeover_an_undo_and_a_second_takeover() {
     let host = Host::new(false);
     for (name, file) in [
         (
