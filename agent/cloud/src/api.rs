@@ -41,7 +41,7 @@ pub enum Error {
         details: String,
         attempts: u32,
     },
-    #[error("the response of {0} does not have the format of this API: check the endpoint")]
+    #[error("the response of {0} does not have the expected format: check the endpoint")]
     Decode(String),
     #[error("the list of {0} has more than {PAGES_MAX} pages: narrow the search")]
     TooManyPages(String),

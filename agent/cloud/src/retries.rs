@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn discovery_repeats_failed_connections_and_timeouts() {
+    async fn discovery_retries_after_connection_failures_and_timeouts() {
         for (stage, takes) in [
             (Stage::Connecting, Duration::ZERO),
             (Stage::Connected, crate::api::TIME_MAX),

@@ -143,7 +143,7 @@ async fn profile_takes_precedence_over_the_instance_role() {
 }
 
 #[tokio::test]
-async fn tasks_of_all_clusters_are_found_in_the_region_of_this_task() {
+async fn ecs_discovery_searches_all_clusters_in_the_region_of_the_agents_own_task() {
     let tasks = r#"{"tasks": [
         {"desiredStatus": "RUNNING", "tags": [{"key": "role", "value": "server"}],
          "attachments": [{"details": [{"name": "subnetId", "value": "s"}, {"name": "privateIPv4Address", "value": "10.0.0.1"}]}]},

@@ -103,7 +103,7 @@ async fn with_file(
 }
 
 #[tokio::test]
-async fn service_account_signs_an_assertion() {
+async fn service_account_key_is_used_to_sign_the_jwt_of_the_token_request() {
     let file = json!({"type": "service_account", "client_email": "a@p.test", "private_key": KEY, "private_key_id": "k1"});
     let (found, mock) = with_file(file, &[TOKEN, ZONE, INSTANCES]).await;
     assert_eq!(found.unwrap(), ["10.0.0.1"]);

@@ -45,7 +45,9 @@ pub enum Error {
     },
     #[error("cannot read the token in {place}: {source}")]
     ReadToken { place: String, source: api::Error },
-    #[error("{place} has characters that no HTTP header can have: is it the token?")]
+    #[error(
+        "{place} has characters that are invalid in an HTTP header: check that it contains the token"
+    )]
     InvalidToken { place: String },
     #[error(transparent)]
     Request(#[from] api::Error),

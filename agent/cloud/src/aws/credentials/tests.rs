@@ -264,6 +264,6 @@ async fn an_unusable_token_is_not_sent() {
     let scene = Scene::new(false, &[]).await;
     scene.rotate("two\nlines");
     let said = scene.current().await.expect_err("no header");
-    assert!(said.contains("no HTTP header can have"), "{said}");
+    assert!(said.contains("invalid in an HTTP header"), "{said}");
     assert!(!said.contains("lines"), "{said}");
 }

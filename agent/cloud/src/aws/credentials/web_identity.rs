@@ -59,7 +59,7 @@ pub enum Error {
         server: String,
         element: &'static str,
     },
-    #[error("the answer has {0:?} as Expiration, which is not a timestamp")]
+    #[error("the Expiration {0:?} in the STS response is not a timestamp")]
     ParseExpiration(String),
 }
 
