@@ -28,7 +28,7 @@ mod unknown;
 const DEFAULT: &str = "default";
 
 const PEERING: &str = "cluster peering is not supported";
-const UNREADABLE: &str = "this version cannot read it";
+const UNREADABLE: &str = "this version cannot read the record";
 
 /// The state of a snapshot in this project's terms.
 #[derive(Debug)]

@@ -371,7 +371,7 @@ fn a_cluster_without_acls_has_no_acl_tables() {
 }
 
 #[test]
-fn records_have_consuls_names_and_sizes() {
+fn record_types_and_sizes_match_consul_snapshot_inspect() {
     let mut sizes = std::collections::BTreeMap::new();
     let each = |record: &Record| {
         let size = sizes.entry(record.type_name()).or_insert((0, 0));
@@ -539,7 +539,7 @@ fn session_checks_are_merged_from_checks_and_node_checks() {
 }
 
 #[test]
-fn check_links_ignore_case_and_an_unknown_status_becomes_warning() {
+fn check_references_ignore_case_and_an_unknown_status_becomes_warning() {
     let check = json!({"CheckID": "Sql", "ServiceID": "db", "Status": "unknown"});
     let converted = convert_records(vec![
         (0, message(json!({"Node": "n", "Service": {"ID": "Db"}}))),

@@ -105,7 +105,7 @@ impl Intentions {
             };
             let added = if entries.iter().any(is_same) {
                 Err(Refused(
-                    "there is a config entry for its destination",
+                    "the intention's destination already has a config entry",
                     destination,
                 ))
             } else {
