@@ -231,7 +231,7 @@ impl Driver<'_> {
         let mut failure = match &inventory {
             Ok(inventory) => (!inventory.is_complete).then(|| Refusal {
                 cause: Cause::Acl,
-                text: "ACLs hide some of them from the agent token".to_owned(),
+                text: "ACLs hide some services or checks from the agent token".to_owned(),
             }),
             Err(error) => Some(Refusal::from(error)),
         };

@@ -357,7 +357,7 @@ async fn sidecar_is_registered_and_removed_with_its_service_and_keeps_its_port()
 }
 
 #[tokio::test]
-async fn checks_of_a_running_sidecar_and_its_service_pass_at_the_start() {
+async fn checks_of_a_running_service_and_its_sidecar_pass_right_after_the_agent_starts() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound");
     let check = json!({"tcp": address.to_string(), "interval": "1000h"});

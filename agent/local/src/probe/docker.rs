@@ -197,7 +197,7 @@ mod tests {
         \x01\x00\x00\x00\x00\x00\x00\x04well\x02\x00\x00\x00\x00\x00\x00\x01!";
 
     #[tokio::test]
-    async fn status_follows_the_exit_code_and_both_outputs_are_returned() {
+    async fn docker_check_returns_stdout_and_stderr_and_maps_the_exit_code_to_a_status() {
         let with =
             async |ended: &'static [u8]| run_with(vec![CREATED, STARTED, ended], "web/1").await;
         let (outcome, requests) =

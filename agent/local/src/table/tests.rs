@@ -398,7 +398,7 @@ fn external_changes_to_the_catalog_are_reverted() {
 }
 
 #[test]
-fn row_that_changes_during_a_write_is_written_again() {
+fn node_or_check_that_changes_during_its_catalog_write_is_written_again() {
     let mut test = TestTable::new();
     let in_flight = test.next_writes();
     Arc::make_mut(&mut test.table.node)
@@ -418,7 +418,7 @@ fn row_that_changes_during_a_write_is_written_again() {
 }
 
 #[test]
-fn changed_output_is_delayed_and_changed_status_is_not() {
+fn changed_check_status_is_synced_at_once_but_changed_output_after_a_delay() {
     let mut test = TestTable::new();
     test.check(json!({"Name": "c", "TTL": "1h", "Status": "passing"}));
     test.sync();

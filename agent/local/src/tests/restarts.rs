@@ -193,7 +193,7 @@ async fn check_with_a_damaged_file_is_critical_until_repaired() {
 }
 
 #[tokio::test]
-async fn restart_does_not_renew_a_ttl_that_a_full_disk_could_not_store() {
+async fn ttl_check_is_critical_after_a_restart_if_its_state_could_not_be_stored() {
     let (agent, disk) = with_disk();
     disk.set_capacity(Some(0));
     let files = [json!({"name": "web", "check": {"ttl": "1h", "status": "passing"}})];
@@ -205,7 +205,7 @@ async fn restart_does_not_renew_a_ttl_that_a_full_disk_could_not_store() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn full_disk_refuses_registrations_but_not_failures_or_deregistrations() {
+async fn agent_with_a_full_disk_refuses_registrations_but_accepts_failures_and_deregistrations() {
     let (agent, disk) = with_disk();
     let local = agent.restart(&[]).await;
     local.start(TestServers::new(None));
@@ -307,7 +307,7 @@ async fn exposed_checks_keep_their_ports_after_a_restart() {
 }
 
 #[tokio::test]
-async fn power_loss_never_gives_a_replaced_check_its_new_initial_status() {
+async fn critical_check_stays_critical_after_a_power_loss_during_its_replacement() {
     let web = |status: &str| json!({"name": "web", "check": {"ttl": "1h", "status": status}});
     for operations in 0..30 {
         let (agent, disk) = with_disk();
@@ -397,7 +397,7 @@ async fn sidecar_is_not_assigned_the_configured_port_of_a_later_sidecar() {
 }
 
 #[tokio::test]
-async fn copied_files_do_not_restore_services_or_checks() {
+async fn backup_copies_of_service_and_check_files_are_reported_and_not_loaded() {
     let agent = TestAgent::new();
     let copies = ["/data/services/web.bak", "/data/checks/disk-old"];
     write(&agent, copies[0], &stored(json!({"name": "web"})));

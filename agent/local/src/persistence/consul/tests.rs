@@ -103,7 +103,7 @@ fn repeated_takeover_applies_only_what_consul_has_changed() {
 }
 
 #[test]
-fn merge_after_undo_without_a_baseline_adopts_consuls_services() {
+fn takeover_after_an_undo_uses_consuls_services_if_no_baseline_was_stored() {
     let host = Host::swapped_without_baseline();
     write_back(&Env::real(), host.0.path()).unwrap();
     host.remove("before-takeover/local.snapshot");

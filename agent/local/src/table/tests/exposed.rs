@@ -66,7 +66,7 @@ fn plain_http_and_grpc_checks_run_through_the_proxy() {
 }
 
 #[test]
-fn checks_keep_their_ports_and_wait_for_a_free_port() {
+fn exposed_checks_keep_their_ports_and_a_check_without_one_gets_the_next_free_port() {
     let mut test = TestTable::with_web();
     let paths = json!([{"Path": "/metrics", "ListenerPort": 21500, "LocalPathPort": 1}]);
     test.put(proxy(json!({"Checks": true, "Paths": paths})));

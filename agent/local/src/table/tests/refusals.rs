@@ -84,7 +84,7 @@ fn oversized_service_is_not_sent_and_does_not_block_other_services() {
 }
 
 #[test]
-fn refused_row_is_retried_separately() {
+fn refused_service_is_retried_without_blocking_other_services() {
     let mut test = TestTable::new();
     test.refuse = |command| {
         format!("{command:?}")
@@ -111,7 +111,7 @@ fn refused_row_is_retried_separately() {
 }
 
 #[test]
-fn failure_is_written_before_a_new_service() {
+fn failing_check_is_synced_before_a_new_service() {
     let mut test = TestTable::new();
     test.put_passing("web");
     test.sync();
@@ -123,7 +123,7 @@ fn failure_is_written_before_a_new_service() {
 }
 
 #[test]
-fn failure_and_recovery_are_written_without_the_registration_token() {
+fn check_status_is_synced_after_the_registration_token_is_deleted() {
     let mut test = TestTable::with_lost_token();
     for restarts in [false, true] {
         for status in [Warning, Critical, Warning, Passing, Critical, Passing] {
@@ -143,7 +143,7 @@ fn failure_and_recovery_are_written_without_the_registration_token() {
 }
 
 #[test]
-fn critical_check_is_removed_if_servers_deny_its_recovery() {
+fn critical_check_is_removed_from_the_catalog_if_its_update_to_passing_is_denied() {
     let mut test = TestTable::with_lost_token();
     test.refuse = |command| (!command.may_be_bad_news()).then(|| Error::Denied("no".into()));
     for (status, passing) in [(Critical, 0), (Passing, 1)].repeat(2) {
@@ -167,7 +167,7 @@ fn critical_check_is_removed_if_servers_deny_its_recovery() {
 }
 
 #[test]
-fn fixed_agent_policy_writes_the_status_and_removes_nothing() {
+fn denied_check_status_is_synced_once_the_agent_token_gets_node_write() {
     let mut test = TestTable::with_lost_token();
     for status in [Critical, Passing] {
         test.report("web", status);
@@ -181,7 +181,7 @@ fn fixed_agent_policy_writes_the_status_and_removes_nothing() {
 }
 
 #[test]
-fn recovery_does_not_bypass_the_rate_limit_of_its_token() {
+fn update_to_passing_waits_for_the_rate_limit_of_the_service_token() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.report("web", Critical);
@@ -227,7 +227,7 @@ fn token_of_a_ttl_update_is_used_to_sync_the_check_but_not_its_service() {
 }
 
 #[test]
-fn denied_node_check_failure_does_not_block_services() {
+fn denied_update_of_a_failing_node_check_does_not_block_the_sync_of_services() {
     let mut test = TestTable::with_acls();
     test.agent_rules = "";
     test.check(json!({"Name": "disk", "TTL": "1h"}));
@@ -245,7 +245,7 @@ fn denied_node_check_failure_does_not_block_services() {
 }
 
 #[test]
-fn failure_that_no_token_may_write_is_reported_as_unsynced() {
+fn failing_check_is_reported_as_unsynced_if_no_token_may_write_it() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
@@ -295,7 +295,7 @@ fn denied_checks_are_written_with_the_new_token_of_their_service() {
 }
 
 #[test]
-fn service_id_can_be_reused_although_the_new_token_cannot_overwrite_the_old_row() {
+fn service_id_can_be_reused_with_a_token_that_cannot_write_the_previous_service() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.put(json!({"Name": "api", "Token": "api"}));
@@ -325,7 +325,7 @@ fn deregistered_service_that_acls_hide_is_removed_from_the_catalog_after_a_resta
 }
 
 #[test]
-fn filtered_read_does_not_cancel_a_deregistration() {
+fn service_is_deregistered_even_if_acls_hide_it_from_the_agent() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
@@ -353,7 +353,7 @@ fn catalog_never_shows_a_critical_instance_as_passing_during_a_sync() {
 }
 
 #[test]
-fn write_with_unknown_outcome_is_undone_without_a_read() {
+fn service_is_deregistered_even_if_the_outcome_of_its_registration_is_unknown() {
     let mut test = TestTable::new();
     test.sync();
     test.put_passing("web");
@@ -397,7 +397,7 @@ fn stream_of_deregistrations_does_not_starve_other_changes() {
 }
 
 #[test]
-fn denied_read_is_repeated_once_a_denied_write_succeeds() {
+fn denied_catalog_read_is_retried_as_soon_as_the_agent_may_write_again() {
     for (cause, is_repeated) in [(Cause::Acl, true), (Cause::Limit, false)] {
         let mut test = TestTable::with_acls();
         // A write that does not change the node needs no permission.
@@ -436,7 +436,7 @@ fn agent_token_does_not_overwrite_the_serf_health_check() {
 }
 
 #[test]
-fn rows_that_the_agent_may_not_read_are_still_compared() {
+fn service_that_acls_hide_from_the_agent_token_is_still_reconciled_with_the_catalog() {
     let mut test = TestTable::with_acls();
     let web = |port: u16, tag: &str| json!({"Name": "web", "Token": "web", "Port": port, "Tags": [tag], "EnableTagOverride": true, "Check": {"TTL": "1h", "Status": "passing"}});
     test.put(web(1, "own"));
@@ -466,7 +466,7 @@ fn last_check_of_a_service_stays_in_the_catalog_until_its_replacement_is_written
 }
 
 #[test]
-fn recovery_is_not_synced_while_a_failure_of_the_same_instance_is_refused() {
+fn instance_stays_critical_in_the_catalog_while_a_new_failing_check_cannot_be_synced() {
     let mut test = TestTable::new();
     test.put_passing("web");
     test.report("web", Critical);
@@ -491,7 +491,7 @@ fn catalog_is_read_before_registering_an_instance_on_a_failing_node() {
 }
 
 #[test]
-fn initial_status_after_a_restart_is_not_sent_with_the_agent_token() {
+fn instance_with_a_deleted_token_gets_its_real_check_status_after_a_restart() {
     for (result, passing) in [(Passing, 1), (Critical, 0)] {
         let mut test = TestTable::with_acls();
         let checks =
@@ -528,7 +528,7 @@ fn refused_read_does_not_reset_overridden_tags() {
 }
 
 #[test]
-fn instances_stay_passing_when_a_healthy_node_check_in_a_file_has_no_token() {
+fn node_check_without_a_token_does_not_make_healthy_instances_critical() {
     for (agent_rules, result) in [(NODE_WRITE, Some(Passing)), ("", None)] {
         let mut test = TestTable::with_acls();
         test.agent_rules = agent_rules;
@@ -546,7 +546,7 @@ fn instances_stay_passing_when_a_healthy_node_check_in_a_file_has_no_token() {
 }
 
 #[test]
-fn moved_check_is_removed_only_after_other_failures_are_written() {
+fn moving_a_failing_check_to_a_service_never_shows_the_instance_as_passing() {
     let mut test = TestTable::with_acls();
     test.put(json!({"Name": "web", "Token": "web"}));
     test.check(json!({"Name": "moved", "TTL": "1h"}));
@@ -558,7 +558,7 @@ fn moved_check_is_removed_only_after_other_failures_are_written() {
 }
 
 #[test]
-fn check_with_a_valid_token_does_not_wait_for_the_new_token_of_its_service() {
+fn check_with_its_own_token_is_synced_although_the_token_of_its_service_is_denied() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
     test.push();
