@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn health_and_metrics_are_served_and_readyz_fails_until_the_api_server_responds() {
+    fn only_readyz_fails_until_the_api_server_responds() {
         let health = Health::default();
         let status = |method, path| health.answer(&method, path).0;
         assert_eq!(status(Method::GET, "/healthz"), 200);

@@ -85,7 +85,7 @@ mod tests {
     use super::check;
 
     #[test]
-    fn depth_and_expanded_size_are_limited() {
+    fn yaml_with_too_deep_nesting_or_too_large_aliases_is_rejected() {
         for opening in ["[", "{a: ", "- "] {
             let why = check(&format!("a:\n  {}", opening.repeat(400_000)))
                 .unwrap_err()

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_fields_have_their_own_rows() {
+    fn crd_reference_lists_nested_fields_with_their_full_path_type_and_default() {
         let page = page().unwrap();
         for row in [
             "| `servers` | integer | `3` | 1 to 7; ",
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn shared_object_is_documented_once() {
+    fn crd_reference_documents_a_type_that_two_crds_share_only_once() {
         let page = page().unwrap();
         assert_eq!(page.matches("toConsul.nodePortAddress` |").count(), 1);
         assert!(page.contains(

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_is_derived_from_its_data_directories() {
+    fn cluster_name_and_size_are_inferred_from_the_data_directories() {
         let dir = tempfile::tempdir().unwrap();
         let cluster_dir = ClusterDir::open(dir.path()).unwrap();
         assert!(cluster(&cluster_dir, &State::default()).is_err());
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_address_is_derived_from_a_running_server() {
+    fn base_address_is_inferred_from_the_bind_address_of_a_running_server() {
         let identity = operator_local::process::Identity { pid: 1, started: 1 };
         let found = Found {
             identity,

@@ -40,7 +40,10 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let path = args.file.display();
     write(&args.file, &answer.body).with_context(|| format!("cannot write {path}"))?;
     let found = read_file(&args.file).with_context(|| format!("cannot read {path} back"))?;
-    ensure!(found == answer.body, "{path} differs from what was written");
+    ensure!(
+        found == answer.body,
+        "{path} does not match the snapshot that was just written to it"
+    );
     let text = format!("Saved and verified snapshot to index {}\n", about.index);
     super::super::print(&text)
 }

@@ -164,10 +164,10 @@ fn access(local: &Local, server: &str) -> Access {
 fn resume_step(local: &Local, step: &Step) -> diagnosis::Step {
     let text = match step {
         Step::Stalled(stall) => format!(
-            "No operator is running for this cluster, and an operator would stall: {}. After that, start the operator:",
+            "No operator is running for this cluster, and the cluster needs manual intervention: {}. After that, start the operator:",
             advice::stall(stall)
         ),
-        _ => "No operator is running for this cluster, so nothing is repaired. Run it until the cluster is ready:".to_owned(),
+        _ => "No operator is running for this cluster, so nothing is repaired. Run the operator until the cluster is ready:".to_owned(),
     };
     diagnosis::Step::shell(text, hints::resume_command(local))
 }

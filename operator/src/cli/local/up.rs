@@ -215,7 +215,7 @@ impl Up {
         // address.
         if base != known && !found.is_empty() {
             bail!(
-                "the servers in {} use addresses starting at {known} and keep them until `operator local down`",
+                "the servers in {} use addresses starting at {known} and cannot change addresses until `operator local down`",
                 cluster_dir.path().display()
             );
         }

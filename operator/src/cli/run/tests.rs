@@ -129,7 +129,7 @@ async fn a_standby_replica_exits_without_changing_the_lease() {
 
 /// A request of the aborted work may still be in flight, and must arrive before the next leader starts.
 #[tokio::test(start_paused = true)]
-async fn the_lease_is_left_to_expire_if_work_was_aborted() {
+async fn lease_is_not_released_if_shutdown_aborts_running_work() {
     let server = LeaseServer::default();
     let stop = stop_after(Duration::from_secs(1));
     let work = std::future::pending();
@@ -173,7 +173,7 @@ async fn leadership_survives_a_lease_edit_unless_the_holder_changes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_read_does_not_shorten_the_lease_of_another_replica() {
+async fn replica_waits_the_full_lease_duration_even_if_its_read_of_the_lease_was_slow() {
     let server = LeaseServer::default();
     let delay = Duration::from_millis(2500);
     let mut elector = server.delayed_elector([delay]);
