@@ -218,7 +218,7 @@ pub struct ConsulClusterSpec {
     #[serde(default = "default_servers", deserialize_with = "validate::servers")]
     #[schemars(range(min = 1, max = 7))]
     #[x_kube(
-        validation = Rule::new("self in [1, 3, 5, 7]").message("servers must be 1, 3, 5 or 7: an even number tolerates no more failures than one fewer"),
+        validation = Rule::new("self in [1, 3, 5, 7]").message("servers must be 1, 3, 5 or 7: an even number tolerates no more failures than the odd number below it"),
         validation = Rule::new("self - oldSelf <= 2 && oldSelf - self <= 2").message("servers changes by at most two at a time")
     )]
     pub servers: i32,

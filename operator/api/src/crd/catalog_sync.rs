@@ -43,7 +43,7 @@ pub struct CatalogSync {
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
-    validation = Rule::new("!has(self.namespaces) || size(self.namespaces) < 2 || !('*' in self.namespaces)").message("namespaces has either names or \"*\" alone: to leave some out, use excludeNamespaces")
+    validation = Rule::new("!has(self.namespaces) || size(self.namespaces) < 2 || !('*' in self.namespaces)").message("namespaces cannot combine \"*\" with names: to leave namespaces out, use excludeNamespaces")
 )]
 pub struct ToConsul {
     /// Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the namespace of
@@ -153,7 +153,7 @@ pub struct ToKubernetes {
     /// Prefix of each Service name, at most 40 characters. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40))]
-    #[x_kube(validation = Rule::new("self.matches('^([a-z][-a-z0-9]*)?$')").message("prefix must start with a lower-case letter and have only those, digits and '-', because it begins the names of Services"))]
+    #[x_kube(validation = Rule::new("self.matches('^([a-z][-a-z0-9]*)?$')").message("prefix must start with a lower-case letter and contain only lower-case letters, digits and '-', because it is part of Service names"))]
     pub prefix: Option<String>,
     /// Sync only services with these names. At most 1024. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

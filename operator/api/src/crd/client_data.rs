@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::{ConsulClusterSpec, Invalid};
 
 pub(super) const HOST_RULE: &str = "!has(self.clientPods) || !(has(self.clientPods.hostPath) || (has(self.clientPods.hostPorts) && self.clientPods.hostPorts)) || (has(self.clientDaemonSet) && self.clientDaemonSet)";
-pub(super) const HOST_MESSAGE: &str = "clientPods.hostPorts and clientPods.hostPath need clientDaemonSet: true; the pods of clients keep their data with clientPods.storage";
+pub(super) const HOST_MESSAGE: &str = "clientPods.hostPorts and clientPods.hostPath need clientDaemonSet: true; to keep the data of the pods of spec.clients, use clientPods.storage";
 
 pub(super) const STORAGE_RULE: &str = "oldSelf.clients == 0 || ((has(self.clientPods) && has(self.clientPods.storage)) ? (has(oldSelf.clientPods) && has(oldSelf.clientPods.storage) && self.clientPods.storage == oldSelf.clientPods.storage) : !(has(oldSelf.clientPods) && has(oldSelf.clientPods.storage)))";
-pub(super) const STORAGE_MESSAGE: &str = "clientPods.storage cannot change while there are clients, because the volumes of a StatefulSet cannot: set clients: 0 first";
+pub(super) const STORAGE_MESSAGE: &str = "clientPods.storage cannot change while there are clients, because the volume claim templates of a StatefulSet are immutable: set clients: 0 first";
 
 /// An absolute path without `.` and `..`.
 pub(super) const PATH_PATTERN: &str = r"^(/\.?[A-Za-z0-9_-][A-Za-z0-9._-]*)+/?$";

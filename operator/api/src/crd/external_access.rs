@@ -20,7 +20,7 @@ const PORT_MESSAGE: &str = "clientGossipPort must not be a port that agents alre
 
 pub(super) const CLIENTS_RULE: &str =
     "!has(self.externalAccess) || !self.externalAccess.agents || self.clients == 0";
-pub(super) const CLIENTS_MESSAGE: &str = "externalAccess needs clients: 0, because every gossip member must reach every other and these pods have no external address: use clientDaemonSet, or set externalAccess.agents: false if only other datacenters connect";
+pub(super) const CLIENTS_MESSAGE: &str = "externalAccess needs clients: 0, because every gossip member must reach every other, and client pods have no external address: use clientDaemonSet, or set externalAccess.agents: false if only other datacenters connect";
 
 pub(super) const POLICY_RULE: &str = "!has(self.externalAccess) || !self.externalAccess.agents || !has(self.networkPolicy) || !self.networkPolicy";
 pub(super) const POLICY_MESSAGE: &str = "networkPolicy would block the gossip of external agents: remove it and use a firewall, or set externalAccess.agents: false if only other datacenters connect";

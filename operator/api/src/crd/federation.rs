@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{ConsulClusterSpec, Invalid, TlsMode};
 
 pub(super) const ACCESS_RULE: &str = "!has(self.federation) || has(self.externalAccess)";
-pub(super) const ACCESS_MESSAGE: &str = "federation needs externalAccess, so that the servers of other datacenters reach these: set it, with agents: false if no external agents join";
+pub(super) const ACCESS_MESSAGE: &str = "federation needs externalAccess, so that other datacenters can reach this cluster's servers: set externalAccess, with agents: false if no external agents join";
 
 pub(super) const SECURITY_RULE: &str = "!has(self.federation) || ((!has(self.gossip) || self.gossip.enabled) && (!has(self.tls) || self.tls.mode != 'Disabled') && (!has(self.acl) || self.acl.enabled))";
 pub(super) const SECURITY_MESSAGE: &str =
@@ -16,7 +16,7 @@ pub(super) const SECRET_RULE: &str = "!has(self.federation) || (self.datacenter.
 pub(super) const SECRET_MESSAGE: &str = "federation.secretName is required in a secondary datacenter, and not allowed in the primary: check datacenter, and export the Secret with kubectl consulcluster federation-secret";
 
 pub(super) const KEY_RULE: &str = "!has(self.federation) || !has(self.federation.secretName) || !has(self.gossip) || !(has(self.gossip.secretRef) || has(self.gossip.rotateDays))";
-pub(super) const KEY_MESSAGE: &str = "a secondary datacenter uses the gossip key of the primary: set gossip.secretRef and gossip.rotateDays there";
+pub(super) const KEY_MESSAGE: &str = "a secondary datacenter uses the gossip key of the primary: set gossip.secretRef and gossip.rotateDays only in the primary";
 
 pub(super) const CONFIG_RULE: &str =
     "!has(self.federation) || !has(self.config) || !has(self.config.primary_datacenter)";

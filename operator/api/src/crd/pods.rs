@@ -38,8 +38,7 @@ pub const OPERATOR_VARIABLES: [&str; 8] = [
 const UNAVAILABLE_MAX: i32 = 5000;
 
 pub(super) const DNS_RULE: &str = "has(self.dnsConfig) && has(self.dnsConfig.nameservers) && size(self.dnsConfig.nameservers) > 0 ? size(self.dnsConfig.nameservers) <= 3 : !has(self.dnsPolicy) || self.dnsPolicy != 'None'";
-pub(super) const DNS_MESSAGE: &str =
-    "dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None";
+pub(super) const DNS_MESSAGE: &str = "dnsConfig.nameservers allows at most three addresses, and needs at least one with dnsPolicy: None";
 
 /// CEL rule that `dnsPolicy: None` has search domains, which Jobs need to resolve `NAME.NAMESPACE.svc`. A rollout would not catch
 /// their absence, because restarted servers work without DNS.

@@ -202,7 +202,7 @@ fn a_file_must_contain_one_consul_cluster() {
 
 /// Small files must not expand to huge documents.
 #[test]
-fn nesting_and_aliases_are_limited() {
+fn manifest_with_too_deep_nesting_or_exponential_aliases_is_rejected() {
     for depth in [200, 5_000] {
         let nested = format!("a: {}{}", "[".repeat(depth), "]".repeat(depth));
         let said = error(&nested);
@@ -218,7 +218,7 @@ fn nesting_and_aliases_are_limited() {
 }
 
 #[test]
-fn fields_without_a_local_effect_cause_warnings() {
+fn operator_local_warns_about_spec_fields_that_it_ignores() {
     let spec = "spec: {image: x, tls: {mode: Generated}, acl: {enabled: false}, restoreFrom: {snapshot: x}}\n";
     let cluster = read(&format!("{HEAD}{spec}")).unwrap();
     let fields: Vec<_> = warnings_local(&cluster.spec)

@@ -62,7 +62,7 @@ use crate::crd::DeletionPolicy;
 #[x_kube(
     validation = Rule::new(DIRECTION_RULE).message(DIRECTION_MESSAGE),
     validation = Rule::new("has(self.cluster) != has(self.external)").message("set either cluster, for a ConsulCluster in this namespace, or external, for a cluster that runs elsewhere"),
-    validation = Rule::new("has(self.cluster) == has(oldSelf.cluster) && (!has(self.cluster) || self.cluster == oldSelf.cluster)").message("cluster cannot change, because the instances would stay in the former one: create another resource")
+    validation = Rule::new("has(self.cluster) == has(oldSelf.cluster) && (!has(self.cluster) || self.cluster == oldSelf.cluster)").message("cluster cannot change, because the synced instances would stay in the old cluster: create another resource")
 )]
 pub struct ConsulCatalogSyncSpec {
     /// Name of a ConsulCluster in this namespace. Cannot change.
