@@ -126,7 +126,7 @@ pub fn record(from: &str, state: &CopyState, job: Option<(&Job, &[Pod])>) -> Cop
     let (phase, message) = match state {
         CopyState::Due => (
             JobPhase::Pending,
-            "starts when all servers are healthy".to_owned(),
+            "the copy starts when all servers are healthy".to_owned(),
         ),
         CopyState::Running(problem) if problem.is_empty() => {
             (JobPhase::Running, "copying".to_owned())
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn just_completed_copy_job_counts_as_running_until_its_successful_pod_is_seen() {
+    fn completed_copy_job_counts_as_running_until_its_successful_pod_is_seen() {
         let failed = [exited(1, json!({"phase": "failed"}))];
         let done = [exited(0, json!({"phase": "done"}))];
         let at = |time: &str, pods: &[Pod]| {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_without_a_pod_is_reported() {
+    fn copy_job_without_a_pod_suggests_kubectl_describe_job() {
         let CopyState::Running(problem) = state_of(&Value::Null, &[], "new") else {
             panic!("expected a running copy");
         };
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_status_shows_the_object_counts_from_the_jobs_report() {
+    fn copy_status_shows_the_object_counts_from_the_jobs_termination_message() {
         let report = json!({
             "phase": "done", "message": "everything was copied",
             "kinds": {"keys": {"total": 5, "written": 4, "left_out": 1}, "nodes": {"total": 2, "written": 2}},

@@ -408,7 +408,7 @@ pub(crate) mod tests {
 
     /// Uses a report as release 0.1.0 writes it, whose lists of names exceed the size limit.
     #[test]
-    fn a_truncated_report_is_accepted_if_it_has_the_checksum() {
+    fn truncated_termination_message_is_accepted_if_it_has_the_checksum() {
         let name = |number: usize| format!("s3://keep/\"{}\\/{number}.snap", "ü, ]}".repeat(20));
         let names: Vec<_> = (0..3).map(name).collect();
         let kept: Vec<_> = (3..6)
@@ -444,7 +444,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_report_comes_from_the_agent_container() {
+    fn termination_message_is_read_from_the_agent_container_and_not_from_a_sidecar() {
         let status = |name: &str, message: &str| {
             let state = json!({"terminated": {"exitCode": 0, "message": message}});
             json!({"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state})
@@ -472,7 +472,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn failed_job_shows_the_error_from_the_agents_report() {
+    fn failed_job_shows_the_error_from_the_agents_termination_message() {
         let failed = json!({"type": "Failed", "status": "True", "message": "BackoffLimitExceeded"});
         let job = job(json!({"conditions": [failed]}));
         let why = |code: i32, report: Value| {
@@ -492,7 +492,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_job_with_another_owner_is_foreign() {
+    fn job_with_another_owner_has_the_status_foreign() {
         let job = job(json!({}));
         assert_eq!(read(Some(&job), &[], "other"), JobStatus::Foreign);
     }

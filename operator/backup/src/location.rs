@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn destinations_that_differ_only_in_credentials_are_the_same_place() {
+    fn destinations_that_differ_only_in_credentials_count_as_the_same_location() {
         let bucket = |bucket: &str, secret: Option<&str>| {
             file_in(json!({"s3": {"bucket": bucket, "credentialsSecret": secret}})).destination
         };

@@ -105,7 +105,7 @@ pub(crate) fn unconfirmed(
     } else if metadata.labels.as_ref().is_some_and(has_label) {
         "Velero has restored this resource without its status, so it may have run before".to_owned()
     } else if let Some(later) = later {
-        format!("this restore was waiting when the ConsulRestore \"{later}\" started")
+        format!("this restore was still pending when the ConsulRestore \"{later}\" started")
     } else {
         return None;
     };
@@ -113,7 +113,7 @@ pub(crate) fn unconfirmed(
     let name = metadata.name.as_deref().unwrap_or_default();
     let namespace = metadata.namespace.as_deref().unwrap_or_default();
     Some(format!(
-        "{why}, and would replace all newer data: delete it, or run it again with: kubectl --namespace {namespace} annotate --overwrite consulrestore {name} {CONFIRM}={uid}"
+        "{why}; running this ConsulRestore now would replace all newer data: delete it, or confirm it with: kubectl --namespace {namespace} annotate --overwrite consulrestore {name} {CONFIRM}={uid}"
     ))
 }
 
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn restore_needs_confirmation_only_if_it_ran_before_under_another_uid() {
+    fn recreated_restore_needs_confirmation_before_it_runs_again() {
         let first = restore(json!({"name": "back", "uid": "11111111-a"}), "monday");
         let started = [entry(&first)];
         let waits = |metadata, snapshot| unconfirmed(&restore(metadata, snapshot), &started, None);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_result_is_ignored_in_a_copy_of_the_snapshot_with_another_name() {
+    fn renamed_copy_of_a_snapshot_ignores_the_result_annotation_of_the_original() {
         let snapshot = |name: &str, result: Option<&str>, status: Value| -> ConsulSnapshot {
             let metadata =
                 json!({"name": name, "annotations": result.map(|text| json!({RESULT: text}))});

@@ -281,7 +281,7 @@ fn superseded(input: &Input<'_>, started: Option<&Time>) -> Option<String> {
             input.restore.spec.cluster
         ));
     }
-    later_restore(input).map(|name| format!("the ConsulRestore \"{name}\" was started later"))
+    later_restore(input).map(|name| format!("a newer ConsulRestore, \"{name}\", has started"))
 }
 
 /// Decides once a Job UID is recorded. Only that Job may run.
@@ -338,12 +338,15 @@ fn restored(input: &Input<'_>, text: String) -> Summary {
         None => summary(JobPhase::Completed, "Restored", text),
         // Do not wait for a paused cluster: the user may be waiting for the restore before resuming it.
         Some(cluster) if cluster.spec.paused => {
-            let text =
-                format!("{text}; former management tokens may work until the cluster is resumed");
+            let text = format!(
+                "{text}; the snapshot may contain former management tokens, which work until the cluster is resumed"
+            );
             summary(JobPhase::Completed, "Restored", text)
         }
         Some(_) => {
-            let text = format!("{text}; waiting until former management tokens are revoked again");
+            let text = format!(
+                "{text}; waiting for the operator to revoke any former management tokens that the snapshot brought back"
+            );
             summary(JobPhase::Running, "RevokingTokens", text)
         }
     }

@@ -163,7 +163,10 @@ pub fn decide(input: &Input<'_>) -> Decision {
 
     if summary.phase == JobPhase::Pending && blocks_schedule(input) {
         status.completion_time = Some(Time(input.now));
-        let message = format!("not started within its time limit: {}", summary.message);
+        let message = format!(
+            "the snapshot was not started within its time limit: {}",
+            summary.message
+        );
         summary = super::summary(JobPhase::Failed, summary.reason, message);
     }
 

@@ -129,7 +129,7 @@ fn one_job_deletes_a_limited_number_of_snapshots() {
 }
 
 #[test]
-fn snapshots_that_a_recovery_may_need_are_protected() {
+fn snapshots_that_a_recovery_may_need_are_exempt_from_expiry() {
     let all = [1, 2, 3, 4, 5, 6].map(|hours| {
         let mut snapshot = made(hours, "Completed");
         let id = if hours == 1 { "new" } else { "lost" };
