@@ -72,7 +72,7 @@ impl Policy {
         match first(&elsewhere).or(first(&privileged)) {
             Some(what) if !is_trusted => {
                 let message = format!(
-                    "{what}, which only syncs in trusted namespaces may do: add {namespace} to catalogSync.trustedNamespaces in the operator's Helm chart (--catalog-sync-trusted-namespaces)"
+                    "{what}, which is only allowed for a sync in a trusted namespace: add {namespace} to catalogSync.trustedNamespaces in the operator's Helm chart (--catalog-sync-trusted-namespaces)"
                 );
                 Err(Blocker::stalled("NamespaceNotTrusted", message))
             }

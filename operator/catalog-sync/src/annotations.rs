@@ -67,7 +67,7 @@ impl Template {
             is_allowed
         });
         (!dropped.is_empty()).then(|| format!(
-"the meta {:?} is left out, because Consul forbids it: use at most {STRICT_META_KEYS_MAX} ports and annotations {PREFIX}service-meta-*, keys of letters, digits, '-' and '_' without the prefix \"consul-\", and values of up to 512 bytes",
+"the meta {:?} is left out, because Consul forbids it: use at most {STRICT_META_KEYS_MAX} ports and {PREFIX}service-meta-* annotations in total; keys may only have letters, digits, '-' and '_' and must not start with \"consul-\"; values may have up to 512 bytes",
 excerpt(&dropped.join(", "))
 ))
     }
@@ -106,8 +106,7 @@ pub(super) fn template(
     let name = match get("service-name").map(str::trim) {
         Some(name) if is_usable_name(name) => name.to_owned(),
         Some(_) => {
-            let remedy =
-                "the Service is not registered until this name has 1 to 255 printable bytes";
+            let remedy = "the Service is not registered until the name in this annotation has 1 to 255 printable bytes";
             report("service-name", remedy);
             return None;
         }
@@ -160,7 +159,7 @@ pub(super) fn template(
     let bytes: usize = texts.map(|text| text.len() + 3).sum();
     if bytes > TAGS_AND_META_BYTES_MAX {
         failures.push(format!(
-            "registered without its own tags and meta, because they have {bytes} bytes: shorten the annotations {PREFIX}service-tags and service-meta-* to at most {TAGS_AND_META_BYTES_MAX}"));
+            "the Service is registered without its own tags and meta, because they have {bytes} bytes: shorten the annotations {PREFIX}service-tags and service-meta-* to at most {TAGS_AND_META_BYTES_MAX}"));
         tags.truncate(1);
         meta = self::meta(key, service);
     }

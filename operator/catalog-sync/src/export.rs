@@ -32,7 +32,7 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
     /// The response is incomplete.
-    #[error("the response to a transaction lacks the node")]
+    #[error("Consul's response to a transaction does not include the catalog node")]
     NoNode,
 }
 
@@ -329,7 +329,7 @@ impl Planner {
         if self.lacks_session_checks() {
             all.insert(Failure {
                 subject: Subject::Catalog(format!("node {:?}", self.settings.node_name)),
-                message: "this Consul has no checks of type session, so instances stay passing while the sync is down: remove toConsul.failAfterSeconds".to_owned(),
+                message: "the Consul cluster does not support checks of type session, so instances stay passing while the sync is down: remove toConsul.failAfterSeconds".to_owned(),
             });
         }
         all

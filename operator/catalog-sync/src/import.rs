@@ -287,7 +287,7 @@ impl Planner {
             let live = services.get(&Key::new(&self.namespace, &name));
             let hidden = if entry.visibility == Visibility::Hidden {
                 Some(
-                    "the token may not read this service, so its Service stays as it is: give the token service_prefix \"\" { policy = \"read\" }, or delete the Service",
+                    "the token may not read this Consul service, so its Kubernetes Service is not updated: give the token service_prefix \"\" { policy = \"read\" }, or delete the Service",
                 )
             } else if self.needs_backends()
                 && entry.backends.is_empty()
@@ -295,7 +295,7 @@ impl Planner {
             {
                 // Consul lists the name but hides its instances from a token that may not read their nodes.
                 Some(
-                    "no instance is visible, so its Service stays as it is: give the token node_prefix \"\" { policy = \"read\" }",
+                    "no instance is visible to the token, so the Kubernetes Service is not updated: give the token node_prefix \"\" { policy = \"read\" }",
                 )
             } else {
                 None

@@ -208,7 +208,7 @@ fn node_ports(
     }
     if all.is_empty() && unusable.is_some() {
         failures.push(format!(
-            "not registered, because no node of its pods has an address for nodePortAddress: {:?}: choose another value in toConsul",
+            "the Service is not registered, because none of the nodes that run its pods has an address for nodePortAddress: {:?}: choose another value in toConsul",
             inputs.settings.node_port_address
         ));
     }
