@@ -48,7 +48,7 @@ impl Task {
             // When a namespace is deleted, the Secret is deleted first, so waiting for it would block forever.
             Err(blocker) if blocker.reason == SECRET_MISSING => {
                 let note = format!(
-                    "a Secret of spec.external is gone, so the instances stay: deregister the node {:?} in Consul",
+                    "a Secret of spec.external is gone, so the synced instances cannot be removed from the catalog: deregister the node {:?} in Consul",
                     status.node_name.unwrap_or_default()
                 );
                 self.report_left(note).await;
@@ -125,7 +125,7 @@ impl Task {
             }
         }
         if registered.is_filtered {
-            self.report_left(format!("instances that the token may not read stay on the node {node:?}: deregister it in Consul unless others use it")).await;
+            self.report_left(format!("instances that the token may not read stay on the node {node:?}: deregister that node in Consul unless other services still use it")).await;
         }
         tracing::info!(sync = %self.key, node, "removed the instances from the catalog");
         Ok(())

@@ -142,7 +142,7 @@ impl Import<'_> {
         sources.ok_or_else(|| {
             Blocker::waiting(
                 "KubernetesUnavailable",
-                "the list of Services is incomplete",
+                "the operator has not finished listing the Kubernetes Services",
             )
         })
     }

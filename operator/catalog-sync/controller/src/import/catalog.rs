@@ -229,7 +229,7 @@ mod tests {
     use operator_catalog_sync::Key;
 
     #[tokio::test]
-    async fn cluster_ip_services_use_short_blocking_queries() {
+    async fn blocking_queries_are_shorter_when_syncing_to_cluster_ip_services() {
         for (kind, wait) in [("ClusterIP", "wait=1s"), ("ExternalName", "wait=20s")] {
             let server = ScriptedServer::start(&[(200, "{}")]).await;
             let consul = Consul::new(Transport::Direct(
