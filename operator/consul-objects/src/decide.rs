@@ -98,7 +98,7 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
         return Decision::Yield(Verdict::blocked(
             "Conflict",
             format!(
-                "{} \"{}\" is older and also manages the {title}: delete one of the two",
+                "{} \"{}\" is older and also manages the {title}: delete one of the two resources",
                 kind.resource().kind,
                 older.resource
             ),

@@ -68,7 +68,7 @@ fn output_of_consul_config_read_is_accepted_as_an_entry() {
 }
 
 #[test]
-fn defaults_and_key_spelling_are_not_differences() {
+fn entry_comparison_ignores_defaults_and_the_spelling_of_keys() {
     let kind = ObjectKind::ConfigEntry;
     let wanted = json!({"Kind": "service-defaults", "Name": "web", "protocol": "HTTP", "upstream_config": {"defaults": {"connect_timeout_ms": 5}}});
     let mut found = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http", "TransparentProxy": {}, "MeshGateway": {}, "Expose": {},
@@ -140,7 +140,7 @@ fn unsynced_resource_is_requeued_often_until_the_stall_deadline() {
 }
 
 #[test]
-fn refused_write_stalls_the_resource_immediately_only_if_the_object_is_invalid() {
+fn write_refused_by_consul_stalls_at_once_only_if_the_object_is_invalid() {
     let policy = |rules: &str| declared(ObjectKind::Policy, "kv", json!({"rules": rules}));
     let routes = json!({"Routes": [{"Match": {"HTTP": {"PathPrefix": "/x"}}}]});
     let role = declared(ObjectKind::Role, "team", json!({"policies": ["kv"]}));

@@ -76,7 +76,9 @@ pub(super) fn foreign_secret(declared: &Declared, stored: Option<&Secret>) -> Op
     let kind = ObjectKind::Token.resource().kind;
     let mut owners = secret.owner_references().iter();
     let message = if owners.any(|owner| owner.kind == kind && owner.name == declared.resource) {
-        format!("Secret {name} of a previous resource is about to be deleted")
+        format!(
+            "Secret {name} belongs to an earlier ConsulACLToken with the same name and is about to be deleted"
+        )
     } else {
         format!(
             "Secret {name} exists and is not owned by this resource: delete it, or create a new ConsulACLToken with a different spec.secretName"
