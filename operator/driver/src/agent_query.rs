@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn server_is_reported_only_after_it_has_been_unhealthy_for_several_seconds() {
+    fn server_counts_as_unhealthy_only_after_several_seconds_in_that_state() {
         let server = |name: &str, healthy: bool, second: u8| json!({"Name": name, "Healthy": healthy, "StableSince": format!("2026-01-01T00:00:{second}Z")});
         let state = json!({"Servers": {"1": server("a", true, 10), "2": server("b", false, 10), "3": server("c", false, 19)}});
         let now = "2026-01-01T00:00:20Z".parse().unwrap();
