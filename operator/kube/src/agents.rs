@@ -583,7 +583,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn proxied_calls_use_the_agent_time_limits() {
+    async fn agent_calls_through_the_api_server_proxy_time_out_at_the_agent_limits() {
         let service = tower::service_fn(|_: http::Request<Body>| {
             std::future::pending::<Result<http::Response<Body>, Infallible>>()
         });

@@ -449,7 +449,7 @@ impl Kube {
     pub(super) async fn recreate_pod(&mut self, number: usize) -> Result<(), Error> {
         let live = self.objects.servers.as_ref();
         let Some(set) = live.filter(|set| !pod_status::has_bootstrap_template(set)) else {
-            return changed("there is no StatefulSet without -bootstrap");
+            return changed("the servers' StatefulSet is missing or still has the -bootstrap flag");
         };
         self.check_template_processed(set).await?;
         self.lock_stop(number).await?;

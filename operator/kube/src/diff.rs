@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn leftovers_are_only_fields_that_the_operator_set_and_no_longer_wants() {
+    fn field_missing_from_the_desired_object_is_a_leftover_only_if_the_operator_set_it() {
         let fields = json!({
             "f:metadata": {"f:annotations": {"f:example.com/a": {}}, "f:labels": {"f:team": {}}},
             "f:spec": {"f:ports": {"k:{\"port\":53}": {".": {}, "f:port": {}}}, "f:selector": {}, "f:type": {}},

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn only_permanent_errors_stall_immediately() {
+    fn only_permanent_errors_stall_the_cluster_immediately() {
         let step = Step::StopClients;
         let budget = json!({"causes": [{"reason": "DisruptionBudget"}]});
         let agent = AgentError {
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn retry_delay_follows_the_api_servers_request_up_to_a_limit() {
+    fn retry_delay_honours_retry_after_up_to_one_minute() {
         let budget = json!([{"reason": "DisruptionBudget", "message": "still being processed"}]);
         for (code, details, seconds) in [
             (429, json!(null), 1),

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_without_a_controller_is_recognised_by_its_labels() {
+    fn object_without_a_controller_belongs_to_the_cluster_whose_labels_it_has() {
         let ours = parse(json!({"labels": names::labels("demo")}));
         assert_eq!(ownership(&ours, &cluster("{}")), Ownership::Ours);
         assert!(

@@ -27,8 +27,7 @@ const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 const RESTARTS_MAX: i32 = 3;
 
 /// Advice for an agent in a crash loop whose cause is not its node or volume.
-const SETTINGS: &str =
-    "if a setting is the cause, correct spec.config or spec.extraArgs and the pod restarts";
+const SETTINGS: &str = "if a setting is the cause, correct spec.config or spec.extraArgs; the pod then restarts automatically";
 
 /// Longest run of a container that counts as an immediate exit.
 const IMMEDIATE_SECONDS_MAX: f64 = 3.0;

@@ -116,7 +116,7 @@ fn foreign_anti_affinity(cluster: &ConsulCluster) -> Option<String> {
         .flatten();
     let mut selectors = selectors.filter_map(|selector| Selector::try_from(selector.clone()).ok());
     (spec.servers > 1 && !selectors.any(|selector| selector.matches(&labels))).then(|| {
-        format!("spec.affinity.podAntiAffinity selects no server, so several may share a node: select {}", names::pod_selector(&name, "server"))
+        format!("spec.affinity.podAntiAffinity selects no server, so several servers may share a node: use the label selector {}", names::pod_selector(&name, "server"))
     })
 }
 

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_below_the_largest_volume_is_a_problem() {
+    fn storage_size_below_the_largest_volume_is_reported_as_cannot_shrink() {
         let volumes = sizes(&["10Gi", "30Gi", "30Gi"]);
         let all = found(&volumes, "5Gi");
         let [(ProblemKind::VolumeCannotShrink, text)] = all.as_slice() else {
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_bound_server_claims_that_are_not_being_deleted_have_their_size_compared() {
+    fn volume_sizes_omit_pending_deleted_and_unrelated_claims() {
         let claim = |name: &str, phase: &str, more: Value| -> PersistentVolumeClaim {
             let mut claim = json!({
                 "metadata": more,

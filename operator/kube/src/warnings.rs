@@ -47,7 +47,7 @@ impl Kube {
         let class = |pod: &Pod| pod.status.as_ref()?.qos_class.clone();
         let mut servers = self.objects.server_pods(&self.name);
         servers.find(|(_, pod)| class(pod).as_deref() == Some("BestEffort"))?;
-        Some("the servers request no CPU or memory, so writes can fail beside busy pods: set spec.resources.requests, such as cpu: 100m and memory: 128Mi".to_owned())
+        Some("the servers request no CPU or memory, so writes can fail when other pods on their nodes are busy: set spec.resources.requests, such as cpu: 100m and memory: 128Mi".to_owned())
     }
 
     fn former_defaults(&self) -> Option<String> {

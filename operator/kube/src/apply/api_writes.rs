@@ -84,7 +84,7 @@ pub(crate) fn patch_despite_status<'a>(
             }
             patch["metadata"]["resourceVersion"] = json!(now.resource_version);
         }
-        let text = format!("StatefulSet {name} was changed at the same time");
+        let text = format!("StatefulSet {name} was modified concurrently");
         Err(Error::Changed(text))
     }
     .boxed()

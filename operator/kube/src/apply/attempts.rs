@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn problems_of_all_writes_are_collected() {
+    fn each_permanently_failed_write_is_returned_as_a_problem() {
         let mut attempts = Attempts::default();
         for result in [Err(impossible("a")), Ok(()), Err(impossible("b"))] {
             attempts.note(result).unwrap();
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transient_error_is_returned_after_all_writes() {
+    fn transient_error_is_returned_only_after_the_remaining_writes_were_attempted() {
         let conflict = Status::failure("the object has been modified", "Conflict").with_code(409);
         let conflict = Error::from(kube::Error::Api(conflict.boxed()));
         let mut attempts = Attempts::default();

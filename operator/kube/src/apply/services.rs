@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_immutable_fields_replace_the_service_or_its_balancer() {
+    fn changing_an_immutable_field_recreates_the_service_or_its_load_balancer() {
         let balancer =
             |class: &str| service(json!({"type": "LoadBalancer", "loadBalancerClass": class}));
         let address = |address: &str| service(json!({"type": "ClusterIP", "clusterIP": address}));

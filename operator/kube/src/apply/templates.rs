@@ -207,7 +207,7 @@ impl Kube {
             // reverts the value.
             if fallback.restored == set.metadata.uid {
                 self.warn_unguarded(
-                    "the StatefulSet has lost its former revision; complete or revert the change",
+                    "the StatefulSet has lost its previous revision; complete or revert the change",
                 );
             } else {
                 match self.set_current_revision(set, Some(&revision)).await {

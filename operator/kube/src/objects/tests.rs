@@ -258,7 +258,7 @@ fn each_tls_stage_has_its_own_revision_and_only_the_last_disables_http() {
 }
 
 #[test]
-fn the_secret_outlives_the_resource_if_the_volumes_do() {
+fn security_secret_is_deleted_with_the_cluster_only_if_the_volumes_are() {
     for (spec, owned) in [
         ("{servers: 3}", false),
         ("{storage: {retain: {whenDeleted: Delete}}}", true),
@@ -311,7 +311,7 @@ fn raw_env_volumes_and_sidecars_are_passed_to_pods_and_hashes_unchanged() {
 }
 
 #[test]
-fn only_the_first_statefulset_has_the_bootstrap_flag_and_permit() {
+fn only_the_initial_stateful_set_has_the_bootstrap_and_bootstrap_permit_flags() {
     for cluster in [
         cluster("{servers: 3}"),
         full(),
@@ -342,7 +342,7 @@ fn only_the_first_statefulset_has_the_bootstrap_flag_and_permit() {
 }
 
 #[test]
-fn a_lone_first_server_does_not_leave_when_it_is_stopped() {
+fn bootstrap_server_of_a_single_server_cluster_has_no_leave_on_terminate() {
     let leaves = |spec: &str| {
         first_server(&cluster(spec), IMAGE)
             .to_json()
@@ -508,7 +508,7 @@ fn revisions_that_differ_only_in_resources_are_recorded_as_resizable() {
 }
 
 #[test]
-fn a_change_of_live_settings_changes_no_template() {
+fn changing_reloadable_settings_changes_only_the_config_map() {
     let all = |config: &str| {
         let spec = format!("{{clients: 1, clientDaemonSet: true, config: {config}}}");
         let all = all(&cluster(&spec)).into_iter();
@@ -575,7 +575,7 @@ fn pods_meet_the_restricted_security_level() {
 }
 
 #[test]
-fn node_affinity_keeps_the_default_pod_anti_affinity() {
+fn setting_node_affinity_keeps_the_default_pod_anti_affinity() {
     let affinity = |spec: &str| {
         let template = pod_template::unnamed(&cluster(spec), "agent:1", PodRole::Servers);
         template.to_json()["spec"]["affinity"]["podAntiAffinity"].clone()

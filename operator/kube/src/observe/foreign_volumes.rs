@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_owner_is_read_from_the_agents_termination_message() {
+    fn owner_of_a_foreign_volume_is_read_from_the_agents_termination_message() {
         let pod = |message: &str| -> Pod {
             let ended = json!({"terminated": {"exitCode": 1, "message": message}});
             let container = json!({"name": "agent", "image": "", "imageID": "", "ready": false,

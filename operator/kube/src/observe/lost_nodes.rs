@@ -91,7 +91,7 @@ pub(super) fn explain_refusal(snapshot: &Snapshot, pod: &Pod, running: &mut Runn
         && !problem.is_empty()
     {
         *problem = format!(
-            "the operator replaces no lost server until it may read nodes and PersistentVolumes, which the chart's value readNodes allows ({refusal}); {problem}"
+            "the operator cannot replace a lost server without permission to read nodes and PersistentVolumes: set the chart value readNodes=true ({refusal}); {problem}"
         );
     }
 }

@@ -107,7 +107,7 @@ fn running_pod_is_observed_as_a_running_agent() {
 }
 
 #[test]
-fn a_pod_that_the_set_will_create_counts_as_running() {
+fn pod_that_the_stateful_set_has_yet_to_create_counts_as_running() {
     let flagged = with_set(set(1, json!(["agent", "-server", "-bootstrap"])), vec![]);
     let expected = Running {
         bootstrap: true,
@@ -131,7 +131,7 @@ fn a_pod_that_the_set_will_create_counts_as_running() {
 }
 
 #[test]
-fn pods_of_a_hibernated_set_are_stopping() {
+fn pods_of_a_hibernated_stateful_set_count_as_stopping() {
     let mut set = set(0, json!(["agent", "-server"]));
     let notes = json!({names::HIBERNATED: "3"});
     set.metadata.annotations = parse(notes);
@@ -200,7 +200,7 @@ fn pending_pod_is_explained_by_the_latest_event_of_its_unbound_claim() {
 }
 
 #[test]
-fn a_volume_that_cannot_be_mounted_is_a_problem() {
+fn failed_volume_mount_is_reported_as_the_agents_start_problem() {
     let waiting = pod(0, json!({"waiting": {"reason": "ContainerCreating"}}));
     let mut snapshot = with_pods(vec![waiting]);
     assert_eq!(snapshot.pods_delayed(now()), BTreeMap::new());
@@ -217,7 +217,7 @@ fn a_volume_that_cannot_be_mounted_is_a_problem() {
 }
 
 #[test]
-fn an_init_container_is_a_problem_if_it_fails() {
+fn agent_is_stuck_if_an_init_container_is_in_a_crash_loop() {
     let problem = |init: Value| {
         let mut pod = json!(pod(0, json!({"waiting": {"reason": "PodInitializing"}})));
         pod["status"]["startTime"] = json!("2026-11-23T11:59:40Z");
@@ -282,7 +282,7 @@ fn the_kubelets_reason_for_a_failed_start_is_reported() {
         (
             waiting("CrashLoopBackOff"),
             "CrashLoopBackOff: exited 4 times, last with code 1: disk full; if a setting is the cause, \
-             correct spec.config or spec.extraArgs and the pod restarts",
+             correct spec.config or spec.extraArgs; the pod then restarts automatically",
         ),
         (json!({"running": {}}), ""),
         (json!({"terminated": {"exitCode": 1}}), ""),
@@ -301,7 +301,7 @@ fn the_kubelets_reason_for_a_failed_start_is_reported() {
 }
 
 #[test]
-fn a_server_that_exited_before_a_configuration_change_is_stale() {
+fn server_that_last_exited_before_a_config_change_is_marked_stale() {
     let waiting = json!({"waiting": {"reason": "CrashLoopBackOff"}});
     let mut failed = serde_json::to_value(pod(0, waiting)).unwrap();
     let last = &mut failed["status"]["containerStatuses"][0]["lastState"]["terminated"];
@@ -322,7 +322,7 @@ fn a_server_that_exited_before_a_configuration_change_is_stale() {
 }
 
 #[test]
-fn failed_agent_reports_its_pod_name_and_is_stale_after_a_configuration_change() {
+fn start_problem_names_the_pod_even_if_the_node_name_differs() {
     let state = json!({"waiting": {"reason": "ErrImagePull", "message": "because"}});
     let mut server = serde_json::to_value(pod(0, state)).unwrap();
     let last = &mut server["status"]["containerStatuses"][0]["lastState"]["terminated"];
@@ -349,7 +349,7 @@ fn failed_agent_reports_its_pod_name_and_is_stale_after_a_configuration_change()
 
 /// The node controller does not update a pod that was already unready. It evicts the pod, but no kubelet terminates it.
 #[test]
-fn a_crashing_server_is_lost_if_its_deleted_pod_never_terminates() {
+fn crashing_server_counts_as_lost_if_its_pod_is_stuck_terminating() {
     for (deleted, phase, is_lost) in [
         ("2026-11-23T11:59:00Z", "Running", true),
         ("2026-11-23T11:59:55Z", "Running", false),
@@ -371,7 +371,7 @@ fn a_crashing_server_is_lost_if_its_deleted_pod_never_terminates() {
 }
 
 #[test]
-fn an_unscheduled_pod_is_a_problem_after_a_while() {
+fn unschedulable_pod_is_reported_only_after_ten_seconds() {
     let unscheduled = |since: &str| {
         let status = json!({"conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable",
             "message": "0/1 nodes are available", "lastTransitionTime": since}]});
@@ -386,7 +386,7 @@ fn an_unscheduled_pod_is_a_problem_after_a_while() {
 }
 
 #[test]
-fn whether_a_claim_has_raft_data_is_inferred_from_the_bootstrap_state() {
+fn claim_counts_as_blank_only_if_it_was_created_for_this_bootstrap_and_never_used() {
     let made_for_us = json!({names::RESERVED_BY: UID});
     let made_for_another = json!({names::RESERVED_BY: "another"});
     let noted = json!({names::CLUSTER_ID: ID});
@@ -429,7 +429,7 @@ fn whether_a_claim_has_raft_data_is_inferred_from_the_bootstrap_state() {
 }
 
 #[test]
-fn pods_of_other_sets_are_not_servers() {
+fn pods_of_other_stateful_sets_are_not_observed_as_servers() {
     let mut other = pod(0, json!({"running": {}}));
     other.metadata.name = Some("demo-server-x".into());
     let mut client = pod(0, json!({"running": {}}));

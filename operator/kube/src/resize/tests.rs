@@ -42,7 +42,7 @@ fn only_pods_that_differ_in_their_resources_alone_are_resized() {
 }
 
 #[test]
-fn resize_progress_follows_the_kubelets_conditions() {
+fn pod_is_restarted_if_its_resize_is_infeasible_or_takes_too_long() {
     let condition = |kind: &str, reason: &str, generation: u64| {
         let condition = json!({"type": kind, "status": "True", "reason": reason, "message": "no room", "observedGeneration": generation});
         json!({"observedGeneration": 2, "conditions": [{"type": "Ready", "status": "True"}, condition]})
@@ -74,7 +74,7 @@ fn resize_progress_follows_the_kubelets_conditions() {
 }
 
 #[test]
-fn without_observed_generation_a_resize_is_complete_when_reported_resources_match() {
+fn resize_is_judged_by_container_resources_if_the_pod_has_no_observed_generation() {
     for (cpu, expected) in [
         ("0.5", Need::Label),
         (

@@ -46,7 +46,7 @@ fn a_reboot_is_distinguished_from_an_exit_and_an_eviction() {
 }
 
 #[test]
-fn a_missing_config_map_is_not_mistaken_for_a_claim_in_use() {
+fn mount_error_of_a_config_map_is_not_attributed_to_a_volume_claim() {
     let claim = json!({"name": "logs", "persistentVolumeClaim": {"claimName": "logs"}});
     let map = json!({"name": "rules", "configMap": {"name": "old"}});
     let with =
@@ -108,7 +108,7 @@ fn failed_image_pull_does_not_fail_the_check() {
 }
 
 #[test]
-fn sidecar_passes_the_check_if_only_its_placeholder_command_fails() {
+fn sidecar_start_error_passes_the_check_but_a_config_error_does_not() {
     let with_sidecar = |state: Value| {
         let container = |name: &str, state: Value| json!({"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
         let agent = container("agent", json!({"terminated": {"exitCode": 0}}));
@@ -154,7 +154,7 @@ fn a_pod_without_a_result_times_out() {
 }
 
 #[test]
-fn result_of_a_job_without_a_pod_depends_on_its_age_and_status() {
+fn check_is_impossible_if_its_job_has_had_no_pod_for_a_minute() {
     let job = |created: &str, status: Value| -> Job {
         let metadata = json!({"name": "j", "creationTimestamp": created});
         parse(json!({"metadata": metadata, "status": status}))
@@ -203,7 +203,7 @@ fn an_image_must_support_the_formats_that_the_servers_use() {
 }
 
 #[test]
-fn a_former_revision_cannot_start_if_its_own_init_container_fails() {
+fn rollback_check_fails_if_an_init_container_of_the_old_revision_fails() {
     let container = |name: &str, state: Value| json!([{"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state}]);
     let status = json!({
         "initContainerStatuses": container("fetch", json!({"terminated": {"exitCode": 1}})),
