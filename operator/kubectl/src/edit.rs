@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn changes_keep_the_fields_of_a_newer_release() {
+    async fn plugin_commands_preserve_spec_fields_from_a_newer_release() {
         let written = Arc::default();
         let context = newer_server(&written);
         pause(&context, Some("demo"), true).await.unwrap();

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expiry_is_judged_by_the_newest_lease_that_covers_the_namespace() {
+    fn operator_counts_as_down_if_the_newest_lease_for_the_namespace_has_expired() {
         let lease = |watched: &str, minute: u8| -> Lease {
             let metadata =
                 json!({"name": watched, "annotations": {names::WATCHED_NAMESPACE: watched}});

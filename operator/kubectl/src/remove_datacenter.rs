@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn datacenter_tokens_are_recognised_by_accessor_or_policy_without_a_description() {
+    fn token_is_matched_to_its_datacenter_by_accessor_id_or_policy() {
         for token in [
             json!({"AccessorID": accessor_in("west", "s"), "SecretID": "s"}),
             json!({"Policies": [{"Name": policy_name("west")}]}),

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_pod_is_restarting_for_a_bounded_time_unless_it_crashes() {
+    fn new_pod_counts_as_restarting_for_two_minutes_unless_it_crashes() {
         assert!(is_restarting(None, &json!({}), 119));
         assert!(!is_restarting(None, &json!({}), 120));
 
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_pod_is_restarting_within_its_grace_period_unless_it_had_failed() {
+    fn deleted_healthy_pod_counts_as_restarting_during_its_grace_period() {
         let unready_since = |second| json!({"conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": at(second)}]});
         assert!(is_restarting(Some(1030), &unready_since(1001), 1010));
         assert!(!is_restarting(Some(1030), &unready_since(1001), 1031));

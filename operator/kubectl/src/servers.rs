@@ -123,7 +123,7 @@ pub async fn replace_server(
         if transferred.is_err()
             && let Err(error) = stop_lock::release(&sets, &locked).await
         {
-            tracing::debug!(%error, "the lock is left to expire");
+            tracing::debug!(%error, "cannot release the lock for stopping servers; it will expire");
         }
         text = transferred?;
     }

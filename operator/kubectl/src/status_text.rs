@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_remedy_is_printed_only_as_steps_unless_the_cluster_is_paused() {
+    fn stall_message_refers_to_the_remedy_steps_unless_the_cluster_is_paused() {
         let remedy = json!({"reason": "QuorumLost", "message": "set", "token": "c0de", "note": "writes are lost"});
         let stall = r#"set {"spec":{"recovery":{"token":"c0de"}}}; writes are lost; raise the memory limit"#;
         let mut cluster = cluster(json!({
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn alarm_is_shown_from_the_condition_if_status_alarms_is_missing() {
+    fn alarms_are_read_from_the_consistent_condition_if_the_status_has_no_alarm_list() {
         let text = |reason: &str, message: &str| {
             let consistent = said("Consistent", "True", reason, message);
             rendered(json!({"conditions": [consistent]}), &[])
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_and_sizes_use_suitable_units() {
+    fn ages_and_sizes_switch_to_larger_units_as_they_grow() {
         for (seconds, wanted) in [
             (0, "0s"),
             (119, "119s"),

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn greeting_starts_with_the_plain_address_and_explains_how_to_log_in() {
+    fn ui_command_prints_the_url_first_and_then_how_to_log_in() {
         let address = "http://127.0.0.1:40000/ui/";
         let open = cluster(&json!({}));
         let mut closed = open.clone();

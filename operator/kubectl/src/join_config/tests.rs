@@ -88,7 +88,7 @@ fn only_the_owner_can_read_written_files() {
 }
 
 #[test]
-fn the_script_installs_arbitrary_content_with_the_package_group() {
+fn install_script_writes_files_verbatim_and_gives_them_the_agents_group() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("agent.json");
     fs::write(&path, "old").unwrap();

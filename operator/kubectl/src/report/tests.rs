@@ -205,7 +205,7 @@ async fn report(may_read_secrets: bool) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_file_of_a_report_contains_a_secret() {
+async fn no_file_in_the_report_archive_contains_a_secret() {
     for may_read_secrets in [true, false] {
         let files = report(may_read_secrets).await;
         for (name, text) in &files {
@@ -250,7 +250,7 @@ async fn no_file_of_a_report_contains_a_secret() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn report_lists_what_the_user_has_no_permission_to_read() {
+async fn report_archive_lists_the_objects_that_the_user_may_not_read() {
     let files = report(false).await;
     let readme = &files["README.txt"];
     for gap in [

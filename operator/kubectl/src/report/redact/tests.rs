@@ -20,7 +20,7 @@ fn redacted(text: &str) -> String {
 }
 
 #[test]
-fn named_secrets_are_removed_from_texts_of_every_kind() {
+fn secret_values_are_redacted_in_logs_urls_headers_flags_and_config_files() {
     for place in [
         "token={}",
         "2026-11-23T10:40:31.911Z [INFO] agent: registered: token={} node=a",
