@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_owner_can_read_the_resource() {
+    fn state_and_config_files_are_readable_only_by_their_owner() {
         let dir = tempfile::tempdir().unwrap();
         let parent = dir.path().join("a");
         let dir = dir.path().join("a/c");
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recorded_stop_does_not_apply_to_another_process_with_the_same_pid() {
+    fn process_that_reuses_the_pid_of_a_stopping_agent_does_not_count_as_stopping() {
         let (_dir, cluster_dir) = cluster_dir();
         let process = Identity { pid: 7, started: 1 };
         cluster_dir.note_stopping("a", process).unwrap();

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_complete_new_lines_are_read() {
+    fn reading_a_log_returns_only_complete_lines_after_the_offset() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("a.log");
         fs::write(&log, "one\ntwo\nthr").unwrap();

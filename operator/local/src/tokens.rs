@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_names_the_missing_tokens() {
+    fn error_for_default_deny_names_the_missing_tokens() {
         let read = |tokens: Value| {
             let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
             Tokens::read(&spec(json!({ "acl": acl })))
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn default_deny_requires_tokens_that_running_agents_already_have() {
+    fn default_deny_is_refused_if_running_agents_lack_the_operators_tokens() {
         let acl = |policy: &str, token: &str| {
             let tokens = json!({"initial_management": token, "agent_recovery": token});
             let acl = json!({"enabled": true, "default_policy": policy, "tokens": tokens});
