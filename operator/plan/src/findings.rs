@@ -131,7 +131,7 @@ impl Findings {
         for problem in &mut self.problems {
             match problem.kind {
                 Kind::CertificateExpiry => problem.set_steps(vec![Step::manual(
-                    "The operator renews the certificates that it has issued. Renew those of your own Secrets or files.",
+                    "The operator renews the certificates that it has issued. You must renew certificates that come from your own Secrets or files.",
                 )]),
                 kind if kind.changes_agents() => {
                     let same = || vec![Step::manual("The remedy above also resolves this problem.")];
@@ -177,7 +177,7 @@ fn operator_steps(
         )],
         (false, ..) => steps,
         (true, Some(Phase::Running) | None, _) | (true, _, None) => vec![Step::manual(
-            "The operator has not acted on this yet. If it does not within a minute, check that it is running.",
+            "The operator has not acted on this problem yet. If nothing happens within a minute, check that the operator is running.",
         )],
         (true, ..) if follows_conditions => vec![Step::manual("The operator is working on it.")],
         (true, _, Some(message)) => vec![Step::manual(format!(
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn remedies_that_change_agents_are_replaced_by_the_operator_step() {
+    fn advice_to_change_agents_by_hand_is_replaced_by_what_the_operator_is_doing() {
         let problems = vec![problem(Kind::ServerDown), problem(Kind::FailedMembers)];
         assert_eq!(
             render(
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_without_alarms_and_remedies_shows_its_condition_messages() {
+    fn condition_messages_are_shown_if_the_status_lists_no_alarms_or_remedies() {
         let conditions = [
             said(
                 "Stalled",

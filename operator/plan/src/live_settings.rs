@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_depends_only_on_the_live_settings() {
+    fn settings_hash_depends_only_on_the_reloadable_settings() {
         let hash = |config: Value| settings(&config).live_hash();
         let debug = hash(json!({"log_level": "DEBUG"}));
         assert_eq!(debug.len(), 10, "{debug}");

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_server_hides_no_other_critical_node_or_service() {
+    fn critical_nodes_and_services_unrelated_to_a_dead_server_are_still_reported() {
         let mut findings = dead_server();
         findings.catalog.as_mut().unwrap().services.critical = 2;
         let kinds = remaining(findings, Phase::Healing);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_is_listed_once_next_to_the_failure_tolerance() {
+    fn restarting_server_is_listed_once_and_causes_no_warning() {
         let access = Access {
             agent: String::new(),
             flags: Vec::new(),

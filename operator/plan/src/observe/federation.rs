@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_replication_result_wins() {
+    fn replication_counts_as_failed_if_its_last_error_is_newer_than_its_last_success() {
         let never = "0001-01-01T00:00:00Z";
         let early = "2026-01-01T00:00:00Z";
         let late = "2026-01-01T00:00:00.5Z";

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn up_to_date_unresponsive_stopping_or_soon_restarted_agents_are_not_reloaded() {
+    fn reload_skips_agents_that_are_current_unresponsive_stopping_or_due_for_a_restart() {
         let desired = desired();
         let mut observed = observed(&desired, "new", "new");
         assert_eq!(told(&desired, &observed), [""; 0]);

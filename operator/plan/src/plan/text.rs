@@ -126,7 +126,7 @@ impl Display for Step {
                 write!(f, "check the new configuration with the agent of {image}")
             }
             Step::CheckRollback { .. } => {
-                f.write_str("check the former revision before the rollback")
+                f.write_str("check the previous revision before the rollback")
             }
             Step::ReplaceServer { server } => {
                 write!(f, "restart {server}")
@@ -142,7 +142,7 @@ impl Display for Step {
             Step::SetMinQuorum { servers, .. } => {
                 write!(
                     f,
-                    "set autopilot's min_quorum to {servers}, the number of servers that it must keep"
+                    "set autopilot's min_quorum to {servers}, the number of servers that autopilot must keep"
                 )
             }
             Step::StartCopy { from } => write!(

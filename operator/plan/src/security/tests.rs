@@ -279,7 +279,7 @@ impl World {
 }
 
 #[test]
-fn new_clusters_enable_all_security_features_and_existing_ones_keep_their_stages() {
+fn security_features_are_enabled_by_default_only_in_new_clusters() {
     let spec = |text: &str| cluster(text).spec;
     assert_eq!(Stages::initial(&spec("{}")), all(Stage::Full));
     let off = "{gossip: {enabled: false}, tls: {mode: Disabled}, acl: {enabled: false}}";
@@ -358,7 +358,7 @@ fn the_error_for_a_damaged_secret_names_the_key_but_not_its_value() {
 }
 
 #[test]
-fn enabling_all_features_converges() {
+fn enabling_gossip_encryption_tls_and_acls_at_once_ends_with_all_enforced() {
     let mut world = World::new("{gossip: {}, tls: {}, acl: {}}", Stages::default());
     world.settle();
     assert_eq!(world.secrets.stages, all(Stage::Full));

@@ -202,7 +202,7 @@ pub(super) fn next(
             Some(State::new(&updated.tokens.management, user_secrets, random));
         return Some(Action::save(
             updated,
-            "the operator gets a token of its own",
+            "creating a separate ACL token for the operator",
         ));
     };
     if let Some(op) = state.repairs(known).into_iter().next() {

@@ -66,15 +66,16 @@ pub(super) fn alarms(state: &ClusterState<'_>) -> (Vec<Alarm>, Vec<Remedy>) {
 
 fn move_aside(kind: AlarmKind, server: &str) -> Remedy {
     let what = match kind {
-        AlarmKind::DivergedHistory => "its committed log entries differ from the leader's",
-        _ => "its state differs from that of the other servers",
+        AlarmKind::DivergedHistory => "the server's committed log entries differ from the leader's",
+        _ => "the server's state differs from that of the other servers",
     };
     Remedy {
         reason: reason(kind).to_owned(),
-        message: format!("{what}; to rejoin it with the cluster's data, set"),
+        message: format!("{what}; to replace its data with the cluster's data, set"),
         token: None,
         move_aside: Some(server.to_owned()),
-        note: "its own data is kept, and the alarm clears a minute later".to_owned(),
+        note: "the server's old data is moved aside and kept, and the alarm clears a minute later"
+            .to_owned(),
     }
 }
 

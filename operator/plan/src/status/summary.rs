@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_wait_message_is_kept_in_full_only_in_reconciling() {
+    fn long_wait_message_appears_in_full_only_in_the_reconciling_condition() {
         let cause = stuck().to_string();
         let with_deadline = format!("{cause}; until noon");
         let status = summarized(
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_sets_status_reason_and_does_not_shorten_the_objects_applied_message() {
+    fn stall_message_appears_in_full_only_in_the_stalled_and_objects_applied_conditions() {
         let cause = stuck().to_string();
         let status = summarized(
             &Step::Stalled(stuck()),

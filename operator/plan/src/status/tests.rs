@@ -181,7 +181,7 @@ fn a_hibernated_cluster_is_neither_ready_nor_stalled() {
 }
 
 #[test]
-fn a_second_cluster_is_never_ready() {
+fn ready_is_false_if_a_server_belongs_to_a_second_cluster() {
     let mut observed = healthy();
     let other = Uuid::from_u128(11);
     answers(&mut observed, 2).cluster = Some(other);
@@ -210,7 +210,7 @@ fn a_foreign_server_in_gossip_is_reported() {
 }
 
 #[test]
-fn a_stall_sets_stalled_and_clears_ready_and_reconciling() {
+fn stalled_cluster_is_neither_ready_nor_reconciling() {
     let mut observed = healthy();
     observed.servers.clear();
     let status = of(&observed);
@@ -223,7 +223,7 @@ fn a_stall_sets_stalled_and_clears_ready_and_reconciling() {
 }
 
 #[test]
-fn problems_are_listed_in_objects_applied_and_only_a_rejected_object_clears_ready() {
+fn refused_object_makes_ready_false_but_a_volume_that_cannot_shrink_does_not() {
     let refuse = |object: &str| Problem::refused(object.into(), "no", Blocks::Nothing);
     let with = |before: Option<&ConsulClusterStatus>, problems: Option<&[Problem]>| {
         let mut status = of(&healthy());
@@ -259,7 +259,7 @@ fn problems_are_listed_in_objects_applied_and_only_a_rejected_object_clears_read
 }
 
 #[test]
-fn transition_times_and_the_cluster_id_are_preserved() {
+fn status_update_keeps_the_cluster_id_and_the_times_of_unchanged_conditions() {
     let first = of(&healthy());
     let later = Timestamp::from_second(100).unwrap();
     let cluster = ConsulCluster {
@@ -345,7 +345,7 @@ fn move_aside_is_offered_only_for_the_server_that_diverged_from_the_leader() {
 }
 
 #[test]
-fn alarms_are_truncated_to_the_schema_and_keep_the_most_severe() {
+fn alarms_are_truncated_to_the_crd_limits_with_the_most_severe_first() {
     use kube_core::CustomResourceExt as _;
     let mut observed = healthy();
     let alarms = &mut answers(&mut observed, 1).alarms;
@@ -368,7 +368,7 @@ fn alarms_are_truncated_to_the_schema_and_keep_the_most_severe() {
 
 /// Scripts read the tokens in these messages.
 #[test]
-fn a_stall_that_needs_confirmation_shows_the_recovery_token_in_remedy_and_message() {
+fn recovery_token_appears_in_both_the_remedy_and_the_stall_message() {
     use crate::plan::{RecoveryOffer, Stall};
     let offer = RecoveryOffer {
         survivor: "a".into(),
@@ -393,22 +393,22 @@ fn a_stall_that_needs_confirmation_shows_the_recovery_token_in_remedy_and_messag
         (
             quorum(Some(offer)),
             Some("c0de"),
-            r#"1 of 3 voters still have their data and 2 are needed: restore the data of the others, or, if it is lost, recover with a, which has the longest log (up to index 9), by setting {"spec":{"recovery":{"token":"c0de"}}}; writes that only the others have are then lost; spec.recovery.survivor is b: remove the field, or restore the data of b"#,
+            r#"1 of 3 voters still have their data and 2 are needed: restore the data of the other voters; if that data is lost, recover with a, which has the longest log (up to index 9), by setting {"spec":{"recovery":{"token":"c0de"}}}; the recovery loses all writes that the surviving server has not received; spec.recovery.survivor is b: remove the field, or restore the data of b"#,
         ),
         (
             quorum(None),
             None,
-            "1 of 3 voters still have their data and 2 are needed: restore the data of the others",
+            "1 of 3 voters still have their data and 2 are needed: restore the data of the other voters",
         ),
         (
             volumes(Some("a".into())),
             Some("clone-1"),
-            r#"the volumes have the data of ConsulCluster n/c, so no agent starts: if they are a copy, make it a separate cluster with the data of a by setting {"spec":{"recovery":{"token":"clone-1"}}}; if n/c is permanently gone and this resource replaces it, set that token to "move-1""#,
+            r#"the volumes have the data of ConsulCluster n/c, so no agent starts: if the volumes are a copy, start a separate cluster with the data of a by setting {"spec":{"recovery":{"token":"clone-1"}}}; if n/c is permanently gone and this resource replaces it, set that token to "move-1""#,
         ),
         (
             volumes(None),
             None,
-            r#"the volumes have the data of ConsulCluster n/c, so no agent starts: for a clone, spec.servers and spec.recovery.survivor must include a server with such a volume; if n/c is permanently gone and this resource replaces it, set that token to "move-1""#,
+            r#"the volumes have the data of ConsulCluster n/c, so no agent starts: for a clone, spec.servers and spec.recovery.survivor must include a server that has one of these volumes; if n/c is permanently gone and this resource replaces it, set that token to "move-1""#,
         ),
     ] {
         let step = Step::Stalled(stall);

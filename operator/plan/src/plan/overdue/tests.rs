@@ -118,7 +118,7 @@ fn a_short_progress_deadline_does_not_shorten_the_wait_for_a_leader() {
 }
 
 #[test]
-fn a_long_wait_becomes_a_stall_but_a_pause_does_not() {
+fn waiting_past_the_deadline_stalls_the_cluster_unless_it_is_paused() {
     let mut operator = Operator::new();
     let agent = Agent {
         silence: "no response within 3 s".to_owned(),
@@ -172,7 +172,7 @@ fn failing_requests_become_a_stall_only_after_the_deadline() {
 }
 
 #[test]
-fn a_failed_request_does_not_hide_a_stall() {
+fn overdue_cluster_is_reported_as_stuck_even_if_a_request_fails() {
     let mut operator = Operator::new();
     let step = pending("a", "");
     assert_eq!(operator.reason(0, &step), None);
@@ -203,7 +203,7 @@ fn a_stall_survives_an_operator_restart_if_generation_and_reason_are_unchanged()
 }
 
 #[test]
-fn a_daemon_set_whose_first_status_is_empty_is_not_overdue_while_pods_become_ready() {
+fn daemon_set_is_not_overdue_while_its_number_of_ready_pods_grows() {
     let mut operator = Operator::new();
     for (minute, desired, ready) in [(0, 0, 0), (1, 9, 0), (9, 9, 3), (18, 9, 6)] {
         let step = Step::Wait(Waiting::DaemonSet {

@@ -35,7 +35,7 @@ pub fn explain(step: &Step) -> &'static str {
             "this server formed a separate cluster with no other members; no data is deleted, and it joins with an empty data directory"
         }
         Step::MoveAside { .. } => {
-            "spec.recovery.moveAside requests it, and the server does not start, or its data differs from that of the others; no data is deleted"
+            "spec.recovery.moveAside names this server, which does not start or whose data differs from that of the other servers; no data is deleted"
         }
         Step::ReplaceLostServer { .. } => {
             "the delay of spec.recovery.replaceLostServerAfterSeconds has passed, and all other servers are healthy voters with all data"
@@ -53,7 +53,7 @@ pub fn explain(step: &Step) -> &'static str {
             "spec.recovery confirms that the original ConsulCluster is permanently gone"
         }
         Step::TransferLeader { .. } => {
-            "the leader is stopped next, after a caught-up voter has taken over"
+            "the leader is the next server to stop, so a caught-up voter takes over first"
         }
         Step::RemoveServer { .. } => {
             "spec.servers was reduced, and the others form a quorum of caught-up voters"
@@ -71,10 +71,10 @@ pub fn explain(step: &Step) -> &'static str {
             "an agent is only stopped for a change once it is known to start with that change"
         }
         Step::CheckRollback { .. } => {
-            "a working agent is only rolled back if the former revision can still start"
+            "a working agent is only rolled back if the previous revision can still start"
         }
         Step::ReplaceServer { .. } => {
-            "this server has an outdated configuration, and the others form a quorum of caught-up voters or cannot reach it"
+            "this server has an outdated configuration, and the other servers either form a quorum of caught-up voters or cannot reach this server"
         }
         Step::Resize { .. } => {
             "only the server's resources differ from the spec, and the pod may be resizable in place"
@@ -136,7 +136,7 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::Start { .. } | Waiting::Member(_) => "a client is ready once it is a member",
         Waiting::Trial { .. } => "a bad change must not reach a second agent",
         Waiting::RollbackCheck(_) => {
-            "the agents keep their current revision until the former revision is known to start"
+            "the agents keep their current revision until the previous revision is known to start"
         }
         Waiting::Retry(_) => {
             "each attempt may keep an agent down, so the delay between attempts increases"

@@ -60,9 +60,11 @@ impl Stall {
                     expected,
                 } = offer;
                 let message = format!(
-                    "{cause}, or, if it is lost, recover with {survivor}, which has the longest log (up to index {last_log_index}), by setting"
+                    "{cause}; if that data is lost, recover with {survivor}, which has the longest log (up to index {last_log_index}), by setting"
                 );
-                let mut note = "writes that only the others have are then lost".to_owned();
+                let mut note =
+                    "the recovery loses all writes that the surviving server has not received"
+                        .to_owned();
                 if let Some(other) = expected {
                     note.push_str(&format!(
                         "; spec.recovery.survivor is {other}: remove the field, or restore the data of {other}"
@@ -77,7 +79,7 @@ impl Stall {
                 move_code,
             } => {
                 let message = format!(
-                    "{cause}: if they are a copy, make it a separate cluster with the data of {voter} by setting"
+                    "{cause}: if the volumes are a copy, start a separate cluster with the data of {voter} by setting"
                 );
                 (message, clone_code, move_instead(from, move_code))
             }
@@ -115,7 +117,7 @@ impl Display for Stall {
                 },
             ) => write!(
                 f,
-                "{}: for a clone, spec.servers and spec.recovery.survivor must include a server with such a volume; {}",
+                "{}: for a clone, spec.servers and spec.recovery.survivor must include a server that has one of these volumes; {}",
                 Cause(self),
                 move_instead(from, move_code)
             ),
@@ -228,7 +230,7 @@ impl Display for Cause<'_> {
                 }
                 write!(
                     f,
-                    "{alive} of {voters} voters still have their data and {needed} are needed: restore the data of the others"
+                    "{alive} of {voters} voters still have their data and {needed} are needed: restore the data of the other voters"
                 )
             }
             Stall::ForeignVolumes { from, .. } => write!(
@@ -300,11 +302,11 @@ impl Display for Cause<'_> {
                 )?;
                 match obstacle {
                     Obstacle::Irreversible => f.write_str(
-                        "the data is ephemeral or has a newer format, or the former template was too large to keep",
+                        "the data is ephemeral or has a newer format, or the previous template was too large to keep",
                     )?,
                     Obstacle::CannotStart(cause) => write!(
                         f,
-                        "the former revision cannot start: {cause}; the rollback begins once that revision can start"
+                        "the previous revision cannot start: {cause}; the rollback begins once that revision can start"
                     )?,
                 }
                 write!(f, "; {}", NextTry(failure))

@@ -24,7 +24,7 @@ impl Waiting {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Waiting::Token { .. } => {
-                "delete the pod of the leader, because the next leader creates the token of Secret NAME-security, or store a valid management token under its key \"token\"; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary"
+                "delete the leader's pod so that the next leader creates the token from Secret NAME-security, or store a valid management token under the key \"token\" of that Secret; a secondary datacenter needs acl.tokens.replication in spec.config, or a token of the primary"
             }
             Waiting::RaftConfiguration { .. } => {
                 "raise or remove the limit or the blocked endpoint that the error names"
@@ -134,7 +134,7 @@ impl Display for Waiting {
             },
             Waiting::RollbackCheck(failure) => write!(
                 f,
-                "{failure}; the former revision is being checked before the rollback"
+                "{failure}; the previous revision is being checked before the rollback"
             ),
             Waiting::Retry(failure) => write!(
                 f,
@@ -157,7 +157,7 @@ impl Display for Waiting {
             Waiting::Backup(name) => {
                 write!(
                     f,
-                    "{name} is running, and the agents are stopped when it has finished"
+                    "{name} is running and must finish before the agents are stopped"
                 )
             }
             Waiting::Snapshot { name, problem } if problem.is_empty() => {

@@ -232,7 +232,7 @@ fn rotations_in_any_order_keep_the_federation_connected_and_retire_old_keys() {
 }
 
 #[test]
-fn an_export_stays_usable_until_its_datacenter_joins_or_is_removed() {
+fn rotation_waits_until_each_exported_datacenter_has_joined_or_is_removed() {
     for what in ["authority", "gossip-key"] {
         let mut world = World::new(1);
         let exported = world.export("dc2");
@@ -276,7 +276,7 @@ fn old_or_missing_records_do_not_remove_trusted_cas() {
 }
 
 #[test]
-fn a_hibernated_datacenter_does_not_switch_to_a_ca_that_others_lack() {
+fn hibernated_datacenter_does_not_switch_to_a_ca_that_other_datacenters_do_not_trust() {
     let mut world = World::with_secondary();
     world.request(0, "authority");
     let site = &mut world.sites[0];
@@ -290,7 +290,7 @@ fn a_hibernated_datacenter_does_not_switch_to_a_ca_that_others_lack() {
 }
 
 #[test]
-fn an_export_omits_the_ca_key_and_is_refused_by_other_datacenters() {
+fn federation_secret_omits_the_ca_key_and_is_valid_for_only_one_datacenter() {
     let mut world = World::new(1);
     let exported = world.export("dc2");
     let signer = world.sites[0].secrets.signer.clone().unwrap();
@@ -320,7 +320,7 @@ fn no_datacenter_stores_a_new_gossip_key_until_all_have_accepted_it() {
 }
 
 #[test]
-fn the_old_gossip_key_is_kept_while_a_datacenter_is_down_after_accepting_the_new_one() {
+fn old_gossip_key_is_not_removed_while_a_datacenter_is_down() {
     let mut world = World::with_secondary();
     let old = world.keys[0].clone();
     world.request(0, "gossip-key");
@@ -353,7 +353,7 @@ fn a_primary_keeps_its_secondaries_when_spec_federation_is_removed() {
 }
 
 #[test]
-fn only_a_later_export_with_an_unknown_key_indicates_a_lockout() {
+fn federation_secret_conflicts_only_if_it_is_newer_and_has_an_unknown_gossip_key() {
     let mut world = World::new(1);
     let first = world.export("dc2");
     world.create("dc2", &first).unwrap();

@@ -23,7 +23,7 @@ fn whole(world: &World, before: &ClusterSecrets) {
 }
 
 #[test]
-fn a_rebuild_keeps_keys_and_tokens_and_replaces_the_authority() {
+fn rebuilding_a_lost_secret_keeps_the_gossip_key_and_tokens_but_replaces_the_ca() {
     let mut world = World::settled("{}");
     let before = world.secrets.clone();
     world.lose(&before, &before);
@@ -41,7 +41,7 @@ fn a_rebuild_keeps_keys_and_tokens_and_replaces_the_authority() {
 }
 
 #[test]
-fn a_rebuild_keeps_user_certificates() {
+fn rebuilding_a_lost_secret_keeps_user_certificates() {
     let mut world = World::settled("{}");
     let before = world.secrets.clone();
     let spec =
@@ -92,7 +92,7 @@ fn losing_the_secret_during_any_rotation_disconnects_no_agent() {
 }
 
 #[test]
-fn losing_the_secret_during_any_rollout_stage_is_repaired() {
+fn lost_secret_is_rebuilt_at_any_stage_of_enabling_security() {
     let mut world = World::new("{gossip: {}, tls: {}, acl: {}}", Stages::default());
     while world.turn() {
         let mut other = world.clone();

@@ -186,7 +186,7 @@ fn certificates_are_reissued_when_the_cluster_domain_changes() {
 }
 
 #[test]
-fn the_wait_for_applications_ends_shortly_before_the_certificates_expire() {
+fn ca_rotation_stops_waiting_for_applications_shortly_before_certificates_expire() {
     let mut world = World::settled("{tls: {certificateDays: 1, caBundle: {}}}");
     world.annotate(certificate_rotation::ROTATE_AUTHORITY, "1");
     assert!(world.waits().is_some());

@@ -75,7 +75,7 @@ fn token_revocation_and_certificate_renewal_run_unless_the_cluster_is_paused() {
 }
 
 #[test]
-fn a_secondary_datacenter_joins_and_is_recorded_as_verified_when_steady() {
+fn secondary_datacenter_joins_the_primary_and_is_marked_verified_once_steady() {
     let mut world = World::new("{}", all(Stage::Full));
     let federation = json!({"primaryDatacenter": "main", "secretName": "export"});
     world.cluster.spec.federation = serde_json::from_value(federation).unwrap();

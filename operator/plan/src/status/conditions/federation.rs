@@ -23,8 +23,9 @@ pub(super) fn federated(state: &ClusterState<'_>, step: &Step) -> ConditionValue
     if let Some(primary) = primary {
         let datacenter = datacenters.get(primary).cloned().unwrap_or_default();
         if let Some(why) = problem(primary, &datacenter) {
-            let message =
-                format!("{why}; this datacenter serves, but ACLs and config entries cannot change");
+            let message = format!(
+                "{why}; this datacenter still serves requests, but ACLs and config entries cannot change"
+            );
             return no("PrimaryUnreachable", message);
         }
         if let Replication::Failed(error) | Replication::TokenUnknown(error) =
