@@ -402,7 +402,7 @@ mod tests {
     use operator_plan::plan::Waiting;
 
     #[test]
-    fn every_series_is_listed_under_its_metric() {
+    fn recorded_values_appear_in_the_prometheus_output() {
         let metrics = Metrics::default();
         metrics.step(&Step::Join {
             agent: "b".into(),
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn names_lists_every_exported_metric() {
+    fn list_of_metric_names_includes_every_exported_metric() {
         let metrics = Metrics::default();
         let spec = serde_json::json!({"cluster": "c", "schedule": "* * * * *", "destination": {}});
         let schedule = ConsulSnapshotSchedule::new("s", serde_json::from_value(spec).unwrap());

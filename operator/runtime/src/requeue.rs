@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_step_is_delayed() {
+    fn requeue_delay_grows_when_the_same_step_repeats() {
         let join = Step::Join {
             agent: "b".into(),
             to: "a".into(),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn requeue_delay_of_a_wait_starts_short_and_stays_bounded() {
+    fn requeue_delay_while_waiting_starts_below_a_second_and_is_capped() {
         let wait = Step::Wait(Waiting::Leader);
         assert!(
             after(&wait, 0) < Duration::from_secs(1) && after(&wait, 199) < Duration::from_secs(1)
