@@ -182,7 +182,7 @@ fn reaches(fake: &mut Fake, end: impl Fn(&mut Fake) -> bool) -> bool {
 }
 
 #[test]
-fn data_of_servers_beyond_spec_servers_is_only_used_if_the_spec_includes_them_again() {
+fn servers_beyond_spec_servers_are_not_started_to_recover_lost_data() {
     let mut fake = Fake::new(desired(3, 0));
     assert!(fake.run(ROUNDS));
     fake.kill_all();
@@ -248,7 +248,7 @@ fn a_new_image_is_checked_after_a_hibernation_and_not_before() {
 
 /// The corrected setting is reloadable, so it does not change the servers' revision.
 #[test]
-fn hibernation_ends_when_the_setting_that_keeps_servers_from_resuming_is_corrected() {
+fn correcting_a_setting_that_keeps_servers_from_resuming_ends_hibernation() {
     let mut desired = desired(3, 0);
     let stuck = Agent {
         process: Process::Running(Running {
@@ -280,7 +280,7 @@ fn hibernation_ends_when_the_setting_that_keeps_servers_from_resuming_is_correct
 }
 
 #[test]
-fn a_cluster_that_hibernates_from_the_start_is_formed_when_it_wakes() {
+fn cluster_created_with_hibernate_is_bootstrapped_only_when_it_wakes() {
     let mut fake = Fake::new(desired(3, 1));
     assert!(fake.hibernate(1));
     assert_eq!(

@@ -294,7 +294,7 @@ fn dead_pods_are_marked_critical_even_if_registrations_are_refused() {
 }
 
 #[test]
-fn a_refused_service_change_does_not_block_its_endpoints() {
+fn endpoint_slice_is_updated_even_if_the_update_of_its_service_is_refused() {
     let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
     let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
     let catalog = |tag: &str, status: &str| {
@@ -311,7 +311,7 @@ fn a_refused_service_change_does_not_block_its_endpoints() {
 }
 
 #[test]
-fn health_updates_are_sent_without_a_transaction_and_failures_first() {
+fn health_updates_bypass_transactions_and_send_critical_checks_first() {
     let kubernetes = Kubernetes {
         services: [(0, 0)].into(),
         slices: [(0, (0, [(1, false), (2, true), (3, true)].into()))].into(),

@@ -86,7 +86,7 @@ async fn each_alarm_causes_one_status_write_and_one_event_with_old_and_new_crds(
 }
 
 #[tokio::test]
-async fn after_an_upgrade_only_more_severe_alarms_are_reported_as_new() {
+async fn operator_upgrade_emits_an_alarm_event_only_if_a_more_severe_alarm_appeared() {
     let (platform, older) = steady().await;
     platform.world().unknown_status_fields = LISTS;
     raise(&platform, "foreign_cluster.a", "Once.");

@@ -185,7 +185,7 @@ fn condition(status: &Value, name: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_taken_by_one_job_and_reports_its_content() {
+async fn snapshot_runs_exactly_one_job_and_shows_the_result_in_its_status() {
     let scene = Scene::new(json!({"servers": 3})).await;
     scene.make(
         "ConsulSnapshot",
@@ -643,7 +643,7 @@ async fn snapshots_that_cannot_start_neither_block_their_schedule_nor_pile_up() 
 }
 
 #[tokio::test]
-async fn a_snapshot_job_uses_spec_jobs_and_ignores_sidecars_for_its_result() {
+async fn snapshot_job_gets_the_settings_of_spec_jobs_and_finishes_despite_a_running_sidecar() {
     let jobs = json!({
         "annotations": {"sidecar.istio.io/inject": "false"},
         "env": [{"name": "HTTPS_PROXY", "value": "http://proxy:3128"}],
@@ -678,7 +678,7 @@ async fn a_snapshot_job_uses_spec_jobs_and_ignores_sidecars_for_its_result() {
 }
 
 #[tokio::test]
-async fn objects_that_the_api_server_refuses_are_reported_and_fail_the_schedule() {
+async fn refused_snapshots_and_jobs_are_reported_and_count_as_schedule_failures() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make("ConsulSnapshotSchedule", "nightly", nightly(2));
     scene.pass(60);

@@ -35,7 +35,7 @@ async fn with_a_copy() -> FakeKube {
 }
 
 #[tokio::test]
-async fn ca_config_map_is_copied_only_to_labelled_namespaces_and_overwrites_no_foreign_one() {
+async fn ca_bundle_is_copied_to_labelled_namespaces_without_overwriting_foreign_config_maps() {
     let platform = with_a_copy().await;
     ask(&platform, "leaves", "prod");
     ask(&platform, "taken", "prod");
@@ -64,7 +64,7 @@ async fn ca_config_map_is_copied_only_to_labelled_namespaces_and_overwrites_no_f
 }
 
 #[tokio::test]
-async fn servers_switch_to_a_new_ca_only_after_all_ca_config_maps_have_had_it_for_the_delay() {
+async fn servers_switch_to_a_new_ca_only_after_it_has_propagated_to_all_namespaces() {
     let platform = with_a_copy().await;
     let old_ca = secret(&platform, "ca.crt").unwrap();
     let old = secret(&platform, "server.crt");
@@ -124,7 +124,7 @@ async fn config_maps_are_maintained_without_the_permission_to_list_namespaces() 
 }
 
 #[tokio::test]
-async fn an_orphaned_ca_config_map_is_adopted_but_copies_in_other_namespaces_get_no_owner() {
+async fn ca_config_map_gets_an_owner_reference_only_in_the_clusters_namespace() {
     let platform = with_a_copy().await;
     let owners = platform.world().edit("configmaps", NAME)["metadata"]["ownerReferences"].take();
     rounds(&platform, 1).await;

@@ -92,7 +92,7 @@ async fn a_lost_secret_is_rebuilt_without_disconnecting_agents() {
 
 /// Secrets are not watched, and a steady cluster only gets a quick check.
 #[tokio::test]
-async fn the_quick_check_detects_a_lost_or_changed_secret() {
+async fn steady_cluster_gets_a_deleted_or_changed_secret_back_in_the_next_reconcile() {
     let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     let operator = platform.operator();
@@ -236,7 +236,7 @@ async fn a_secret_rebuild_stalls_if_template_and_status_have_different_security_
 }
 
 #[tokio::test]
-async fn a_recreated_resource_does_not_start_protected_volumes_without_their_secret() {
+async fn recreated_cluster_with_old_volumes_stalls_until_its_secrets_are_restored() {
     let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     platform.world().delete_cluster();

@@ -89,7 +89,7 @@ async fn every_object_is_created_with_the_common_metadata() {
 }
 
 #[tokio::test]
-async fn common_metadata_is_removed_after_an_operator_restart_even_before_any_pod_exists() {
+async fn common_metadata_added_before_any_pod_exists_is_removed_after_an_operator_restart() {
     let platform = FakeKube::new(json!({"servers": 1}));
     set_team(&platform, Some("a"));
     platform.round(&platform.operator()).await;

@@ -27,7 +27,7 @@ fn files(platform: &FakeKube) -> Value {
 }
 
 #[tokio::test]
-async fn an_invalid_config_reaches_no_server_and_all_can_still_restart() {
+async fn servers_keep_their_old_config_across_restarts_if_the_new_one_is_invalid() {
     let start = settled(json!({"servers": 3, "extraArgs": ["-hcl=a = \"$(B)\""]})).await;
     for (field, mistake, why) in [
         ("config", json!({TYPO: "DEBUG"}), TYPO),

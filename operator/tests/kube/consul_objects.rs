@@ -206,7 +206,7 @@ async fn manual_changes_to_consul_objects_are_reverted_or_reported() {
 }
 
 #[tokio::test]
-async fn policies_roles_and_tokens_work_together() {
+async fn policy_role_and_token_resources_create_linked_acl_objects() {
     let scene = Scene::new().await;
     let grants = json!({"policies": ["kv"], "serviceIdentities": [{"serviceName": "web"}]});
     scene.make(ObjectKind::Role, "team", grants);
@@ -300,7 +300,7 @@ async fn a_missing_dependency_stalls_a_resource_only_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_restored_token_resource_keeps_its_token_and_a_copy_gets_another() {
+async fn token_resource_keeps_its_token_after_a_velero_restore_but_a_copy_gets_a_new_one() {
     let kind = ObjectKind::Token;
     let scene = Scene::with(json!({"servers": 1})).await;
     scene.make(kind, "app", json!({}));
@@ -469,7 +469,7 @@ async fn the_older_of_two_resources_for_the_same_consul_object_wins() {
 }
 
 #[tokio::test]
-async fn a_renamed_resource_takes_over_its_object_without_a_gap() {
+async fn renaming_a_resource_does_not_delete_its_consul_object() {
     let scene = Scene::with(json!({"servers": 1})).await;
     let entry = json!({"kind": "service-intentions", "name": "db", "entry": intention("deny")});
     let policy = json!({"name": "kv", "rules": ""});
@@ -610,7 +610,7 @@ async fn deletion_protection_requires_a_confirmation_to_delete_an_object() {
 
 /// An operator that is older than the CRDs cannot read every spec.
 #[tokio::test]
-async fn an_unparsable_resource_is_released_when_its_cluster_is_deleted() {
+async fn unparsable_resource_can_be_deleted_once_its_cluster_is_gone() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(1)).await;
     scene.make(kind, "web", json!({"kind": "service-defaults"}));

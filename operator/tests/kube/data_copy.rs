@@ -129,7 +129,7 @@ async fn a_failed_copy_is_reported_and_tried_again_after_a_while() {
 }
 
 #[tokio::test]
-async fn a_failed_copy_is_retried_at_once_if_its_source_is_corrected_but_not_if_removed() {
+async fn correcting_the_source_retries_a_failed_copy_and_removing_it_cancels_the_copy() {
     let platform = new_cluster();
     end_copies(&platform, 1, "no such host");
     run_until(&platform, "fails", has_failed).await;

@@ -91,7 +91,7 @@ async fn a_clone_gets_a_new_cluster_id_and_survives_spec_changes() {
 }
 
 #[tokio::test]
-async fn claims_without_an_owner_get_one_and_no_server_restarts() {
+async fn owner_is_recorded_on_existing_claims_without_restarting_servers() {
     let platform = running_with_owner(None).await;
     platform.world().writes.clear();
     assert!(platform.settle(&platform.operator()).await);
@@ -106,7 +106,7 @@ async fn claims_without_an_owner_get_one_and_no_server_restarts() {
 }
 
 #[tokio::test]
-async fn claims_without_an_owner_are_foreign_if_they_have_the_id_of_an_older_cluster() {
+async fn unowned_claims_with_the_id_of_an_older_cluster_are_treated_as_foreign() {
     let platform = running_with_owner(None).await;
     {
         let mut world = platform.world();

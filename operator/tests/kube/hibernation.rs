@@ -59,7 +59,7 @@ async fn hibernation_keeps_all_volumes_despite_a_fault_in_any_request() {
 }
 
 #[tokio::test]
-async fn a_cluster_resumes_unchanged_before_it_applies_spec_changes() {
+async fn spec_changes_made_during_hibernation_are_applied_only_after_the_servers_resume() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     assert!(platform.hibernate(&operator).await, "{}", platform.why());
@@ -109,7 +109,7 @@ async fn a_cluster_resumes_unchanged_before_it_applies_spec_changes() {
 
 /// Running agents that reject a setting keep the old value, but none of them would start with the new one.
 #[tokio::test]
-async fn a_cluster_with_a_refused_setting_does_not_hibernate() {
+async fn cluster_does_not_hibernate_while_its_agents_reject_a_setting() {
     let platform = settled(unprotected(3)).await;
     let operator = platform.operator();
     let config = json!({"log_level": BAD_LEVEL});

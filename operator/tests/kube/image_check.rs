@@ -132,7 +132,7 @@ async fn a_refused_image_reaches_no_server_and_blocks_no_other_change() {
 }
 
 #[tokio::test]
-async fn the_report_of_the_new_agent_decides_whether_its_image_is_accepted() {
+async fn new_image_is_refused_if_its_agent_fails_validation_or_lacks_a_data_format() {
     let platform = settled(three()).await;
     let formats = json!({"Formats": {"raft_log": "2"}}).to_string();
     let config = "Config validation failed: /consul/config/agent.json:2:3: invalid config key x";
@@ -180,7 +180,7 @@ async fn the_daemon_set_gets_a_new_image_only_after_all_servers_have_it() {
 }
 
 #[tokio::test]
-async fn a_revert_stops_no_server_before_the_former_revision_has_passed_a_check() {
+async fn reverting_the_image_stops_no_server_until_the_old_image_passes_its_check() {
     let platform = settled(json!({"servers": 3, "image": "agent:1"})).await;
     platform.world().change("image", json!("agent:2"));
     while !images(&platform).contains(&"agent:2".to_owned()) {

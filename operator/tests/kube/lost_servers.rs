@@ -100,7 +100,7 @@ async fn volume_of_a_lost_server_is_kept_if_it_can_move_to_another_node() {
 }
 
 #[tokio::test]
-async fn server_of_a_deleted_node_is_replaced_only_after_the_wait() {
+async fn server_on_a_deleted_node_is_replaced_only_after_the_replacement_delay() {
     let platform = cluster(3).await;
     platform.world().skip(300);
     platform.world().delete_node(LOST);
@@ -129,7 +129,7 @@ async fn replacement_delay_restarts_when_the_other_servers_return_from_an_outage
 }
 
 #[tokio::test]
-async fn scale_up_does_not_block_the_replacement() {
+async fn lost_server_is_replaced_even_during_a_scale_up() {
     let platform = cluster(3).await;
     platform.world().lose_node(LOST);
     platform.world().change("servers", json!(5));
@@ -139,7 +139,7 @@ async fn scale_up_does_not_block_the_replacement() {
 }
 
 #[tokio::test]
-async fn node_that_returns_in_time_keeps_its_server() {
+async fn server_is_not_replaced_if_its_node_returns_within_the_replacement_delay() {
     let platform = cluster(3).await;
     let before = claim_uid(&platform.world());
     platform.world().lose_node(LOST);
@@ -161,7 +161,7 @@ async fn no_lost_server_is_replaced_unless_the_spec_enables_replacement() {
 }
 
 #[tokio::test]
-async fn server_is_only_replaced_once_the_others_are_healthy() {
+async fn lost_server_is_replaced_only_once_the_other_servers_are_healthy() {
     let platform = cluster(5).await;
     platform.world().lose_node(LOST);
     platform.world().agents.corrupt("demo-server-3");
@@ -178,7 +178,7 @@ async fn server_is_only_replaced_once_the_others_are_healthy() {
 }
 
 #[tokio::test]
-async fn server_is_only_replaced_once_most_nodes_are_back() {
+async fn lost_server_is_replaced_only_once_most_nodes_are_back() {
     let platform = cluster(3).await;
     platform.world().nodes.other_lost = 4;
     platform.world().lose_node(LOST);
@@ -191,7 +191,7 @@ async fn server_is_only_replaced_once_most_nodes_are_back() {
 }
 
 #[tokio::test]
-async fn missing_permission_is_reported_and_not_taken_for_a_deleted_node() {
+async fn missing_permission_to_read_nodes_is_reported_instead_of_replacing_the_server() {
     for resource in ["nodes", "persistentvolumes"] {
         let platform = cluster(3).await;
         platform.world().forbidden = resource;

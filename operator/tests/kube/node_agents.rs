@@ -166,7 +166,7 @@ async fn bad_change_stops_at_max_unavailable_and_is_rolled_back() {
 }
 
 #[tokio::test]
-async fn node_is_not_marked_full_because_of_an_earlier_bad_change() {
+async fn node_is_not_marked_unavailable_because_an_earlier_change_was_unschedulable() {
     let platform = with_nodes(3).await;
     platform.world().change("updatePolicy", json!({}));
     let mut pods = with_cpu(MANY_CPUS);
@@ -194,7 +194,7 @@ async fn node_is_not_marked_full_because_of_an_earlier_bad_change() {
 }
 
 #[tokio::test]
-async fn rollback_completes_although_a_node_filled_up_during_the_trial() {
+async fn rollback_completes_although_a_node_has_run_out_of_capacity() {
     let platform = with_nodes(3).await;
     platform.world().set_node("n02", Node::Full);
     platform.world().change("clientPods", with_cpu("200m"));
@@ -233,7 +233,7 @@ async fn one_failing_pod_among_many_working_ones_triggers_a_rollback() {
 }
 
 #[tokio::test]
-async fn edit_that_restarts_no_node_agent_becomes_ready_despite_dead_and_full_nodes() {
+async fn cluster_becomes_ready_after_a_max_unavailable_edit_despite_dead_and_full_nodes() {
     let platform = with_nodes(2).await;
     add_node(&platform, "dead", Node::Dead);
     add_node(&platform, "full", Node::Full);
@@ -279,7 +279,7 @@ async fn windows_node_gets_an_agent_only_if_the_spec_selects_it() {
 }
 
 #[tokio::test]
-async fn templates_of_release_0_6_0_select_linux_with_their_next_revision() {
+async fn pod_templates_from_release_0_6_0_get_the_linux_node_selector_with_the_next_change() {
     let platform = with_nodes(1).await;
     let workloads = [("daemonsets", SET), ("statefulsets", "demo-server")];
     let templates = || {
@@ -341,7 +341,7 @@ async fn common_metadata_change_restarts_no_node_agent_and_all_count_as_updated(
 }
 
 #[tokio::test]
-async fn rollback_after_common_metadata_restarts_only_the_agents_of_the_trial() {
+async fn rollback_after_a_common_metadata_change_restarts_only_updated_agents() {
     let platform = with_nodes(3).await;
     change_team(&platform, Some("a")).await;
     platform.world().change("clientPods", crashing());
@@ -350,7 +350,7 @@ async fn rollback_after_common_metadata_restarts_only_the_agents_of_the_trial() 
 }
 
 #[tokio::test]
-async fn revert_with_other_common_metadata_restarts_only_the_agents_of_the_trial() {
+async fn revert_combined_with_a_common_metadata_change_restarts_only_updated_agents() {
     let platform = with_nodes(3).await;
     platform.world().change("clientPods", with_cpu(MANY_CPUS));
     let has_begun = |world: &World| world.daemon_set.restarts == 1;
@@ -365,7 +365,7 @@ async fn revert_with_other_common_metadata_restarts_only_the_agents_of_the_trial
 }
 
 #[tokio::test]
-async fn on_delete_rollback_begun_by_release_0_6_0_is_finished_by_a_rolling_update() {
+async fn daemon_set_rollback_begun_by_release_0_6_0_completes_with_one_restart() {
     let platform = with_nodes(3).await;
     change_team(&platform, Some("a")).await;
     {
@@ -436,7 +436,7 @@ async fn good_change_completes_despite_a_full_node_while_a_server_is_drained() {
 }
 
 #[tokio::test]
-async fn revert_stops_no_node_agent_before_its_check() {
+async fn revert_stops_no_node_agent_until_the_old_image_passes_its_check() {
     let platform = with_nodes(12).await;
     platform.world().change("image", json!("agent:2"));
     let mut timeline = Timeline::new(&platform);

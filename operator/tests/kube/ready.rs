@@ -119,7 +119,7 @@ async fn agents_with_an_expired_certificate_are_restarted_one_server_at_a_time()
 }
 
 #[tokio::test]
-async fn a_new_generation_is_not_ready_until_an_object_with_a_transient_error_is_applied() {
+async fn spec_change_is_not_reported_ready_until_a_conflicting_write_has_been_retried() {
     let platform = settled(unprotected(1)).await;
     settle(&platform).await;
     platform

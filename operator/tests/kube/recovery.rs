@@ -39,7 +39,7 @@ async fn until_stalled(platform: &FakeKube, operator: &Worker) -> bool {
 }
 
 #[tokio::test]
-async fn a_lost_quorum_is_recovered_once_with_the_code_in_the_condition() {
+async fn quorum_recovery_runs_only_with_the_current_token_from_the_stalled_condition() {
     for servers in [3, 5] {
         let platform = FakeKube::new(json!({"servers": servers}));
         let operator = platform.operator();
@@ -130,7 +130,7 @@ async fn a_recovery_completes_despite_a_fault_in_any_request() {
 }
 
 #[tokio::test]
-async fn corrupt_data_is_moved_aside_once_per_token() {
+async fn each_move_aside_token_moves_corrupt_data_only_once() {
     let platform = settled(three()).await;
     let operator = platform.operator();
     for token in ["monday", "tuesday"] {

@@ -71,7 +71,7 @@ async fn a_setting_that_is_not_reloadable_restarts_every_agent() {
 }
 
 #[tokio::test]
-async fn a_refused_setting_is_reported_and_the_former_one_stays_in_use() {
+async fn agents_keep_the_old_value_of_a_setting_that_they_refuse_to_reload() {
     let (platform, operator) = steady(json!({"log_level": "DEBUG"})).await;
     let before = pods(&platform);
     let policy = json!({"checkImage": false});

@@ -174,7 +174,7 @@ async fn a_check_is_skipped_where_no_job_can_run() {
 }
 
 #[tokio::test]
-async fn a_container_that_fails_in_its_trial_reaches_one_server_and_is_rolled_back() {
+async fn change_with_a_failing_container_is_rolled_back_after_one_server() {
     let patient = json!({"minReadySeconds": 30});
     let hasty = json!({"progressDeadlineSeconds": 40});
     let wrong_image = json!([{"name": "shipper", "image": "bad"}]);
@@ -226,7 +226,7 @@ async fn a_container_that_fails_in_its_trial_reaches_one_server_and_is_rolled_ba
 }
 
 #[tokio::test]
-async fn a_sidecar_exit_fails_a_change_only_once_its_agent_is_serving() {
+async fn sidecar_exit_causes_a_rollback_only_if_the_agent_was_already_serving() {
     let (_platform, mut timeline) =
         edited(json!({"sidecars": Flaw::ExitsOnce(1).sidecars()})).await;
     let has_all = |world: &World| {
@@ -255,7 +255,7 @@ pub(crate) fn updated(world: &World) -> usize {
 }
 
 #[tokio::test]
-async fn a_crash_of_an_already_updated_server_rolls_all_servers_back_until_a_retry() {
+async fn crash_of_an_updated_server_rolls_back_all_updated_servers() {
     let (platform, mut timeline) = in_the_second_turn().await;
     platform.world().crash("demo-server-2");
     timeline
@@ -272,7 +272,7 @@ async fn a_crash_of_an_already_updated_server_rolls_all_servers_back_until_a_ret
 }
 
 #[tokio::test]
-async fn reboots_lost_nodes_and_crashes_of_unchanged_servers_do_not_fail_a_trial() {
+async fn failures_unrelated_to_a_change_cause_no_rollback() {
     let harms: [fn(&mut World); 3] = [
         |world| world.agents.kill("demo-server-2"),
         |world| world.lose_node("demo-server-2"),
@@ -300,7 +300,7 @@ async fn reboots_lost_nodes_and_crashes_of_unchanged_servers_do_not_fail_a_trial
 }
 
 #[tokio::test]
-async fn one_retry_request_causes_exactly_one_more_trial() {
+async fn retry_annotation_retries_a_failed_change_exactly_once() {
     let (platform, mut timeline) = edited(json!({"config": {"log_file": READ_ONLY}})).await;
     timeline.until("the rollback", 120, is_rolled_back).await;
     annotate(&platform, RETRY, "1");
@@ -405,7 +405,7 @@ async fn a_single_server_gets_only_one_automatic_retry() {
 }
 
 #[tokio::test]
-async fn a_server_that_starts_after_the_deadline_keeps_the_change() {
+async fn server_that_starts_late_is_not_rolled_back_if_the_rollback_has_not_begun() {
     let mut spec = unprotected(1);
     spec["env"] = missing_secret();
     spec["updatePolicy"] = json!({"checkImage": false, "progressDeadlineSeconds": 30});
@@ -430,7 +430,7 @@ async fn a_server_that_starts_after_the_deadline_keeps_the_change() {
 }
 
 #[tokio::test]
-async fn a_drain_late_in_a_long_trial_does_not_fail_it() {
+async fn draining_an_updated_server_during_min_ready_seconds_causes_no_rollback() {
     let policy = json!({"minReadySeconds": 120, "progressDeadlineSeconds": 30});
     let (platform, mut timeline) =
         edited(json!({"image": "agent:2", "updatePolicy": policy})).await;
@@ -443,7 +443,7 @@ async fn a_drain_late_in_a_long_trial_does_not_fail_it() {
 }
 
 #[tokio::test]
-async fn a_change_on_trial_is_rolled_back_if_the_next_edit_fails_its_check() {
+async fn unfinished_rollout_is_rolled_back_if_the_next_edit_fails_its_check() {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
     let is_on_trial = |world: &World| updated(world) == 1 && is_whole(world);
     timeline.until("the first turn", 60, is_on_trial).await;
@@ -469,7 +469,7 @@ async fn an_unschedulable_server_is_rolled_back_at_once_when_another_node_is_los
 }
 
 #[tokio::test]
-async fn a_revert_repairs_an_unschedulable_server_before_a_lost_node_is_reported() {
+async fn revert_restores_the_quorum_if_one_server_is_unschedulable_and_another_is_lost() {
     let (platform, mut timeline) = waiting_for_a_node().await;
     platform.world().lose_node("demo-server-0");
     timeline.skip(65);
@@ -516,7 +516,7 @@ async fn each_server_update_waits_for_min_ready_seconds() {
 }
 
 #[tokio::test]
-async fn the_bootstrap_does_not_wait_for_a_trial() {
+async fn bootstrap_skips_the_trial_period_of_rollouts() {
     let platform = FakeKube::new(unprotected(3));
     let mut timeline = Timeline::new(&platform);
     timeline.until("the bootstrap", 60, is_rolled_out).await;
@@ -614,7 +614,7 @@ async fn a_reload_completes_after_an_operator_downgrade_to_0_4_0_and_another_upg
 }
 
 #[tokio::test]
-async fn a_trial_of_release_0_5_0_continues_without_a_restart_and_can_be_rolled_back() {
+async fn rollout_begun_by_release_0_5_0_can_be_completed_or_rolled_back() {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
     let former =
         platform.world().get("statefulsets", "demo-server").unwrap()["spec"]["template"].clone();
@@ -709,7 +709,7 @@ async fn a_rollback_waits_for_a_missing_secret_that_the_previous_sidecar_needs()
 }
 
 #[tokio::test]
-async fn a_retry_stops_no_server_for_a_former_revision_that_cannot_start() {
+async fn automatic_retry_stops_no_server_while_the_previous_revision_cannot_start() {
     let (platform, mut timeline) = edited(json!({"env": missing_secret()})).await;
     platform.world().supply("secrets");
     timeline.until("the rollout", 180, is_rolled_out).await;
@@ -785,7 +785,7 @@ async fn a_single_ephemeral_server_keeps_its_pod_when_a_resize_fails() {
 }
 
 #[tokio::test]
-async fn a_single_server_returns_to_the_change_if_its_unchecked_rollback_cannot_start() {
+async fn single_server_goes_back_to_the_new_revision_if_the_old_one_cannot_start() {
     let platform = settled(unprotected(1)).await;
     platform.world().admission = Admission::FullQuota;
     platform.world().change("image", json!("agent:2"));

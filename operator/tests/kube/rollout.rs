@@ -81,7 +81,7 @@ fn has_event(platform: &FakeKube, reason: &str) -> bool {
 }
 
 #[tokio::test]
-async fn an_unchecked_bad_edit_reaches_one_server_and_its_revert_leaves_nothing_behind() {
+async fn unchecked_bad_edit_is_rolled_back_after_at_most_one_server() {
     let start = settled(unprotected(3)).await;
     start.world().admission = Admission::FullQuota;
     start
@@ -156,7 +156,7 @@ async fn a_check_runs_where_a_limit_range_refuses_small_pods() {
 }
 
 #[tokio::test]
-async fn a_server_only_key_fails_the_client_check_or_reaches_only_one_client() {
+async fn server_only_config_key_breaks_at_most_one_client() {
     let mut spec = unprotected(1);
     spec["clients"] = json!(3);
     let platform = settled(spec).await;
@@ -259,7 +259,7 @@ async fn a_leader_that_denies_the_leadership_transfer_is_evicted_anyway() {
 }
 
 #[tokio::test]
-async fn a_rate_limited_raft_configuration_makes_availability_unknown_and_blocks_replacement() {
+async fn server_is_not_replaced_while_raft_configuration_requests_are_rate_limited() {
     let platform = settled(unprotected(3)).await;
     platform.world().refused_path = Some((
         "/v1/operator/raft/configuration",
@@ -275,7 +275,7 @@ async fn a_rate_limited_raft_configuration_makes_availability_unknown_and_blocks
 }
 
 #[tokio::test]
-async fn a_change_reaches_no_server_before_its_turn_unless_the_trial_is_skipped() {
+async fn recreated_pod_keeps_the_old_image_until_the_rollout_reaches_it() {
     let platform = settled(unprotected(3)).await;
     let next_image = |ordinal| {
         let world = platform.world();
@@ -290,7 +290,7 @@ async fn a_change_reaches_no_server_before_its_turn_unless_the_trial_is_skipped(
 }
 
 #[tokio::test]
-async fn a_template_that_has_failed_is_not_tried_on_a_second_server_that_is_down() {
+async fn failed_template_is_not_applied_to_a_second_server_even_if_that_server_is_down() {
     let platform = settled(unprotected(3)).await;
     platform
         .world()
@@ -305,7 +305,7 @@ async fn a_template_that_has_failed_is_not_tried_on_a_second_server_that_is_down
 }
 
 #[tokio::test]
-async fn a_stateful_set_that_loses_its_status_during_a_trial_updates_no_further_server() {
+async fn losing_the_stateful_set_status_during_a_rollout_updates_no_further_server() {
     let platform = settled(unprotected(3)).await;
     // The trial lasts while the pod waits for its image.
     platform
@@ -324,7 +324,7 @@ async fn a_stateful_set_that_loses_its_status_during_a_trial_updates_no_further_
 }
 
 #[tokio::test]
-async fn pods_scaled_to_0_before_or_during_a_trial_come_back_with_the_previous_template() {
+async fn pods_scaled_to_0_around_a_bad_rollout_come_back_with_the_previous_template() {
     let mut spec = unprotected(3);
     spec["clients"] = json!(2);
     spec["updatePolicy"] = json!({"checkImage": false});
@@ -354,7 +354,7 @@ async fn pods_scaled_to_0_before_or_during_a_trial_come_back_with_the_previous_t
 }
 
 #[tokio::test]
-async fn a_manual_template_edit_during_a_trial_stops_no_server_while_another_is_down() {
+async fn manual_template_edit_during_a_rollout_stops_no_second_server() {
     let platform = settled(unprotected(3)).await;
     platform.world().change("image", json!("agent:2"));
     run_until(&platform, "the first turn", |step| {

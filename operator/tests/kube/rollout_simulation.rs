@@ -511,7 +511,7 @@ impl Simulation {
 }
 
 #[tokio::test]
-async fn no_edit_reaches_an_agent_before_its_turn_and_bad_ones_are_undone() {
+async fn random_edits_reach_agents_in_rollout_order_and_bad_edits_are_rolled_back() {
     let first = number("FIRST");
     let found: &[u64] = if first.is_none() { &FOUND } else { &[] };
     let first = first.unwrap_or(0);

@@ -84,7 +84,7 @@ async fn an_image_change_and_a_scale_down_each_wait_for_one_snapshot() {
 }
 
 #[tokio::test]
-async fn a_failed_snapshot_blocks_the_change_until_retried_or_disabled_but_no_repair() {
+async fn failed_safety_snapshot_blocks_a_scale_down_but_not_a_server_restart() {
     let platform = scheduled().await;
     platform.world().change("servers", json!(1));
     let failed = json!({"phase": "Failed", "message": "there is no bucket"});

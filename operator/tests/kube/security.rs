@@ -75,7 +75,7 @@ pub(crate) fn cluster_secret(platform: &FakeKube) -> Value {
 }
 
 #[tokio::test]
-async fn a_new_cluster_is_protected_before_its_first_pod_exists() {
+async fn security_secrets_are_created_before_the_first_stateful_set() {
     let platform = FakeKube::new(json!({"servers": 3, "clients": 1}));
     rest(&platform).await;
     assert_eq!(security(&platform), full());
@@ -217,7 +217,7 @@ async fn a_snapshot_restore_in_the_middle_of_a_token_rotation_does_not_revive_th
 }
 
 #[tokio::test]
-async fn a_manually_edited_token_is_trimmed_and_applied_once_a_refused_change_is_reverted() {
+async fn manually_edited_management_token_takes_effect_after_a_bad_change_is_reverted() {
     use base64::Engine as _;
     const NEW: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
     let platform = settled(json!({"servers": 1})).await;
@@ -318,7 +318,7 @@ async fn rounds(platform: &FakeKube, count: usize) {
 }
 
 #[tokio::test]
-async fn external_agents_stay_connected_until_they_are_confirmed() {
+async fn security_is_not_enforced_until_external_agents_are_confirmed_or_have_left() {
     const READY: &str = "consulcluster.dev/outside-agents-ready";
     let mut spec = unprotected(3);
     spec["clients"] = json!(1);

@@ -21,7 +21,7 @@ fn store_trial(world: &mut World, mut trial: Value) {
 }
 
 #[tokio::test]
-async fn a_trial_stored_by_an_older_operator_continues_without_another_restart() {
+async fn rollout_begun_by_an_older_operator_continues_without_restarting_updated_servers() {
     let (platform, _) = in_the_second_turn().await;
     let trial = serde_json::from_str(include_str!("upgrade/second-turn.json")).unwrap();
     store_trial(&mut platform.world(), trial);
@@ -45,7 +45,7 @@ async fn a_trial_stored_by_an_older_operator_continues_without_another_restart()
 }
 
 #[tokio::test]
-async fn a_failed_trial_stored_by_an_older_operator_restarts_nothing_until_a_retry() {
+async fn rollout_that_failed_under_an_older_operator_restarts_nothing_until_a_retry() {
     let (start, mut timeline) = edited(json!({"env": Flaw::Exits(5).env()})).await;
     timeline.until("the rollback", 180, is_rolled_back).await;
 

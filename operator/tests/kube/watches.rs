@@ -153,7 +153,7 @@ impl Scene {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_change_is_missed_after_a_reset_or_an_expired_version() {
+async fn watch_misses_no_change_after_a_reset_or_an_expired_resource_version() {
     let scene = Scene::start(formed().await).await;
     for fault in [Break::Reset, Break::Expired] {
         for change in CHANGES {
@@ -165,7 +165,7 @@ async fn no_change_is_missed_after_a_reset_or_an_expired_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_watch_is_reported_only_if_it_stays_broken_and_delays_no_other_watch() {
+async fn persistently_broken_watch_is_reported_and_delays_no_other_watch() {
     let scene = Scene::start(formed().await).await;
     scene.api.server().fail(Break::Expired, "");
     sleep(RECOVERY).await;

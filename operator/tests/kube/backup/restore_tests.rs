@@ -25,7 +25,7 @@ async fn next_snapshot(scene: &Scene) -> String {
 }
 
 #[tokio::test]
-async fn a_restore_test_uses_the_newest_snapshot_once_without_cluster_access() {
+async fn restore_test_loads_the_newest_snapshot_once_into_an_isolated_server() {
     let (scene, first) = scene(json!({"minIntervalHours": 2})).await;
     assert_eq!(scene.schedule().await["restoreTest"]["phase"], "Running");
     let arguments = scene.arguments();

@@ -45,7 +45,7 @@ async fn agents_get_their_tokens_back_after_a_restore() {
 }
 
 #[tokio::test]
-async fn a_restore_completes_only_when_former_tokens_are_revoked() {
+async fn restore_completes_only_after_old_management_tokens_are_revoked_again() {
     let start = settled(json!({"servers": 1})).await;
     rest(&start).await;
     annotate(&start, "consulcluster.dev/rotate-token", "1");
@@ -168,7 +168,7 @@ async fn with_stuck_restore() -> Scene {
 }
 
 #[tokio::test]
-async fn a_stuck_restore_does_not_outlive_its_cluster() {
+async fn stuck_restore_is_cancelled_when_its_cluster_is_deleted() {
     for is_created_again in [false, true] {
         let scene = with_stuck_restore().await;
         scene.platform.world().delete_cluster();
@@ -185,7 +185,7 @@ async fn a_stuck_restore_does_not_outlive_its_cluster() {
 }
 
 #[tokio::test]
-async fn a_newer_restore_supersedes_a_stuck_one_and_makes_a_pending_one_need_confirmation() {
+async fn newer_restore_cancels_a_stuck_restore_and_blocks_a_pending_one() {
     let scene = with_stuck_restore().await;
     let spec = json!({"cluster": "demo", "source": {"snapshot": "missing"}});
     scene.make("ConsulRestore", "waiting", spec);
