@@ -78,7 +78,7 @@ pub(crate) enum Error {
     PidFile { path: PathBuf, source: io::Error },
     /// The operator parses the owner out of this message.
     #[error(
-        "this volume has the data of ConsulCluster {owner}, not of {here}: confirm a clone or a move as its status says, \
+        "this volume has the data of ConsulCluster {owner}, not of {here}: confirm a clone or a move as described in the ConsulCluster's status, \
          or set spec.recovery.moveAside if the other servers have a leader"
     )]
     ForeignVolume { owner: String, here: String },
@@ -353,7 +353,7 @@ impl Running for Node {
                 Phase::Running | Phase::Leaving => {}
             }
             if phase.changed().await.is_err() {
-                tracing::error!(target: "agent", "stopping: the node task has ended");
+                tracing::error!(target: "agent", "stopping: the agent's main task has ended unexpectedly");
                 return Ended::Failed;
             }
         }

@@ -35,7 +35,7 @@ pub(super) async fn clone_if_ordered(
     };
     let cloned = replace_identity(env, directory, role).await;
     cloned.map_err(failed("clone", directory))?;
-    tracing::warn!(target: "agent", "this server now belongs to the clone {}, as raft_clone requests", order.cluster_id);
+    tracing::warn!(target: "agent", "this server now belongs to the cloned cluster {}, as requested by the raft_clone setting", order.cluster_id);
     Ok(())
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn bind(
             text.is_ok_and(|text| text.split_whitespace().eq([owner, here]))
         };
         if config_paths.iter().any(confirms) {
-            tracing::warn!(target: "agent", "the data of ConsulCluster {owner} now belongs to {here}, as confirmed");
+            tracing::warn!(target: "agent", "the data of ConsulCluster {owner} now belongs to {here}, because the move was confirmed");
         } else if data_dir::has_raft(directory) {
             let owner = owner.to_owned();
             let here = here.to_owned();
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn volume_of_another_cluster_is_refused_unless_a_confirmation_names_both_clusters() {
+    async fn volume_of_another_cluster_is_refused_until_the_move_is_confirmed() {
         let data = tempfile::tempdir().unwrap();
         let config = tempfile::tempdir().unwrap();
         let env = Env::real();

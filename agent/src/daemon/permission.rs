@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn remedy_suggests_chown_for_files_and_a_capability_for_ports() {
+    fn permission_error_suggests_chown_for_a_file_and_a_capability_for_a_port() {
         let file = remedy(&unreadable(io::ErrorKind::PermissionDenied));
         let chown = format!("`chown -R {}:{}`", geteuid().as_raw(), getegid().as_raw());
         assert!(file.unwrap().contains(&chown));

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_permit_applies_only_if_both_flags_are_set() {
+    fn bootstrap_permit_neither_enables_bootstrap_nor_is_required_for_it() {
         let line = "-server -bootstrap -data-dir /d";
         assert_eq!(bootstrap(line, None), (Bootstrap::Alone, 0));
         let line = "-server -data-dir /d -bootstrap-permit PERMIT=4711";

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_token_moves_the_raft_directory_at_most_once() {
+    fn raft_directory_is_moved_aside_at_most_once_per_request_token() {
         let dir = tempfile::tempdir().expect("a folder");
         let raft = dir.path().join("raft");
         assert_eq!(

@@ -42,7 +42,7 @@ fn config(line: &str) -> Config {
 }
 
 #[test]
-fn signal_action_depends_on_the_configuration() {
+fn signal_triggers_leave_stop_or_reload_as_configured() {
     use Action::{ExitNow, GracefulLeave, Ignore, Reload, Stop};
     use Signal::{Hangup, Interrupt, Terminate};
     let client = "-data-dir=/d -bind=127.0.0.1";
@@ -219,7 +219,7 @@ async fn hanging_leave_times_out() {
 }
 
 #[tokio::test]
-async fn exit_code_reflects_how_the_node_ended() {
+async fn exit_code_is_0_after_the_node_has_left_and_1_after_it_has_failed() {
     for (ended, wanted, asked) in [(Ended::Left, 0, &[][..]), (Ended::Failed, 1, &["stop"])] {
         let mut bed = Bed::new("");
         bed.end

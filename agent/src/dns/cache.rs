@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn srv_answer_is_not_cached_if_an_instance_is_too_large_or_beyond_the_pointer_range() {
+    fn srv_answer_is_not_cached_if_it_exceeds_the_size_or_compression_pointer_limits() {
         let request = request_for(RecordType::SRV, Some(u16::MAX));
         let is_cached = |count, bytes| {
             ShuffledAnswer::of(&head(&request), &services(count), limits(bytes, 999, true))
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn shuffling_puts_every_record_first_eventually_without_duplicates() {
+    fn shuffled_answers_have_no_duplicates_and_every_record_is_sometimes_first() {
         let request = request(None);
         let mut shuffled =
             ShuffledAnswer::of(&head(&request), &addresses(6), limits(512, 3, true)).unwrap();

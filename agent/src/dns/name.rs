@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_names_are_unknown() {
+    fn malformed_consul_names_are_parsed_as_unknown_and_other_domains_as_external() {
         for name in [
             "node.consul.",
             "service.consul.",

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_response_omits_answers_with_their_additional_records() {
+    fn truncation_drops_an_answer_together_with_its_additional_records() {
         let request = request(None);
         let head = head(&request);
         let datagram = |bytes, answers| Limits {
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_group_is_truncated_and_never_looks_like_nodata() {
+    fn truncated_answer_keeps_some_records_or_sets_the_tc_flag() {
         let request = request(None);
         let mut content = content(1);
         content.groups[0].answers = vec![content.groups[0].answers[0].clone(); 40];

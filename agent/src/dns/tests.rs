@@ -296,7 +296,7 @@ fn lines(records: &[hickory_proto::rr::Record]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn node_is_found_with_its_metadata() {
+async fn node_lookup_returns_the_address_and_the_metadata_as_txt_records() {
     let dns = TestServer::new("dns_config { node_ttl = \"10s\" }");
     let mut row = node("N1", "10.0.0.1");
     row.meta = BTreeMap::from([("rack".to_owned(), "r1".to_owned())]).into();
@@ -314,7 +314,7 @@ async fn node_is_found_with_its_metadata() {
 }
 
 #[tokio::test]
-async fn cached_answer_counts_toward_service_traffic() {
+async fn cached_answer_is_counted_in_the_request_statistics_of_its_service() {
     let traffic = Traffic::new();
     let fake = FakeNode {
         traffic: Some(traffic.clone()),
@@ -426,7 +426,7 @@ async fn srv_records_have_weights_and_targets_with_addresses() {
 
 /// Resolvers do not follow an alias that is the target of an SRV record.
 #[tokio::test]
-async fn srv_record_names_the_host_of_a_node_without_an_address() {
+async fn srv_target_is_the_host_name_if_the_node_has_no_ip_address() {
     let dns = TestServer::new("");
     let passing = CheckStatus::Passing;
     dns.web("n1", "host.example.com", service("", 80, &[]), passing);
@@ -542,7 +542,7 @@ async fn srv_answer_is_cached_unless_a_target_is_a_host_name() {
 }
 
 #[tokio::test]
-async fn cache_is_not_used_for_stale_state_or_queries_with_options() {
+async fn cache_is_bypassed_if_max_stale_is_exceeded_or_the_query_has_edns_options() {
     for (settings, age, wanted) in [
         ("", 10, true),
         ("dns_config { max_stale = \"5s\" }", 4, true),

@@ -174,8 +174,8 @@ impl Inputs {
     pub(super) fn awaited(&self) -> String {
         let unread = self.all.iter().find(|(_, input)| input.seen.is_none());
         match unread {
-            Some((topic, _)) => format!("its agent waits for {topic}"),
-            None => "its agent cannot build its configuration".to_owned(),
+            Some((topic, _)) => format!("the proxy's agent waits for {topic}"),
+            None => "the agent cannot build the proxy's configuration".to_owned(),
         }
     }
 

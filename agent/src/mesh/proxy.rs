@@ -195,7 +195,7 @@ impl Proxy {
             }
         }
         if self.is_unconfirmed {
-            delay = Some("no server has confirmed its token".into());
+            delay = Some("no server has confirmed the proxy's token".into());
         }
         let stalled = || self.stalled_since.map(|_| self.inputs.awaited().into());
         Findings {
@@ -354,7 +354,7 @@ impl Proxy {
                     // This is the only status code that makes a dataplane switch to another server.
                     Some(Observation::NoLeader) => {
                         return Err(Status::resource_exhausted(
-                            "this server has no leader: connect to another one, or run `agent status`",
+                            "this server has no leader: connect to another server, or run `agent status`",
                         ));
                     }
                     Some(_) => (None, Some(node)),

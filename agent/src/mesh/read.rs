@@ -125,7 +125,7 @@ impl Topic {
                     of.name
                 ),
                 Source::Service | Source::MeshGateway | Source::PreparedQuery => {
-                    "service:read on them, and node:read on their nodes".to_owned()
+                    "service:read on these services, and node:read on their nodes".to_owned()
                 }
             },
             Need::Entries(_) => "mesh:read".to_owned(),

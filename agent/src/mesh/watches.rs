@@ -214,7 +214,7 @@ impl Watch {
                         result = &mut next => break Some(result),
                         () = self.reader_left.notified() => break None,
                         () = sleep(REMOTE_WAIT_MAX), if is_remote && !self.has_answer() => {
-                            self.publish_unavailable("its datacenter does not answer");
+                            self.publish_unavailable("the remote datacenter does not answer");
                         }
                     }
                 }

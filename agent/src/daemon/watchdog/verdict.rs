@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn unresponsive_task_is_not_stuck_while_it_may_wait_for_disk_cpu_or_long_work() {
+    fn unresponsive_task_is_not_reported_as_stuck_if_io_or_cpu_load_explains_the_delay() {
         #[rustfmt::skip]
         let reasons: [(&str, &[Part], Change); 10] = [
             ("stalled disk", &[RAFT, THREAD], stall),

@@ -12,7 +12,7 @@ async fn data(dns: &TestServer, name: &str, kind: RecordType) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn answer_has_an_address_of_the_requested_family_and_never_a_cname_to_itself() {
+async fn a_and_aaaa_lookups_return_the_address_of_the_requested_family() {
     let dns = TestServer::new("");
     let id = uuid::Uuid::from_u128(7);
     let row = NodeRow {
@@ -51,7 +51,7 @@ async fn answer_has_an_address_of_the_requested_family_and_never_a_cname_to_itse
 }
 
 #[tokio::test]
-async fn udp_lookup_filters_by_tag_if_any_instance_has_it() {
+async fn udp_label_of_an_srv_lookup_is_a_tag_filter_if_an_instance_has_the_tag_udp() {
     let dns = TestServer::new("");
     for (node, port, tag, status, wanted) in [
         (
@@ -81,7 +81,7 @@ async fn udp_lookup_filters_by_tag_if_any_instance_has_it() {
 }
 
 #[tokio::test]
-async fn unusual_names_and_addresses_are_answered() {
+async fn lookups_succeed_for_overlong_node_names_and_non_canonical_addresses() {
     let dns = TestServer::new(
         "alt_domain = \"alt.consul\"\ndns_config { service_ttl { \"web\" = \"5s\" } }",
     );

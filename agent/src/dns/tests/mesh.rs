@@ -18,7 +18,7 @@ fn mesh_service(kind: &str, id: &str, port: u16, destination: &str) -> Service {
 }
 
 #[tokio::test]
-async fn mesh_instances_gateways_and_virtual_addresses_are_found() {
+async fn connect_gateway_and_virtual_lookups_return_mesh_addresses() {
     let dns = TestServer::new("");
     dns.apply(Command::Virtual(VirtualIpCommand::Begin));
     let sidecar = mesh_service("connect-proxy", "web-proxy", 20000, "web");

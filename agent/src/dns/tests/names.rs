@@ -136,7 +136,7 @@ async fn answer_for_the_alternative_domain_uses_names_in_that_domain() {
 }
 
 #[tokio::test]
-async fn stale_reads_respect_max_stale() {
+async fn stale_read_older_than_max_stale_is_repeated_on_the_leader() {
     let old = FakeNode {
         age: Duration::from_secs(10),
         ..FakeNode::default()

@@ -166,7 +166,7 @@ async fn external_names_are_forwarded_to_recursors() {
 }
 
 #[tokio::test]
-async fn alias_is_resolved_despite_a_closed_port_and_a_truncated_response() {
+async fn cname_is_resolved_although_a_recursor_is_down_or_truncates_its_response() {
     // A connected socket rejects datagrams from all other senders, so it acts as a closed port.
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let closed = socket.local_addr().unwrap();
@@ -186,7 +186,7 @@ async fn alias_is_resolved_despite_a_closed_port_and_a_truncated_response() {
 }
 
 #[tokio::test]
-async fn reverse_lookup_in_an_outage_relays_recursor_records_but_turns_nxdomain_into_servfail() {
+async fn reverse_lookup_during_an_outage_turns_a_recursors_nxdomain_into_servfail() {
     for (theirs, wanted) in [
         (ResponseCode::NoError, ResponseCode::NoError),
         (ResponseCode::NXDomain, ResponseCode::ServFail),
