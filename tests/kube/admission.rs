@@ -345,7 +345,7 @@ fn every_sample_requests_cpu_and_memory_for_its_agents() {
 }
 
 #[test]
-fn wrong_metadata_pod_settings_logins_and_encryption_are_refused() {
+fn invalid_metadata_pod_auth_method_and_encryption_settings_are_refused() {
     let env = env_without_operator();
     let label = |key: &str, value: &str| json!({"commonMetadata": {"labels": {key: value}}});
     for (spec, part) in [

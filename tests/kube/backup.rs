@@ -26,7 +26,7 @@ pub(crate) fn claim_destination() -> Value {
 }
 
 #[test]
-fn a_snapshot_on_a_claim_restores_its_cluster_and_starts_a_new_one() {
+fn snapshot_on_a_pvc_can_be_restored_into_the_same_or_a_new_cluster() {
     let env = TestEnv::new("saved");
     env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");
@@ -118,7 +118,7 @@ fn jobs_have_the_settings_of_the_spec_and_complete_beside_an_injected_sidecar() 
 
 #[test]
 #[ignore = "make test-all"]
-fn a_quota_that_refuses_the_job_of_restore_from_is_reported() {
+fn initial_restore_reports_a_quota_that_blocks_its_job() {
     let env = TestEnv::new("restore-quota");
     env.apply("c", json!({"servers": 1}));
     env.claim("keep");
@@ -169,7 +169,7 @@ fn secret(env: &TestEnv, name: &str, key: &str) {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_snapshot_on_s3_starts_a_new_cluster() {
+fn new_cluster_can_be_restored_from_a_snapshot_on_s3() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     std::fs::create_dir(folder.path().join("keep")).expect("a folder");
     let env = TestEnv::new("bucket");

@@ -142,7 +142,7 @@ fn recreated_snapshots_and_restores_do_not_run_again() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
+fn rollout_restart_replaces_the_servers_and_quota_errors_appear_in_the_status() {
     let env = TestEnv::new("refused-pods");
     env.apply("c", json!({"servers": 1}));
     env.wait_ready("c");
@@ -172,7 +172,7 @@ fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_claim_with_a_misspelt_storage_class_is_reported_and_retention_matches_the_spec() {
+fn cluster_with_a_misspelt_storage_class_recovers_with_the_reported_remedy() {
     let env = TestEnv::new("misspelt");
     env.apply(
         "c",

@@ -84,7 +84,7 @@ fn on_openshift_the_operator_does_not_choose_its_user() {
 
 /// By default, Kubernetes tolerates the `not-ready` and `unreachable` taints for 300 s, unless a pod sets its own tolerations.
 #[test]
-fn the_operator_leaves_a_dead_node_quickly_unless_its_values_say_otherwise() {
+fn operator_pod_tolerates_a_dead_node_for_15_seconds_by_default() {
     for (values, added) in [
         ("", 2),
         (

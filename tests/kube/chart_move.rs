@@ -322,7 +322,7 @@ fn migrating_from_the_consul_chart_and_back_keeps_writes_tokens_logins_and_mesh_
 
 #[test]
 #[ignore = "make test-all"]
-fn a_helm_release_without_tls_and_acls_can_be_restored_before_and_after_the_switch() {
+fn migration_of_a_helm_release_without_tls_and_acls_can_be_undone_without_data_loss() {
     let release = Release::install("chart-move-plain", None);
     let writer = Writer::start(&release);
     writer.assert_nothing_lost(&release, "consul");

@@ -6,7 +6,7 @@ use crate::bad_days::run;
 
 #[test]
 #[ignore = "make test-all"]
-fn the_sample_serves_plain_http_and_has_the_address_of_its_node() {
+fn from_chart_sample_serves_plain_http_and_passes_the_host_ip_to_the_agent() {
     let env = TestEnv::new("from-chart").without_security();
     let sample = source_path("deploy/samples/from-chart.yaml");
     // Expose `HOST_IP` as node metadata, because the agent's API shows its metadata but not its telemetry sinks.

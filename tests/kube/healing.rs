@@ -49,7 +49,7 @@ fn a_server_that_starts_on_a_damaged_volume_rejoins() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_on_a_lost_node_is_replaced_and_the_return_of_the_node_does_no_harm() {
+fn server_on_a_lost_node_is_replaced_and_no_write_is_lost_when_the_node_returns() {
     let options = Options {
         helm: vec!["--set".to_owned(), "readNodes=true".to_owned()],
         exclusive: true,

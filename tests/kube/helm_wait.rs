@@ -30,7 +30,7 @@ fn write_chart(directory: &Path, pool: &NodePool) {
 
 #[test]
 #[ignore = "make test-all"]
-fn helm_4_waits_for_a_late_node() {
+fn helm_4_wait_succeeds_when_a_node_for_the_servers_appears_late() {
     let version = run_command(helm().args(["version", "--short"])).expect("a version");
     assert!(version.starts_with("v4."), "HELM is {version}");
 

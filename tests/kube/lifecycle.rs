@@ -324,7 +324,7 @@ fn clients_join_and_leave_with_the_spec() {
 /// Two of three volumes are lost. Nothing happens until the recovery of the remaining server is confirmed with the
 /// token.
 #[test]
-fn a_lost_quorum_is_recovered_with_the_token_of_the_condition() {
+fn lost_quorum_is_recovered_with_the_token_from_the_stalled_condition() {
     let env = TestEnv::new("quorum");
     env.apply("c", json!({"servers": 3}));
     let before = env.wait_ready("c");

@@ -105,7 +105,7 @@ impl<'a> Plugin<'a> {
 }
 
 #[test]
-fn the_plugin_shows_status_bootstrap_log_logs_and_a_report() {
+fn plugin_commands_status_bootstrap_log_logs_and_report_describe_a_running_cluster() {
     let env = TestEnv::new("plugin-shows");
     let plugin = Plugin::in_env(&env);
     plugin.assert_fails_with(&["status"], "there is no ConsulCluster in namespace");
@@ -293,7 +293,7 @@ fn check_report(plugin: &Plugin<'_>) {
 /// The servers only serve HTTPS, but the browser does not need to trust their CA.
 #[test]
 #[ignore = "make test-all"]
-fn the_web_interface_stays_at_its_address_when_a_server_goes_away() {
+fn ui_command_switches_to_another_server_when_its_server_is_deleted() {
     let env = TestEnv::new("plugin-ui");
     let plugin = Plugin::in_env(&env);
     let config = json!({"ui_config": {"enabled": true}});

@@ -245,7 +245,7 @@ fn check_logins(env: &TestEnv, shop: &str) {
 }
 
 #[test]
-fn a_protected_cluster_is_only_deleted_with_its_namespace() {
+fn deletion_protection_blocks_deleting_the_cluster_but_not_its_namespace() {
     let env = TestEnv::new("protected");
     // Remove the policy that the chart of another test may have left behind.
     let remove_policy = format!("kubectl delete {POLICIES} {DELETION_POLICY}");

@@ -185,7 +185,7 @@ fn a_refused_template_stops_no_server_and_a_sidecar_that_exits_is_rolled_back() 
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_that_waits_for_a_node_is_rolled_back_when_another_node_dies() {
+fn unschedulable_server_is_rolled_back_when_the_node_of_another_server_dies() {
     let first = kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]);
     let control_plane = first.expect("a node");
     let mut helm = vec![format!(
@@ -312,7 +312,7 @@ fn an_upgrade_of_the_operator_in_a_rollout_restarts_no_server_twice() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_template_that_is_on_trial_reaches_no_server_that_restarts() {
+fn servers_that_restart_during_a_bad_rollout_keep_the_previous_template() {
     let env = start("on-trial", &json!({"servers": 3}));
     survives(&env, unchecked_image(), "no-such-tag");
 }
@@ -324,7 +324,7 @@ fn unchecked_image() -> Value {
 
 #[test]
 #[ignore = "make test-all"]
-fn servers_that_are_scaled_to_0_in_a_trial_come_back_with_the_former_template() {
+fn servers_scaled_to_0_during_a_rollout_come_back_with_the_previous_template() {
     let env = start("scaled-trial", &json!({"servers": 3}));
     env.apply("c", unchecked_image());
     wait_reported(&env, "no-such-tag");
@@ -348,7 +348,7 @@ fn a_configuration_that_passes_the_check_but_fails_to_start_reaches_only_one_ser
 
 #[test]
 #[ignore = "make test-all"]
-fn the_check_runs_under_a_limit_range_and_finds_mistakes_of_the_template() {
+fn check_job_detects_bad_pod_settings_in_a_namespace_with_a_limit_range() {
     let spec = json!({"servers": 3});
     let env = start("limit-range", &spec);
     let before = env.server_uids("c");

@@ -20,7 +20,7 @@ fn instances(consul: &Consul<'_>) -> Result<Map<String, Value>, String> {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_killed_operator_removes_nothing_that_is_alive_and_its_instances_turn_critical() {
+fn killing_the_operator_turns_synced_instances_critical_but_removes_no_live_one() {
     let env = env_without_operator("sync-killed");
     let first = operator(&env);
     env.apply("c", json!({"servers": 1}));
