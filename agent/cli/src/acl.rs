@@ -360,7 +360,7 @@ fn narrow_identities(row: &mut Map<String, Value>, new: &[Value], io: &mut Io<'_
             .any(|added| covers(old, added) || covers(added, old));
         if !is_replaced && !same.is_empty() {
             io.warn(format!(
-                "Warning: the service identity {name} also stays valid in: {}",
+                "Warning: the existing service identity {name} is kept, and stays valid in: {}",
                 datacenters(old)
             ));
         }

@@ -119,7 +119,8 @@ async fn most_complete<'a>(
         let finished = data_dir::clone::finish(env, directory);
         finished.map_err(failed(directory, "fix this and run the command again"))?;
         let last = data_dir::clone::last_entry(env, directory).await;
-        let remedy = "move its raft directory aside to clone the data of the others";
+        let remedy =
+            "move the raft subdirectory aside, so that the clone uses the other data directories";
         let Some(last) = last.map_err(failed(directory, remedy))? else {
             continue;
         };

@@ -71,8 +71,7 @@ pub(crate) trait Selection: Args {
 
 impl Selection for Keys {
     const TABLE: &'static str = "kv";
-    const REMEDY: &'static str =
-        "For keys that the history lacks: agent snapshot restore -prefix=PREFIX FILE";
+    const REMEDY: &'static str = "To restore keys that are not in the history, use a snapshot: agent snapshot restore -prefix=PREFIX FILE";
 
     fn name(&self) -> Result<(String, bool), Failure> {
         match (super::kv::one_key(&self.key)?, flags::on(self.recurse)) {
@@ -84,7 +83,7 @@ impl Selection for Keys {
 
 impl Selection for Entries {
     const TABLE: &'static str = "config";
-    const REMEDY: &'static str = "For entries that the history lacks: agent snapshot decode FILE";
+    const REMEDY: &'static str = "To find config entries that are not in the history, use a snapshot: agent snapshot decode FILE";
 
     fn name(&self) -> Result<(String, bool), Failure> {
         match (self.kind.as_str(), self.name.as_str()) {

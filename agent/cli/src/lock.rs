@@ -388,7 +388,7 @@ impl Lock {
                 Ok((Some(pair), next)) if pair.session.as_deref() == Some(&self.session) => {
                     (index, failures) = (next, 0);
                 }
-                Ok(_) => return "the session no longer holds it".to_owned(),
+                Ok(_) => return "the session no longer holds the lock".to_owned(),
                 Err(error) if failures >= retries => return error.to_string(),
                 Err(_) => {
                     failures += 1;

@@ -278,7 +278,7 @@ async fn copy(
     }
     let text = match failed(&copied) {
         0 => "everything was copied; following changes".to_owned(),
-        n => format!("{n} objects could not be copied; following changes to the others"),
+        n => format!("{n} objects could not be copied; following changes to the remaining objects"),
     };
     report(flags, Phase::Following, &text, &copied)?;
     screen.follow(&summary::result(&copied));

@@ -61,7 +61,7 @@ impl Omissions {
 
     /// Adds a note that ACLs have hidden some rows.
     pub(super) fn add_hidden(&mut self) {
-        self.add("ACLs hide some rows from this token, and these are left out. Use a token with more permissions.");
+        self.add("ACLs hide some results from this token, so the hidden results are left out. Use a token with more permissions.");
     }
 
     /// Reads a list, and records whether ACLs have filtered it. Agents report such filtering only for requests with a token.

@@ -32,7 +32,7 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 const REPAIRS_MAX: usize = 3;
 
 /// The advice to print if the agent may have refused a valid token.
-const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent cannot reach such a server, run the command on one. If none is alive, use the token in acl.tokens.agent_recovery; the agent loads it from the configuration on SIGHUP.";
+const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent cannot reach such a server, run the command on that server. If no such server is alive, use the token in acl.tokens.agent_recovery; the agent loads it from the configuration on SIGHUP.";
 
 /// Shows the leader, the quorum, the health of servers, services and nodes, and each problem with its remedy. Works
 /// without a leader. Needs operator:read. The exit code is 0 without problems, 1 if the agent cannot be queried, 2 for a
@@ -133,7 +133,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
                 if is_remote {
                     writeln!(
                         io.out,
-                        "\nRun these commands with an agent of that datacenter."
+                        "\nRun these commands with an agent of the datacenter shown above."
                     )?;
                 }
                 let is_elsewhere = |step: &Step| {
@@ -142,7 +142,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
                 if !is_remote && flags.api.names_files() && steps.any(is_elsewhere) {
                     writeln!(
                         io.out,
-                        "\nOn another node, add the flags for the agent there: its address, certificates and token."
+                        "\nOn another node, add the flags for that node's agent: address, certificates and token."
                     )?;
                 }
                 if flags.api.token.is_some() {

@@ -481,7 +481,7 @@ fn address_flag_takes_precedence_over_the_environment() {
 }
 
 #[test]
-fn the_first_word_selects_the_command() {
+fn first_argument_selects_the_command_and_an_unknown_command_exits_with_127() {
     for line in ["-server -bootstrap", "agent -server"] {
         assert_eq!(bad(line, &[]), "cannot run an agent here\n");
     }
@@ -609,7 +609,7 @@ fn broken_pipe_exits_with_0_and_full_disk_exits_with_1() {
 }
 
 #[test]
-fn a_closed_pipe_changes_neither_the_writes_nor_the_exit_code() {
+fn closed_stdout_neither_aborts_an_import_nor_changes_the_exit_code() {
     let out = &mut Closed(io::ErrorKind::BrokenPipe);
     let keys = r#"[{"key":"a"},{"key":"b"}]"#;
     let import = run_into(out, "kv import -", keys, &[], &[(200, "true"); 2]);
@@ -626,7 +626,7 @@ const AUTOPILOT: &str = r#"{"CleanupDeadServers":true,"LastContactThreshold":"20
     "CreateIndex":4,"ModifyIndex":9}"#;
 
 #[test]
-fn operator_autopilot_get_config_prints_and_set_config_changes_the_configuration() {
+fn autopilot_configuration_is_printed_by_get_config_and_changed_by_set_config() {
     let (out, sent) = good("operator autopilot get-config", &[(200, AUTOPILOT)]);
     assert_eq!(
         out,
@@ -663,7 +663,7 @@ fn operator_autopilot_get_config_prints_and_set_config_changes_the_configuration
 }
 
 #[test]
-fn operator_autopilot_state_prints_blocks_or_json() {
+fn operator_autopilot_state_prints_text_or_json() {
     let state = r#"{"Healthy":true,"FailureTolerance":1,"OptimisticFailureTolerance":1,"Leader":"i1","Voters":["i1"],
         "Servers":{"i1":{"ID":"i1","Name":"a","Address":"127.0.0.1:8300","NodeStatus":"alive","Version":"1.19.0","LastContact":"0s",
         "LastTerm":2,"LastIndex":9,"Healthy":true,"StableSince":"2020-11-06T13:51:44Z","ReadReplica":false,"Status":"leader",

@@ -130,7 +130,7 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
         table::print(&rows)
     );
     if flags::on(flags.local) {
-        text.push_str("Servers apply the limits. Behind a client agent, they see the token and that agent's address.\n");
+        text.push_str("Servers enforce the limits. For a request through a client agent, a server sees the caller's token and the client agent's address.\n");
     }
     text
 }

@@ -126,7 +126,7 @@ async fn upstreams(flags: UpstreamsFlags, line: &Line<'_>, io: &mut Io<'_>) -> C
     let hint = if envoy.is_gateway() {
         "The listeners and services of a gateway come from its config entries."
     } else {
-        "An explicit upstream needs LocalBindPort in the registration. A transparent proxy has the services that intentions allow."
+        "An explicit upstream needs LocalBindPort in the registration. The upstreams of a transparent proxy are the services that intentions allow it to reach."
     };
     writeln!(io.out, "{hint}")?;
     Ok(0)

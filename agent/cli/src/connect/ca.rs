@@ -130,7 +130,7 @@ async fn rotate(flags: RotateFlags, io: &mut Io<'_>) -> CommandResult {
     let supplied = settings.remove("RootCert").filter(|root| root != "");
     if supplied.is_some() && !flags::on(flags.force) {
         return Err(Failure::Message(
-            "The root certificate was supplied as RootCert. Set a new RootCert and PrivateKey with 'agent connect ca set-config', or add -force for a self-signed root.".to_owned(),
+            "The CA uses a user-provided root certificate (RootCert). Set a new RootCert and PrivateKey with 'agent connect ca set-config', or add -force for a self-signed root.".to_owned(),
         ));
     }
 

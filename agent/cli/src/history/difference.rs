@@ -242,7 +242,7 @@ pub(crate) async fn write(
                 }.to_owned()
             });
             return Err(Failure::Message(format!(
-                "{} of {count} were not written, such as {}: {why}. Run the command again to see what is left",
+                "{} of {count} changes were not written, such as {}: {why}. Run the command again to see what is left",
                 failed.len(),
                 first.name
             )));

@@ -24,7 +24,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
         let all = client.send(&api::catalog::datacenters()).await;
         let mut left = Vec::new();
         for datacenter in all.map_err(Failure::because(
-            "Purged here, but cannot list the other datacenters",
+            "Purged the history in this datacenter, but cannot list the other datacenters",
         ))? {
             if may_have_history(&client.in_datacenter(Some(&datacenter)), target).await {
                 left.push(datacenter);
@@ -34,7 +34,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
         if !left.is_empty() {
             writeln!(
                 io.out,
-                "Each datacenter has its own history. Repeat this with -datacenter for: {}",
+                "Each datacenter has its own history. Repeat this command with -datacenter for: {}",
                 escape::line(&left.join(", "))
             )?;
         }

@@ -87,7 +87,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
     )?;
     let mut omissions = Omissions::default();
     omissions.add_names(
-        "These are left out, because the history lacks their earlier value",
+        "These items are left out, because the history lacks their earlier value",
         &plan.unknown,
     );
     omissions.add_locks(&plan.locked);

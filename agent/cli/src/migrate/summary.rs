@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn result_says_that_locks_are_not_copied() {
+    fn migration_summary_says_that_locks_are_not_copied() {
         let text = result(&tallies());
         let wanted = "Sessions and locks are not copied: 2 keys are locked in the old cluster\n";
         assert!(text.ends_with(wanted), "{text}");

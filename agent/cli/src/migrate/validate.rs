@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unsupported_objects_are_found_before_they_are_written() {
+    fn validation_refuses_unsupported_auth_methods_and_config_entry_kinds() {
         let method = json!({"Name": "m", "Type": "aws-iam", "Config": {}});
         assert!(refusal(Kind::AuthMethods, &method).is_some_and(|why| why.contains("aws-iam")));
         let entry = |kind: &str| refusal(Kind::ConfigEntries, &json!({"Kind": kind, "Name": "a"}));

@@ -82,7 +82,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         let written = write_if_unchanged(&client, &entry).await;
         if !written.map_err(Failure::because("Error writing the rate-limit entry"))? {
             return Err(Failure::Message(
-                "The rate-limit entry was changed meanwhile: run the command again. In a secondary datacenter, give the primary one as -datacenter".into(),
+                "The rate-limit entry was modified concurrently: run the command again. In a secondary datacenter, set -datacenter to the primary datacenter".into(),
             ));
         }
     }
@@ -111,7 +111,7 @@ async fn refuse_secret(client: &Client, id: Uuid) -> Result<(), Failure> {
     let client = client.map_err(Failure::because("Invalid -accessor-id"))?;
     match client.send(&api::acl::token_self()).await {
         Ok(token) if token["SecretID"] == id.to_string() => Err(Failure::Usage(format!(
-            "That is the secret ID of a token: give -accessor-id={}",
+            "The value of -accessor-id is the secret ID of a token: use -accessor-id={}",
             token["AccessorID"].as_str().unwrap_or_default()
         ))),
         _ => Ok(()),

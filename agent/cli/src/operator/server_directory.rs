@@ -34,7 +34,7 @@ pub(super) async fn find(
             let path = path.to_owned();
             return Ok(ServerDirectory { node, path });
         }
-        Ok(_) => "it belongs to another node".to_owned(),
+        Ok(_) => "the directory belongs to another node".to_owned(),
         Err(error) => error.to_string(),
     };
     Err(Failure::Message(format!(

@@ -38,7 +38,11 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         let is_damaged = servers.any(|server| server.files == FileResult::Damaged);
         return Ok(if is_damaged { 2 } else { 0 });
     }
-    writeln!(io.out, "The servers differ at index {}.", comparison.index)?;
+    writeln!(
+        io.out,
+        "The state of the servers differs at index {}.",
+        comparison.index
+    )?;
     let remedies = comparison.servers.iter().map(|server| &server.remedy);
     let mut remedies: Vec<_> = remedies.filter(|remedy| !remedy.is_empty()).collect();
     remedies.dedup();

@@ -40,7 +40,9 @@ pub(super) enum Error {
     ConsulArchive(#[from] agent_consul_snapshot::Error),
     #[error("the state in the snapshot cannot be read: {0}")]
     State(DecodeError),
-    #[error("the checksum after reading it back differs from what was written")]
+    #[error(
+        "the checksum of the stored snapshot differs from the checksum of the data that was written"
+    )]
     Checksum,
 
     #[error("{url} was written but not verified: {source}")]

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn report_fits_the_size_limit_however_long_its_texts_are() {
+    fn long_locations_and_errors_are_shortened_to_fit_the_termination_message() {
         for character in CHARACTERS {
             let long = character.repeat(5000);
             let mut report = report();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_old_snapshots_are_never_shortened() {
+    fn termination_message_never_shortens_the_names_of_old_snapshots() {
         for character in CHARACTERS {
             for length in [1, 50, 250] {
                 for is_deleted in [true, false] {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_report_is_one_line_within_the_size_limit() {
+    fn termination_message_of_a_failure_is_one_line_within_the_size_limit() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("report");
         let text = format!("Error saving snapshot: {}\nAccessDenied", "x".repeat(5000));

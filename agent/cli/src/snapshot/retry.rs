@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_waits_until_the_agent_accepts_connections() {
+    async fn snapshot_job_retries_until_the_agent_accepts_connections() {
         let script = ScriptedServer::start(&[(200, "")]).await;
         let there = Client::new(&script.address).expect("an address");
         let (result, tries) = send(true, &[unreachable().await, there]).await;
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_retries_after_a_response_with_retry_after() {
+    async fn snapshot_job_retries_if_the_response_has_a_retry_after_header() {
         let script = ScriptedServer::start(&[(503, "busy"), (200, "")]).await;
         let busy = Client::new(&script.address).expect("an address");
         let (result, tries) = send(true, &[busy]).await;
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_job_gives_up_after_half_a_minute() {
+    async fn snapshot_job_stops_retrying_after_30_seconds() {
         let began = Instant::now();
         let (result, tries) = send(true, &[unreachable().await]).await;
         assert!(matches!(result, Err(Error::Connect { .. })), "{result:?}");
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn request_is_not_retried_outside_a_job() {
+    async fn request_is_not_retried_outside_a_kubernetes_job() {
         let (result, tries) = send(false, &[unreachable().await]).await;
         assert!(matches!(result, Err(Error::Connect { .. })), "{result:?}");
         assert_eq!(tries, 1);

@@ -573,7 +573,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn denied_write_suggests_checking_encryption() {
+    async fn error_for_a_denied_upload_suggests_checking_the_encryption_settings() {
         for (encryption, advice) in [
             (None, "demands server-side encryption"),
             (Some(Encryption::Kms(None)), "kms:GenerateDataKey"),

@@ -139,7 +139,10 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     for (text, location) in older {
         if flags.report.is_some() && !report.has_room_for(text) {
             // Skip the deletion, because the report has no room to record it. The next job will be asked to delete this snapshot.
-            writeln!(io.out, "Did not delete {text}: the report is full")?;
+            writeln!(
+                io.out,
+                "Did not delete {text}: the -report file has reached its size limit, and could not record the deletion"
+            )?;
             continue;
         }
         let deleted = if location.is_same(&target) {

@@ -185,7 +185,7 @@ pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<Stri
     if host.record.phase != Phase::Swapped && !step.is_forced {
         ensure(!host.record.has_failed_prepare(), || {
             format!(
-                "{} was not swapped, because its last 'agent takeover prepare' has failed.\nNext: correct those errors, and repeat that command, or add -force here.",
+                "{} was not swapped, because its last 'agent takeover prepare' has failed.\nNext: correct the errors that 'prepare' reports and repeat it, or add -force to this command.",
                 host.record.node
             )
         })?;

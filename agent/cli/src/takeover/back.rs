@@ -43,7 +43,7 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         Verb::Back => "back",
     };
     let repeat = format!(
-        "run 'agent takeover {name}' on all servers that are up, at once, and then repeat it here."
+        "run 'agent takeover {name}' on all servers that are up, at once, and then repeat the command on this host."
     );
 
     let phase = host.record.phase;
@@ -227,7 +227,7 @@ async fn obstacle_to_copy(
     let datacenters: Vec<_> = host.record.outsiders.datacenters.keys().cloned().collect();
     if !datacenters.is_empty() && !step.ignores_datacenters {
         return Ok(Some(format!(
-            "The copy could overwrite what these datacenters write to {} meanwhile: {}.\nNext: in those that run Consul, stop writes with ?dc=, global logins, and changes to ACLs, intentions and config entries. Then repeat this command with -ignore-datacenters.",
+            "The copy could overwrite what these datacenters write to {} meanwhile: {}.\nNext: in the datacenters that still run Consul, stop writes with ?dc=, global logins, and changes to ACLs, intentions and config entries. Then repeat this command with -ignore-datacenters.",
             host.config.datacenter,
             names(&datacenters)
         )));

@@ -215,11 +215,12 @@ fn failed(error: agent_client::Error) -> Failure {
     let remedy = match &error {
         agent_client::Error::Status { status, .. } if *status == hyper::StatusCode::FORBIDDEN => {
             format!(
-                ". Use a token from before the swap: a management token on a server, and on a client one that can write the keys below {PREFIX}"
+                ". Use a token from before the swap: on a server, a management token; on a client, a token that can write the keys below {PREFIX}"
             )
         }
         agent_client::Error::Connect { .. } => {
-            ". If it is not running, see the log of its unit with journalctl".to_owned()
+            ". If the agent is not running, see the log of its systemd unit with journalctl"
+                .to_owned()
         }
         _ => String::new(),
     };

@@ -74,7 +74,7 @@ pub(super) async fn complete(
 
     let is_serving = claimed.is_err() && host.see_servers().await.iter().any(Seen::is_serving);
     let next = if is_serving {
-        "the new cluster still serves. Run 'agent takeover back' on all servers, or 'agent takeover swap' here."
+        "the new cluster is still serving requests. Run 'agent takeover back' on all servers, or 'agent takeover swap' here."
     } else {
         repeat
     };
@@ -169,7 +169,7 @@ async fn take_turn(
             Ok(unfinished_swap(host, step, &board).await?.is_some())
         }
         Verdict::Wait => Err(Failure::Message(format!(
-            "The new cluster may have writes, and none of these servers can copy all of those writes: {}. Only 'agent takeover back' copies, and only while no client runs Consul. A federated datacenter needs -ignore-datacenters. If the other servers have returned earlier, add -skip-checks",
+            "The new cluster may have writes, and none of these servers can copy all of those writes: {}. Only 'agent takeover back' copies writes to Consul, and only while no client runs Consul. A federated datacenter needs -ignore-datacenters. If the other servers have returned earlier, add -skip-checks",
             names(&returned)
         ))),
     }
@@ -190,7 +190,7 @@ async fn check_lost(host: &Host<'_>, step: &Step, returned: &[String]) -> Result
 
     ensure(step.ignores_servers, || {
         format!(
-            "Too few voters have returned with their data, so a missing server may have later writes ({}). If it is lost, keep it stopped, and add -ignore-servers to return without these writes",
+            "Too few voters have returned with their data, so a missing server may have later writes ({}). If that server is lost, keep it stopped, and add -ignore-servers to return to Consul without its writes",
             host.describe(&seen)
         )
     })

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn any_majority_of_reports_gives_a_verdict_that_loses_no_committed_entry() {
+    fn return_to_consul_loses_no_committed_entry_with_any_majority_of_servers() {
         for count in 1..=5_u32 {
             let ids: Vec<RaftId> = (0..count.into()).collect();
             let majority = ids.len() / 2 + 1;
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn verdict_uses_the_voters_in_the_log_instead_of_the_voters_at_the_swap() {
+    fn return_to_consul_needs_a_quorum_of_the_current_raft_voters() {
         for (voters, expected) in [
             (&[&[1, 3][..]][..], Verdict::Copy),
             (&[&[1, 4, 5]], Verdict::TooFewVoters),

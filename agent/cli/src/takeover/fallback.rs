@@ -77,7 +77,7 @@ pub(super) fn check_command(host: &Host<'_>) -> Result<(), Failure> {
         "is missing"
     } else if version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(PRODUCT))
     {
-        "is this agent, and not Consul"
+        "is this agent's binary instead of Consul's"
     } else {
         return Ok(());
     };
@@ -98,7 +98,7 @@ pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
     let has_data = takeover::has_former_raft(directory) || ConsulRaft::find(directory).is_some();
     ensure(has_data || !host.config.server, || {
         format!(
-            "{node} cannot go back, because Consul's data in {} was deleted.\nNext: if that is so on most servers, copy the data to a new Consul cluster with 'agent migrate'.",
+            "{node} cannot return to Consul, because Consul's data in {} was deleted.\nNext: if most servers have lost Consul's data, copy the data to a new Consul cluster with 'agent migrate'.",
             directory.join(FORMER).display()
         )
     })?;

@@ -111,7 +111,7 @@ pub(super) async fn undo(env: &Env, flags: UndoFlags, io: &mut Io<'_>) -> Comman
         let has_formed = takeover::may_have_writes(env, &directory).await;
         give_to_owner(&directory)?;
         if has_formed {
-            let text = "The new cluster has formed, and Consul's data lacks its writes. Use 'agent takeover back', or copy them as docs/start/migration.md describes and add -force.";
+            let text = "The new cluster has formed, and may have writes that Consul's data lacks. Use 'agent takeover back', or copy these writes as docs/start/migration.md describes and add -force.";
             return Err(Failure::Message(text.to_owned()));
         }
     }

@@ -102,7 +102,7 @@ async fn disarm(env: &Env, consul: &Consul, io: &mut Io<'_>) -> Result<(), Failu
         _ if !may_be_armed => {}
         Ok(()) => io.warn(format!("{node} is now disarmed.")),
         Err(_) => io.warn(format!(
-            "The key of {node} in Consul could not be deleted, so the servers may still count it as armed. If a swap is unfinished, repeat 'agent takeover swap' on all servers. Otherwise run 'agent takeover cancel' on {node}."
+            "The KV key that marks {node} as armed could not be deleted, so the servers may still count this host as armed. If a swap is unfinished, repeat 'agent takeover swap' on all servers. Otherwise run 'agent takeover cancel' on {node}."
         )),
     }
     Ok(())

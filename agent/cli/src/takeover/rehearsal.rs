@@ -82,7 +82,7 @@ async fn check_process(
     let is_lax = !config.acl.enabled || config.acl.default_policy == DefaultPolicy::Allow;
     if is_lax && !config.server && servers_have_acls(consul).await {
         findings.warnings.push(
-            "This client does not deny by default. If the servers do, their policy applies here after the swap: its applications then need tokens, and its proxies need intentions.".to_owned(),
+            "This client's ACL default policy is not deny. If the servers' default policy is deny, it also applies to this client after the swap: applications on this host then need tokens, and proxies need intentions.".to_owned(),
         );
     }
 
@@ -159,14 +159,14 @@ fn cluster_warnings(about: &Value, primary: Option<&str>) -> Vec<String> {
 
     if let Some(primary) = primary {
         warnings.push(format!(
-            "Swap the primary datacenter {primary} first, and name its servers in retry_join_wan here. Until this datacenter reaches them, it signs no certificates for the mesh or auto_encrypt."
+            "Swap the primary datacenter {primary} first, and name its servers in retry_join_wan here. Until this datacenter reaches the primary's servers, it signs no certificates for the mesh or auto_encrypt."
         ));
     } else if !matches!(
         text(&about["Stats"]["consul"], "known_datacenters"),
         "" | "0" | "1"
     ) {
         warnings.push(
-            "Other datacenters cannot reach this one until they are swapped too. With ACLs, enable token replication there first.".to_owned(),
+            "Other datacenters cannot reach this datacenter until they are swapped too. With ACLs, first enable token replication in those datacenters.".to_owned(),
         );
     }
     warnings
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rehearsal_warns_about_settings_that_a_restart_would_lose() {
+    fn takeover_check_warns_about_settings_that_a_restart_would_lose() {
         let old = json!({"DebugConfig": {"StartJoinAddrsLAN": ["a"]}, "Stats": {"serf_lan": {"encrypted": "true"}}});
         for (flags, wanted) in [
             ("-hcl=acl{enabled=true}", Some("set-agent-token")),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn rehearsal_warns_about_consul_enterprise_and_other_datacenters() {
+    fn takeover_check_warns_about_consul_enterprise_and_other_datacenters() {
         let about = |version: &str, datacenters: &str| json!({"Config": {"Version": version}, "Stats": {"consul": {"known_datacenters": datacenters}}});
         assert!(cluster_warnings(&about("1.16.4", "1"), None).is_empty());
         assert!(cluster_warnings(&about("1.16.4+ent", "1"), None)[0].contains("Enterprise"));

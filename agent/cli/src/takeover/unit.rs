@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_come_from_the_last_exec_start_before_the_takeover_drop_in() {
+    fn consul_arguments_are_read_from_the_last_exec_start_ignoring_the_takeover_drop_in() {
         let files = format!(
             "[Service]\nExecStart=/a agent -old\n# override.conf\nExecStart=\r\n\
              ExecStart = /b agent \\\r\n# comment\n  -node=%H $FLAGS\nExecStartPost=/c\n{HEADER}\nExecStart=/d agent\n"

@@ -160,7 +160,7 @@ fn an_agent_token_is_read_from_standard_input() {
 }
 
 #[test]
-fn a_binding_rule_binds_a_service_by_default() {
+fn bind_type_of_a_new_binding_rule_defaults_to_service() {
     let made = ran(
         "acl binding-rule create -method=m -bind-name=web",
         &[(200, "{}")],

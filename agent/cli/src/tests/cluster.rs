@@ -30,7 +30,7 @@ fn operator_usage_prints_the_same_tables_as_consul() {
 }
 
 #[test]
-fn services_export_adds_to_the_existing_exports() {
+fn services_export_command_keeps_the_existing_exports() {
     let entry = r#"{"Kind":"exported-services","Name":"default","Services":[
         {"Name":"web","Consumers":[{"Peer":"a"}]},{"Name":"db","Consumers":[{"Peer":"a"}]}],"ModifyIndex":7}"#;
     let ran = ran(

@@ -110,7 +110,7 @@ fn stats_tags_are_extracted_from_cluster_and_listener_names() {
 }
 
 #[test]
-fn tls_to_the_agent_needs_a_ca_and_the_bootstrap_omits_private_keys() {
+fn envoy_bootstrap_for_tls_needs_a_ca_and_never_contains_a_private_key() {
     let directory = tempfile::tempdir().unwrap();
     let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
     let path = directory.path().join("ca.pem");

@@ -209,7 +209,7 @@ fn trailing_newline_after_an_id_token_or_key_is_ignored() {
 }
 
 #[test]
-fn login_restricts_an_existing_token_sink_file_to_its_owner() {
+fn login_sets_mode_0600_on_an_existing_token_sink_file() {
     use std::os::unix::fs::PermissionsExt as _;
     let folder = tempfile::tempdir().expect("a folder");
     let bearer = folder.path().join("bearer");

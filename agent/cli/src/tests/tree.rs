@@ -168,7 +168,7 @@ fn every_form_of_help_request_works_under_both_program_names() {
 }
 
 #[test]
-fn h_flag_is_not_a_help_request_as_a_value_or_as_another_programs_argument() {
+fn dash_h_does_not_print_help_if_it_is_a_value_or_an_argument_of_a_child_command() {
     for line in [
         "kv put key -h",
         "kv get -- -h",

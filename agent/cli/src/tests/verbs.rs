@@ -72,7 +72,7 @@ fn given((flag, has_value): &(String, bool), digit: u8) -> String {
 }
 
 #[test]
-fn subcommands_use_the_flags_in_their_help_and_report_the_other_flags_of_their_group() {
+fn subcommand_applies_its_own_flags_and_warns_about_flags_of_sibling_commands() {
     let of_all_commands = flags_of("catalog datacenters");
     for (group, needed) in GROUPS {
         let commands = commands_of(group);
@@ -121,7 +121,7 @@ fn subcommands_use_the_flags_in_their_help_and_report_the_other_flags_of_their_g
 }
 
 #[test]
-fn a_flag_is_refused_only_where_ignoring_it_would_grant_or_delete_too_much() {
+fn inapplicable_acl_flag_is_refused_only_if_ignoring_it_is_unsafe() {
     for (line, is_refused) in [
         ("token clone -expires-ttl=1h", true),
         ("token clone -policy-name=weak", true),
@@ -144,7 +144,7 @@ fn a_flag_is_refused_only_where_ignoring_it_would_grant_or_delete_too_much() {
 }
 
 #[test]
-fn a_narrower_service_identity_replaces_the_wider_one() {
+fn update_replaces_a_service_identity_with_one_for_fewer_datacenters() {
     for command in [
         "role update -service-identity",
         "token update -append-service-identity",
@@ -312,7 +312,7 @@ fn every_flag_of_a_standalone_command_has_an_effect_or_causes_a_warning() {
 }
 
 #[test]
-fn commands_outside_the_flag_test_tables_warn_about_ignored_flags() {
+fn exec_lock_snapshot_and_other_special_commands_warn_about_ignored_flags() {
     for line in [
         "connect ca set-config -stale",
         "connect envoy -envoy-version=1",

@@ -86,7 +86,7 @@ pub(super) fn follow(
     if names.is_empty() {
         checks.push(Check::failed(
             "route",
-            "the listener leads to no cluster",
+            "the listener does not route to any Envoy cluster",
             SEE_STATUS,
         ));
         return (checks, Vec::new());
@@ -197,7 +197,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
                 failed("Envoy has no configuration yet".to_owned(), SEE_STATUS)
             }
             Upstream::Id(id) if envoy.is_gateway() => failed(
-                format!("this is a gateway, and none of its listeners has the ID {id}"),
+                format!("this proxy is a gateway, and none of its listeners has the ID {id}"),
                 "Pass an ID that 'agent troubleshoot upstreams' lists. If a listener or service is missing there, check the gateway's config entry, and 'agent connect proxy-status'.",
             ),
             Upstream::Id(id) if envoy.has_rejected_listener => failed(
@@ -206,10 +206,10 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             ),
             Upstream::Id(id) => failed(
                 format!("there is no listener for {id}"),
-                "Add the upstream to the registration of the sidecar, with a LocalBindPort. If it is there, the agent's log says why it is left out. 'agent troubleshoot upstreams' lists the others.",
+                "Add the upstream to the registration of the sidecar, with a LocalBindPort. If the upstream is already registered, the agent's log says why it is left out. 'agent troubleshoot upstreams' lists the upstreams that Envoy has.",
             ),
             Upstream::Ip(_) => failed(
-                "this is not a transparent proxy".to_owned(),
+                "this proxy is not in transparent mode".to_owned(),
                 "Set Mode = \"transparent\" in its registration or in proxy-defaults, or use -upstream-envoy-id.",
             ),
         };
@@ -253,7 +253,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             "listener",
             Outcome::Uncertain,
             format!(
-                "{address} also takes connections for {} on {}",
+                "{address} overlaps with the listener {} on {}",
                 own.id, own.address
             ),
             "Change the LocalBindPort of the upstream.",
@@ -368,7 +368,7 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
             cluster.failed_connections
         );
         let remedy = format!(
-            "If that number grows, check that the sidecars of {service} run, that no firewall blocks their ports, and that the service is registered with the same upper and lower case."
+            "If the number of failed connections grows, check that the sidecars of {service} run, that no firewall blocks their ports, and that the service is registered with the same upper and lower case."
         );
         Check::new(stage, Outcome::Uncertain, found, remedy)
     } else {
@@ -384,7 +384,7 @@ fn certificate(envoy: &Envoy, now: Timestamp) -> Check {
         Some((id, end)) if end <= now => Check::failed(
             stage,
             format!("the certificate of {} expired at {end}", id.service),
-            "Envoy gets a new one when it is connected to its agent, and the cluster has a leader: run 'agent status'.",
+            "Envoy gets a new certificate when it is connected to its agent, and the cluster has a leader: run 'agent status'.",
         ),
         Some((id, end)) => Check::passed(
             stage,
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn upstream_is_traced_through_address_ranges_and_failover_clusters() {
+    fn troubleshoot_follows_an_upstream_ip_to_its_failover_cluster() {
         let mut envoy = envoy();
         for ip in ["240.0.0.1", "10.1.2.3"] {
             assert_eq!(end(&envoy, ip, 0), ("", vec!["backup".to_owned()]));
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn listener_check_detects_gateways_rejections_and_shared_ports() {
+    fn listener_check_reports_a_gateway_a_rejected_listener_or_a_port_conflict() {
         let check = |envoy: &Envoy, id: &str| listener(envoy, &Upstream::Id(id.into())).0;
         let mut envoy = envoy();
         envoy.listeners[0].id = "api".into();

@@ -149,7 +149,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn reported_address_prefers_tls_and_the_host_of_the_http_api() {
+    fn discovered_xds_address_prefers_the_tls_port_and_the_host_of_the_http_api() {
         let url = |plain: i32, tls: i32, addresses: Value| {
             let agent = json!({
                 "xDS": {"Ports": {"Plaintext": plain, "TLS": tls}},

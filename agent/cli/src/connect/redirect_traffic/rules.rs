@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_keeps_foreign_rules_and_puts_exclusions_before_redirects() {
+    fn iptables_script_keeps_unrelated_rules_and_puts_exclusions_before_redirects() {
         let current = "-P OUTPUT ACCEPT\n-N CONSUL_PROXY_OUTPUT\n-A OUTPUT -j DOCKER\n\
                        -A OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT\n-A CONSUL_PROXY_OUTPUT -j CONSUL_PROXY_REDIRECT\n";
         let wanted = "*nat

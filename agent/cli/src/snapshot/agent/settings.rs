@@ -196,7 +196,7 @@ impl Settings {
             );
             if !has_block {
                 return Err(Failure::Message(format!(
-                    "{text}, and no file has that block"
+                    "{text}, and no configuration file has a snapshot_agent block"
                 )));
             }
             io.warn(text);

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_after_the_snapshot_are_not_differences() {
+    fn comparison_ignores_writes_made_after_the_snapshot() {
         let consul = [
             key("changed", "b", 11),
             key("new", "a", 12),
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_objects_are_an_error_unless_the_conversion_reports_them() {
+    fn missing_objects_are_only_a_warning_if_the_snapshot_conversion_listed_them_as_skipped() {
         let consul: Vec<_> = (0..8)
             .map(|number| key(&number.to_string(), "a", 1))
             .collect();
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn renamed_and_deleted_policies_are_not_differences() {
+    fn comparison_ignores_links_to_renamed_and_deleted_policies() {
         let before = json!([{"ID": "1", "Name": "a"}, {"ID": "2", "Name": "b"}]);
         let after = json!([{"ID": "2", "Name": "c"}]);
         assert_eq!(difference("Policies", &after, Some(&before)), None);

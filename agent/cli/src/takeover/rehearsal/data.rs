@@ -274,7 +274,7 @@ impl Comparison<'_> {
         let step = count.div_ceil(SAMPLE_MAX).max(1);
         if step > 1 {
             self.warnings.push(format!(
-                "A sample of {} of the {count} {} was compared in full.",
+                "Only {} of the {count} {} were compared in detail, as a sample.",
                 count.div_ceil(step),
                 kind.name
             ));

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn parser_returns_the_groups_and_the_ports_of_established_connections() {
+    fn process_groups_and_connected_ports_are_parsed_from_proc_files() {
         assert_eq!(process(5, "0").groups, [7, 8, 9]);
         assert_eq!(process(5, "0").connected_ports, BTreeSet::from([8502]));
     }
