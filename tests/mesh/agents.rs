@@ -65,7 +65,7 @@ fn a_server_configures_an_agentless_proxy_over_tls() {
 /// Nomad's sidecars use a Unix socket in bridge mode.
 #[test]
 #[ignore = "make test-all"]
-fn envoy_reaches_its_agent_through_a_unix_socket_and_gets_the_tls_versions_of_the_mesh() {
+fn envoy_connected_through_a_unix_socket_applies_the_tls_versions_of_the_mesh() {
     let mut mesh = Mesh::new();
     let socket = format!("unix://{}", mesh.cluster.path("grpc.sock").display());
     let agent = mesh.start_agent(

@@ -57,7 +57,7 @@ impl Services {
 }
 
 #[test]
-fn resolvers_select_instances() {
+fn resolver_subsets_failover_load_balancing_and_redirects_apply_to_requests() {
     let services = Services::start();
     subsets_and_failover(&services);
     load_balancing(&services);
@@ -160,7 +160,7 @@ fn passive_health_check(services: &Services) {
 }
 
 #[test]
-fn splitters_and_routers_direct_requests() {
+fn requests_follow_the_weights_of_splitters_and_the_matches_of_routers() {
     let services = Services::start();
     services.resolver(json!({"DefaultSubset": "v1"}));
     splitter(&services);

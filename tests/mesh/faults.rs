@@ -188,7 +188,7 @@ fn the_agent_restarts_without_a_failed_request() {
 
 #[test]
 #[ignore = "make test-all"]
-fn sidecars_work_while_the_servers_are_of_the_last_release() {
+fn sidecars_get_updates_while_the_servers_run_the_previous_release() {
     if !unless_consul("cannot join them") {
         return;
     }
@@ -207,7 +207,7 @@ fn sidecars_work_while_the_servers_are_of_the_last_release() {
 }
 
 #[test]
-fn an_intention_does_not_wait_for_a_certificate_of_another_service() {
+fn gateway_applies_a_new_intention_while_the_certificate_of_another_service_is_pending() {
     if !unless_consul("has other limits for signing") {
         return;
     }

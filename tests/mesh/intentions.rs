@@ -148,7 +148,7 @@ fn a_new_intention_applies_to_an_open_connection() {
 }
 
 #[test]
-fn a_denial_ends_an_open_stream_after_the_drain_time() {
+fn deny_intention_closes_an_open_stream_after_the_drain_time() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
     agent.protocol("api", "http");

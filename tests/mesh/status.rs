@@ -99,7 +99,7 @@ fn says(value: &Value, part: &str) -> bool {
 }
 
 #[test]
-fn unauthorized_disconnected_and_config_rejecting_proxies_are_reported_until_fixed() {
+fn proxy_status_reports_unauthorized_rejecting_and_disconnected_proxies_until_fixed() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -272,7 +272,7 @@ fn any_server_lists_an_agentless_proxy_that_another_server_serves() {
 }
 
 #[test]
-fn a_proxy_counts_as_behind_if_local_servers_are_down_but_not_if_another_datacenter_is() {
+fn proxy_counts_as_behind_only_if_the_servers_of_its_own_datacenter_are_down() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -296,7 +296,7 @@ fn a_proxy_counts_as_behind_if_local_servers_are_down_but_not_if_another_datacen
 
 #[test]
 #[ignore = "make test-all"]
-fn agents_of_this_and_the_last_release_list_the_proxies_of_both() {
+fn proxy_status_lists_all_proxies_in_a_cluster_of_mixed_releases() {
     if !unless_consul(NO_STATUS) {
         return;
     }
@@ -327,7 +327,7 @@ fn agents_of_this_and_the_last_release_list_the_proxies_of_both() {
 /// Envoy trusts only the roots in its bootstrap, and a root cross-signs only its successor.
 #[test]
 #[ignore = "make test-all"]
-fn with_auto_encrypt_a_proxy_is_cut_off_after_five_rotations_until_it_gets_the_new_root() {
+fn proxy_of_an_auto_encrypt_agent_needs_the_new_root_after_five_ca_rotations() {
     if !unless_consul(NO_STATUS) {
         return;
     }

@@ -123,7 +123,7 @@ fn a_local_proxy_falls_back_to_its_registration_token_for_reads_that_are_denied(
 }
 
 #[test]
-fn a_sidecar_restarts_while_the_servers_are_down_but_only_with_a_known_token() {
+fn sidecar_with_a_cached_token_can_restart_while_the_servers_are_down() {
     let mut mesh = Mesh::with_acls();
     let server = mesh.start_server();
     let settings = json!({
@@ -156,7 +156,7 @@ fn a_sidecar_restarts_while_the_servers_are_down_but_only_with_a_known_token() {
 }
 
 #[test]
-fn a_denial_reaches_a_proxy_whose_token_is_rate_limited() {
+fn deny_intention_reaches_a_proxy_whose_token_is_rate_limited() {
     if !unless_consul("has no limits of tokens") {
         return;
     }
