@@ -133,10 +133,10 @@ impl FromStr for Endpoint {
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_matches('/');
         if authority.contains('@') {
-            return Err(invalid("it cannot contain a user or a password"));
+            return Err(invalid("an address cannot contain a user or a password"));
         }
         if rest.contains(['?', '#']) {
-            return Err(invalid("it has more than a host, a port and a path"));
+            return Err(invalid("an address cannot contain a query or a fragment"));
         }
         if scheme.is_none() && !path.is_empty() {
             return Err(invalid("a path needs http:// or https:// before the host"));
@@ -151,7 +151,7 @@ impl FromStr for Endpoint {
         let split = split_port(authority).ok_or_else(|| invalid("the port is not a number"))?;
         let (host, port) = split;
         if host.is_empty() || host.contains(char::is_whitespace) {
-            return Err(invalid("it has no usable host"));
+            return Err(invalid("the host is empty or contains whitespace"));
         }
 
         let host = host.to_owned();
@@ -323,18 +323,18 @@ mod tests {
         for (text, wanted) in [
             ("a:b", "\"a:b\": the port is not a number"),
             ("ftp://a", "\"ftp://a\": unknown scheme"),
-            ("", "\"\": it has no usable host"),
+            ("", "\"\": the host is empty or contains whitespace"),
             (
                 "a/b",
                 "\"a/b\": a path needs http:// or https:// before the host",
             ),
             (
                 "http://a/?b",
-                "\"http://a/?b\": it has more than a host, a port and a path",
+                "\"http://a/?b\": an address cannot contain a query or a fragment",
             ),
             (
                 "https://user:secret@a",
-                "\"https://...@a\": it cannot contain a user or a password",
+                "\"https://...@a\": an address cannot contain a user or a password",
             ),
         ] {
             let error = text.parse::<Endpoint>().expect_err("unusable");

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn response_that_arrives_before_the_request_is_read_is_accepted() {
+    async fn response_is_accepted_even_if_the_server_never_reads_the_request() {
         let (stream, mut server) = tokio::io::duplex(1024);
         server.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
         server.shutdown().await.unwrap();

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn slashes_option_decides_whether_slashes_in_a_name_are_escaped() {
+    fn slashes_in_a_name_are_escaped_only_on_request() {
         assert_eq!(
             catalog::node("a/b", Slashes::Kept).path,
             "/v1/catalog/node/a/b"

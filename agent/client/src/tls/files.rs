@@ -97,7 +97,7 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
         why: if is_der(&bytes) {
             format!("{DER} 'openssl pkey -inform der'")
         } else if text.contains("ENCRYPTED") {
-            "it is encrypted; decrypt it with 'openssl pkey'".to_owned()
+            "the key is encrypted; decrypt it with 'openssl pkey'".to_owned()
         } else {
             pem::reason(&error, &text)
         },
@@ -147,7 +147,7 @@ pub fn files_of(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     files.sort();
     if files.is_empty() {
         Err(failed(io::Error::other(
-            "there is no .pem, .crt or .cer file in it",
+            "the directory has no .pem, .crt or .cer file",
         )))
     } else {
         Ok(files)

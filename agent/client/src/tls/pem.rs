@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_certificate_and_key_pairs_are_refused_without_the_key_in_the_error() {
+    fn invalid_certificate_or_key_is_refused_with_an_error_that_omits_the_private_key() {
         let issuer = ca();
         let other = ca();
         let good = server(&issuer);
