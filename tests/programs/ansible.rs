@@ -15,7 +15,7 @@ const TASKS: &str = r#"  gather_facts: false
 
 #[test]
 #[ignore = "make test-all"]
-fn a_second_playbook_run_after_a_leader_change_finds_its_objects() {
+fn playbook_rerun_after_a_leader_change_finds_the_objects_of_the_first_run() {
     let mut secure = Secure::start();
     let section = Section::of("Ansible");
     let playbook = section.config("yaml", &secure, &section.token(&secure)) + TASKS;

@@ -142,7 +142,7 @@ fn rollback_restores_all_data_after_consul_has_lost_its_log() {
 
 #[test]
 #[ignore = "make test-all"]
-fn rollback_after_quorum_loss_requires_ignore_servers() {
+fn rollback_after_quorum_loss_requires_the_ignore_servers_flag() {
     let emptied = 2;
     let lost = 3;
     let mut hosts = Hosts::start(3, 1);

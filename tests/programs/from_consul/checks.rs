@@ -83,7 +83,7 @@ fn swap_rechecks_a_host_whose_configuration_changed_after_arming() {
 
 #[test]
 #[ignore = "make test-all"]
-fn symlinks_to_binaries_are_kept_and_checked_until_consul_is_removed() {
+fn takeover_keeps_symlinked_binary_paths_and_refuses_to_roll_back_through_a_bad_link() {
     let hosts = Hosts::start(1, 1);
     let agent_link = hosts.path(SERVER, "agent");
     let consul_link = hosts.path(SERVER, "consul");
