@@ -82,7 +82,7 @@ pub(super) fn extract(root: &mut Node, file: &str, found: &mut Vec<Finding>) -> 
                 ("audit.enabled", _) => found.push(ignored(
                     &name,
                     entry.at,
-                    "it must be true or false, without quotes",
+                    "the value must be true or false, without quotes",
                 )),
                 ("audit.sink", _) => {
                     for sink in entries_of(entry.node, &name, found) {
@@ -99,7 +99,7 @@ pub(super) fn extract(root: &mut Node, file: &str, found: &mut Vec<Finding>) -> 
                 _ => found.push(ignored(
                     &name,
                     entry.at,
-                    "the keys of audit are enabled and sink",
+                    "the audit block accepts only the keys 'enabled' and 'sink'",
                 )),
             }
         }

@@ -560,8 +560,9 @@ fn check_query_times(layer: &Layer, warnings: &mut Vec<String>) -> (Duration, Du
     let max = layer.max_query_time.map_or(SECOND * 600, |time| time.0);
     let default = layer.default_query_time.map(|time| time.0);
     if default.is_some_and(|default| default > max) {
-        warnings
-            .push("default_query_time is longer than max_query_time, which is used instead".into());
+        warnings.push(
+            "default_query_time is longer than max_query_time, so max_query_time is used".into(),
+        );
     }
     (default.unwrap_or(SECOND * 300).min(max), max)
 }

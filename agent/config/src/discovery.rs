@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn each_attempt_takes_a_new_sample_of_a_long_address_list() {
+    fn each_join_attempt_picks_64_random_addresses_from_a_longer_list() {
         let random = agent_env::SeededRandom::new(1);
         let all: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
         let kept = || std::collections::BTreeSet::from_iter(sample(all.clone(), &random));

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn grpc_is_off_unless_configured_or_in_dev_mode_with_default_ports() {
+    fn grpc_is_off_by_default_except_in_dev_mode_with_default_ports() {
         let server = loaded("server = true").config;
         assert_eq!(
             (server.grpc.addresses, server.grpc.tls_addresses),

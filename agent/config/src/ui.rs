@@ -30,7 +30,7 @@ pub(super) fn check(layer: &UiLayer, dev: bool) -> Result<UiConfig, Error> {
     // `-dev` enables the built-in page by default, and users should not have to disable it in order to set `dir`.
     if enabled && dir.is_some() && !dev {
         return invalid(
-            "ui_config.enabled and ui_config.dir (-ui and -ui-dir) are mutually exclusive: the former serves the built-in page, the latter your own files",
+            "ui_config.enabled and ui_config.dir (-ui and -ui-dir) are mutually exclusive: enabled serves the built-in web interface, and dir serves your own files",
         );
     }
     let content_path = content_path(layer.content_path.as_deref().unwrap_or(""))?;

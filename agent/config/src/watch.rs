@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn lower_index_resets_a_watch_unless_it_watches_events() {
+    fn watch_restarts_when_the_index_goes_backwards_except_for_event_watches() {
         let seen = |index| Seen {
             index,
             ..Seen::default()

@@ -106,7 +106,7 @@ fn enterprise_keys_only_cause_a_warning() {
 }
 
 #[test]
-fn unsupported_security_keys_are_refused_and_disabled_keys_are_not_reported() {
+fn unsupported_key_is_refused_if_security_relevant_and_accepted_silently_if_disabled() {
     let text = r#"{"read_replica": true, "snapshot_agent": {"a": 1}, "server": true,
                    "ports": {"proxy_min_port": 8502, "http": 1}, "Unix_Sockets": {"mode": "0600"},
                    "limits": {"rpc_client_timeout": "9s", "kv_max_value_size": 1}}"#;

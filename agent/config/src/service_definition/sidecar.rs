@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn default_tcp_check_brackets_an_ipv6_address_and_is_omitted_for_a_socket() {
+    fn default_sidecar_tcp_check_supports_ipv6_and_is_omitted_for_a_unix_socket() {
         let web = json!({"Name": "web", "Address": "::1", "Connect": {"SidecarService": {}}});
         let definition = split(web)
             .unwrap()

@@ -350,7 +350,7 @@ fn mesh_fields_are_stored_under_their_api_names() {
 }
 
 #[test]
-fn single_block_in_a_mesh_list_field_becomes_a_list() {
+fn single_upstream_or_expose_path_block_is_parsed_as_a_list() {
     let file = json!({"name": "web-proxy", "kind": "connect-proxy", "port": 20000, "proxy": {
         "destination_service_name": "web", "upstreams": {"destination_name": "db", "local_bind_port": 9191},
         "expose": [{"paths": {"path": "/health"}}]}});

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_mesh_fields_are_found_except_in_user_defined_maps() {
+    fn unknown_proxy_fields_are_reported_except_inside_free_form_maps() {
         let extension = json!({"Name": "builtin/lua", "Arguments": {"ProxyType": "x", "a_b": 1}});
         let proxy = json!({"Config": {"a": 1}, "EnvoyExtensions": [extension], "Upstreams": [{"newer": null}, {"prot": 1}]});
         let known = json!({"proxy": {"Config": {"a": 1}, "EnvoyExtensions": [extension]}, "zz": 1});

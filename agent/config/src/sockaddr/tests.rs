@@ -37,7 +37,7 @@ fn check(template: &str, wanted: &str) {
 }
 
 #[test]
-fn get_ip_functions_select_the_best_address() {
+fn get_ip_template_functions_return_private_public_or_interface_addresses() {
     check("{{ GetPrivateIP }}", "192.168.0.102");
     check("{{GetPrivateIP}}", "192.168.0.102");
     check("{{ GetPublicIP }}", "2406:7400:63:ef5::5");
@@ -118,7 +118,7 @@ fn lists_are_filtered_sorted_and_joined() {
 }
 
 #[test]
-fn attr_and_math_work_on_addresses() {
+fn attr_function_returns_address_properties_and_math_function_computes_addresses() {
     for (pipeline, wanted) in [
         (r#"math "address" "+256" | attr "address""#, "10.2.1.4"),
         (r#"math "address" "-261" | attr "address""#, "10.1.254.255"),
