@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_has_timed_out_is_judged_by_its_late_response() {
+    fn timed_out_write_counts_as_failed_only_if_its_late_response_is_an_error() {
         let attempts = [
             answered_late("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue"),
             answered_late("HTTP/1.1 500 X\r\nContent-Length: 9\r\n\r\nno leader"),

@@ -112,7 +112,7 @@ fn observing_the_same_leader_twice_in_a_term_is_no_violation() {
 }
 
 #[test]
-fn a_server_cannot_change_its_cluster() {
+fn server_that_changes_its_cluster_is_a_violation() {
     let mut observation = server(1);
     observation.0.cluster = Some(Uuid::from_u128(8));
     assert_violation(rules_after([server(1)]), 1, observation, "is in cluster");
@@ -122,7 +122,7 @@ fn a_server_cannot_change_its_cluster() {
 }
 
 #[test]
-fn entries_with_the_same_index_and_term_are_equal() {
+fn different_entries_with_the_same_index_and_term_are_a_violation() {
     let mut other = entry(1, 2);
     other.digest += 1;
     let rules = rules_after([server(1).has(&[entry(1, 1), entry(1, 2)], 2)]);
@@ -135,7 +135,7 @@ fn entries_with_the_same_index_and_term_are_equal() {
 }
 
 #[test]
-fn logs_with_a_common_entry_are_equal_before_it() {
+fn logs_that_differ_before_a_common_entry_are_a_violation() {
     let rules = rules_after([server(1).has(&[entry(1, 1), entry(3, 2)], 2)]);
     assert_violation(
         rules,
@@ -256,7 +256,7 @@ fn a_commit_is_on_the_disks_of_a_quorum() {
 }
 
 #[test]
-fn a_joint_configuration_needs_both_quorums() {
+fn commit_in_a_joint_configuration_needs_a_quorum_of_both_voter_sets() {
     let all = [entry(1, 1), entry(1, 2)];
     let joint = || {
         let mut observation = server(1).leads(1);
@@ -293,7 +293,7 @@ fn a_rolled_back_disk_may_lack_entries_but_must_not_commit_conflicting_ones() {
 }
 
 #[test]
-fn a_snapshot_ends_with_the_committed_entry() {
+fn snapshot_whose_last_entry_differs_from_the_committed_one_is_a_violation() {
     let all = [entry(1, 1), entry(1, 2)];
     let rules = rules_after([server(1).has(&all, 2).commits(2, 2)]);
     let forked = server(2).has(&[], 2).purged(2, 2);
@@ -301,7 +301,7 @@ fn a_snapshot_ends_with_the_committed_entry() {
 }
 
 #[test]
-fn an_entry_that_crosses_between_forked_histories_is_a_violation() {
+fn entry_replicated_from_one_forked_history_to_the_other_is_a_violation() {
     let original = rules_after([server(1).has(&[entry(1, 1), entry(2, 2)], 2)]);
     let mut fork = RaftRules::default();
     let check = |fork: &RaftRules, ObservationBuilder(observation)| {
@@ -345,7 +345,7 @@ fn violations_are_still_detected_on_each_side_of_an_allowed_fork() {
 }
 
 #[test]
-fn two_recovered_servers_may_reuse_a_term_and_index_after_different_entries() {
+fn forked_histories_may_have_the_same_term_and_index_after_different_entries() {
     let first = [entry(1, 1), entry(9, 2), entry(9, 3)];
     let mut rules = rules_after([server(1).leads(9).has(&first, 3).commits(3, 3)]);
     rules.allow_fork();
