@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn consistency_mode_depends_on_the_presence_of_parameters() {
+    fn stale_and_consistent_parameters_select_the_mode_regardless_of_their_value() {
         let consistency = |query: &str| parse(query).unwrap().consistency;
         assert_eq!(consistency(""), Consistency::Default);
         assert_eq!(consistency("leader"), Consistency::Default);

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_path_traversal_and_outer_spaces_are_flagged() {
+    fn key_name_is_invalid_only_with_path_traversal_or_a_leading_or_trailing_space() {
         for key in [
             "../a",
             "a/../b",

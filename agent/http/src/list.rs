@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn concatenated_pieces_equal_the_array_encoded_at_once() {
+    fn streamed_list_has_the_same_bytes_as_a_list_encoded_at_once() {
         for (count, pretty) in [0, 1, 2, 500]
             .into_iter()
             .flat_map(|count| [(count, false), (count, true)])
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn encoded_pieces_are_cached_only_if_the_list_has_other_readers() {
+    fn encoded_chunks_of_a_list_are_cached_only_if_several_requests_share_the_list() {
         static ENCODED: AtomicUsize = AtomicUsize::new(0);
         let show = |row: &String, out: &mut Elements<'_>| {
             ENCODED.fetch_add(1, Ordering::Relaxed);

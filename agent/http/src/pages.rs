@@ -200,7 +200,7 @@ pub(super) fn check_folder(ui: &UiConfig) {
     if let Some(dir) = &ui.dir
         && !dir.join(INDEX).is_file()
     {
-        tracing::warn!(target: "http", dir = %dir.display(), "ui_config.dir does not exist, or has no index.html: there is no web interface until it has one");
+        tracing::warn!(target: "http", dir = %dir.display(), "ui_config.dir does not exist, or has no index.html: the web interface is unavailable until that file exists");
     }
 }
 
@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn non_api_paths_resolve_to_a_file_a_redirect_or_nothing() {
+    fn ui_paths_resolve_to_a_file_or_a_redirect_and_other_paths_are_not_matched() {
         use Target::{File, Redirect};
         for (path, wanted) in [
             ("/", Some(Redirect)),

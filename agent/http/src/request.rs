@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn put_first_overrides_parameters_of_the_same_name() {
+    fn prepended_parameter_comes_before_others_of_the_same_name() {
         let mut params = Params::parse("a=1&x=%26%3B&a=2");
         params.put_first("a", "::1");
         assert_eq!(params.all("a").collect::<Vec<_>>(), ["::1", "1", "2"]);

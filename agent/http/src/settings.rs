@@ -276,7 +276,7 @@ mod tests {
     use agent_config::testing::load_text;
 
     #[test]
-    fn settings_follow_the_configuration() {
+    fn http_settings_and_debug_config_have_the_configured_values() {
         let text = r#"{"server": true, "bootstrap_expect": 3, "node_name": "x", "data_dir": "/data", "bind_addr": "127.0.0.1",
             "max_query_time": "90s", "limits": {"kv_max_value_size": 1000, "http_max_conns_per_client": 7},
             "node_meta": {"rack": "1"}, "ports": {"http": -1, "serf_wan": -1}}"#;

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn body_is_built_once_per_version_and_dropped_with_the_last_request() {
+    async fn shared_response_body_is_built_once_per_index_and_freed_after_the_last_request() {
         let questions = Questions::default();
         let memory = Memory::default();
         let first = questions.join(b"a");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn list_larger_than_the_memory_budget_is_admitted_and_makes_other_lists_wait() {
+    async fn list_larger_than_the_memory_budget_is_served_while_other_lists_wait() {
         let memory = Memory::default();
         let all = memory.reserve(usize::MAX).await;
         assert!(memory.reserve(1).now_or_never().is_none());

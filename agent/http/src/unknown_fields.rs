@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_warning_is_short_and_fits_into_a_header() {
+    fn unknown_fields_warning_is_shortened_and_sanitized_for_an_http_header() {
         let few: UnknownFields = ["a", "b\r\nc: ä", "a"]
             .into_iter()
             .map(str::to_owned)

@@ -209,7 +209,7 @@ mod tests {
     use crate::response;
 
     #[test]
-    fn only_requests_with_a_token_learn_that_results_are_filtered() {
+    fn filtered_by_acls_header_is_omitted_for_anonymous_requests() {
         for (anonymous, shown) in [(false, true), (true, false)] {
             let headers = Headers {
                 index: 1,

@@ -15,7 +15,7 @@ use agent_state::{
     RevisionQuery, RowVersion, Scope, Undo, UndoTarget, entries,
 };
 
-const OFF: &str = "the history is off: set history { enabled = true } on the servers. It starts when all of them run 0.4.0 or later. To get keys back without it, run 'agent snapshot restore -prefix'";
+const OFF: &str = "the history is off: set history { enabled = true } on the servers. Recording starts when all servers run 0.4.0 or later. To restore keys from a snapshot instead, run 'agent snapshot restore -prefix'";
 
 /// `/v1/history/TABLE/NAME`: lists changes or deleted keys, or purges the history.
 pub(crate) async fn history<A: Api>(
@@ -63,8 +63,7 @@ pub(crate) async fn undo<A: Api>(
         return query(server, params, RevisionQuery::Undo(scope, to)).await;
     }
     let required = |name: &str| {
-        let text =
-            "Missing ?to, ?read-at or ?count: take them from Index, ReadAt and Count of a GET";
+        let text = "Missing ?to, ?read-at or ?count: send a GET request first, and pass the fields Index, ReadAt and Count of its response";
         params.number(name)?.ok_or(Error::bad_request(text))
     };
     let undo = Undo {

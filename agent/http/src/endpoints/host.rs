@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_read_in_bytes() {
+    fn meminfo_values_are_converted_to_bytes() {
         let text = "MemTotal:       1000 kB\nMemFree:         400 kB\nMemAvailable:    700 kB\nBuffers:         100 kB\nCached:          150 kB\nSReclaimable:     50 kB\nCachedX: 9 kB\n";
         let memory = memory(text);
         assert_eq!(memory["total"], 1_024_000);

@@ -226,7 +226,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         }
         Some(_) => tracing::warn!(
             target: "http",
-            "Indexes may be lower after this restore, because a server runs a release before 0.4.0: restart programs that use blocking queries, or they miss changes until their wait ends"
+            "Indexes may be lower after this restore, because a server runs a release before 0.4.0: restart programs that use blocking queries, or they miss changes until their queries time out"
         ),
         None => {}
     }

@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn idle_time_is_measured_from_the_last_restart() {
+    async fn restarting_the_idle_timer_postpones_its_expiry() {
         let limit = Duration::from_millis(20);
         let mut idle = pin!(IdleTimer::new(limit));
         tokio::time::sleep(limit / 2).await;

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn only_simple_cross_origin_requests_are_forgeable() {
+    fn only_cross_origin_requests_without_a_preflight_count_as_possible_csrf() {
         for (headers, wanted) in [
             // Non-browser clients.
             ("", false),
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn default_ports_are_optional() {
+    fn origin_matches_the_host_with_or_without_the_default_port() {
         for (origin, host, wanted) in [
             ("https://a", "a", true),
             ("https://a", "a:443", true),

@@ -153,7 +153,7 @@ mod tests {
     use crate::tests::settings;
 
     #[test]
-    fn datacenter_alias_is_lowercased_and_ignored_for_authorize_and_keyring() {
+    fn datacenter_parameter_becomes_a_lowercase_dc_except_for_authorize_and_keyring() {
         for (route, wanted) in [
             (Route::Txn, Some("dc2")),
             (Route::Connect(Connect::Authorize), None),

@@ -1,7 +1,7 @@
 use super::*;
 
 #[tokio::test]
-async fn self_shows_configuration_member_and_stats() {
+async fn agent_self_returns_configuration_member_and_stats() {
     let bench = TestServer::new();
     let got = bench.get("/v1/agent/self").await.json();
     let member = json!({
@@ -278,7 +278,7 @@ async fn monitor_streams_until_the_shutdown() {
 }
 
 #[tokio::test]
-async fn an_agent_that_is_not_ready_gives_a_reason() {
+async fn ready_endpoint_returns_503_with_a_reason_if_there_is_no_leader() {
     let bench = TestServer::new();
     bench.get("/v1/agent/ready").await.is(200, "ready");
     bench.fake.leaderless.store(true, Ordering::SeqCst);

@@ -5,7 +5,7 @@ const WEB: &str = r#"{"Node":"n","Address":"10.0.0.1","ID":"00000000-0000-0000-0
     "Checks":[{"Name":"node check","Status":"passing"},{"CheckID":"c1","ServiceID":"web1","Status":"warning"}]}"#;
 
 #[tokio::test]
-async fn registered_services_have_consuls_json() {
+async fn registered_services_are_returned_in_consuls_json_format() {
     let bench = TestServer::new();
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
     let node = r#"{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"Meta":{"Rack":"1"},"CreateIndex":2,"ModifyIndex":2}"#;
@@ -58,7 +58,7 @@ async fn registered_services_have_consuls_json() {
 }
 
 #[tokio::test]
-async fn unknown_names_have_consuls_empty_responses() {
+async fn unknown_nodes_and_services_return_the_same_empty_responses_as_in_consul() {
     let bench = TestServer::new();
     for (path, body) in [
         ("catalog/nodes", "[]"),
@@ -381,7 +381,7 @@ async fn blocking_mesh_queries_wake_only_for_mesh_changes() {
 }
 
 #[tokio::test]
-async fn a_check_without_a_type_gets_it_from_its_definition() {
+async fn missing_check_type_is_derived_from_the_check_definition() {
     let bench = TestServer::new();
     let body = json!({"Node": "n", "Address": "10.0.0.1", "Checks": [
         {"CheckID": "a", "Definition": {"HTTP": "", "TCP": "10.0.0.1:80", "Interval": "5s"}},
@@ -511,7 +511,7 @@ async fn a_deregistration_by_service_name_does_not_remove_the_node() {
 }
 
 #[tokio::test]
-async fn null_tags_and_meta_become_empty_and_arguments_keep_their_case() {
+async fn null_tags_and_meta_become_empty_strings_and_extension_arguments_keep_their_case() {
     let bench = TestServer::new();
     let proxy = json!({"EnvoyExtensions": [{"Name": "builtin/lua", "Arguments": {"Script": "x"}}]});
     let service = json!({"Service": "s", "Tags": [null], "Meta": {"a": null}, "Proxy": proxy});
@@ -548,7 +548,7 @@ async fn node_deregistration_is_refused_if_other_fields_do_not_match() {
 }
 
 #[tokio::test]
-async fn a_misspelt_service_id_is_refused_after_many_unknown_fields() {
+async fn deregistration_with_a_misspelt_service_field_is_refused_among_many_unknown_fields() {
     let bench = TestServer::new();
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
     let unknown: String = (0..20).map(|n| format!(r#""a{n}": 1, "#)).collect();

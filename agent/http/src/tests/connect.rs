@@ -272,7 +272,7 @@ async fn a_certificate_is_shown_as_consul_shows_it() {
 }
 
 #[tokio::test]
-async fn intention_for_an_external_source_does_not_allow_the_local_service() {
+async fn intention_for_a_peer_or_namespace_does_not_allow_the_local_service_of_that_name() {
     let bench = TestServer::new();
     for field in ["Peer", "SamenessGroup", "Namespace", "Partition"] {
         let sources = json!([{"Name": "web", field: "other", "Action": "allow"}, {"Name": "*", "Action": "deny"}]);
@@ -289,7 +289,7 @@ async fn intention_for_an_external_source_does_not_allow_the_local_service() {
 }
 
 #[tokio::test]
-async fn authorize_follows_intentions() {
+async fn authorize_endpoint_allows_or_denies_according_to_intentions() {
     let bench = TestServer::new();
     let ask = async |source: &str| {
         let uri = spiffe::of_service("any.consul", "dc9", source);

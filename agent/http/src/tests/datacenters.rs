@@ -70,7 +70,7 @@ async fn global_usage_covers_all_datacenters_and_names_any_that_is_missing() {
 }
 
 #[tokio::test]
-async fn every_route_family_is_forwarded_to_the_requested_datacenter() {
+async fn catalog_txn_session_and_operator_requests_are_forwarded_to_the_requested_datacenter() {
     let (bench, dc2) = TestServer::with_others(settings());
     let body = web("10.0.0.1", "");
     bench
@@ -200,7 +200,7 @@ async fn unknown_and_unreachable_datacenters_have_different_errors() {
 }
 
 #[tokio::test]
-async fn agent_routes_ignore_the_datacenter_if_it_exists() {
+async fn agent_endpoints_answer_locally_for_any_known_datacenter() {
     let (bench, _) = TestServer::with_others(settings());
     for path in [
         "/v1/agent/self",
@@ -276,7 +276,7 @@ async fn config_entries_and_intentions_are_written_in_the_primary_datacenter() {
 }
 
 #[tokio::test]
-async fn without_primary_datacenter_a_server_writes_locally_and_a_client_asks_the_leader() {
+async fn client_without_primary_datacenter_setting_learns_where_to_write_config_entries() {
     for (server, written_in) in [(true, "dc1"), (false, "dc2")] {
         let (bench, _) = TestServer::with_others(Settings {
             server,

@@ -134,7 +134,7 @@ async fn index_increases_whenever_a_response_body_changes() {
 }
 
 #[tokio::test]
-async fn changing_a_destination_behind_a_wildcard_gateway_raises_the_health_index() {
+async fn changing_a_destination_of_a_wildcard_terminating_gateway_raises_the_health_index() {
     let bench = TestServer::new();
     let put = async |path: &str, body: Value| bench.send("PUT", path, body.to_string()).await;
     let gateway = json!({"Service": "out", "Kind": "terminating-gateway", "Port": 1});

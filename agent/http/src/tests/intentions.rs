@@ -11,7 +11,7 @@ fn intention(source: &str, destination: &str, action: &str) -> String {
 }
 
 #[tokio::test]
-async fn an_intention_is_managed_by_id() {
+async fn intention_is_created_read_updated_and_deleted_by_id() {
     let bench = TestServer::new();
     let made = bench
         .send("POST", PATH, intention("web", "db", "allow"))
@@ -62,7 +62,7 @@ async fn an_intention_is_managed_by_id() {
 }
 
 #[tokio::test]
-async fn an_intention_is_managed_by_source_and_destination() {
+async fn intention_is_written_read_and_deleted_by_source_and_destination() {
     let bench = TestServer::new();
     let path = format!("{PATH}/exact?source=web&destination=db");
     bench.get(&path).await.is(404, "Intention not found");
@@ -130,7 +130,7 @@ async fn an_intention_that_was_read_can_be_sent_back() {
 }
 
 #[tokio::test]
-async fn the_most_specific_intention_decides() {
+async fn most_specific_intention_takes_precedence() {
     let bench = TestServer::new();
     for (source, destination, action) in [
         ("*", "*", "deny"),

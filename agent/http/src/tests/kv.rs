@@ -421,7 +421,7 @@ async fn requests_fail_with_no_cluster_leader_when_leaderless() {
 }
 
 #[tokio::test]
-async fn extra_slashes_are_ignored_by_reads_unless_the_key_has_them() {
+async fn kv_read_ignores_extra_slashes_unless_a_key_with_those_slashes_exists() {
     let bench = TestServer::new();
     bench.put("/v1/kv/app/db", "plain").await.is(200, "true");
     for path in ["/v1/kv//app/db", "/v1/kv/app///db", "/v1//kv/app/db"] {
@@ -447,7 +447,7 @@ async fn extra_slashes_are_ignored_by_reads_unless_the_key_has_them() {
 }
 
 #[tokio::test]
-async fn a_blocking_query_with_extra_slashes_sees_the_key_appear() {
+async fn blocking_query_with_extra_slashes_returns_when_the_key_is_created() {
     let bench = TestServer::new();
     let index = bench.get("/v1/kv/a//b").await.index();
     let path = format!("/v1/kv/a//b?raw&index={index}");

@@ -14,7 +14,7 @@ async fn with_web() -> TestServer {
 }
 
 #[tokio::test]
-async fn own_services_and_checks_are_shown_as_consul_shows_them() {
+async fn local_services_and_checks_are_returned_in_consuls_format() {
     let bench = with_web().await;
     let services = bench.get("/v1/agent/services").await;
     services.is(200, &format!(r#"{{"web1":{SHOWN}}}"#));
@@ -314,7 +314,7 @@ async fn a_sidecar_is_registered_shown_and_removed_with_its_service() {
 }
 
 #[tokio::test]
-async fn gateway_response_has_a_proxy_object() {
+async fn agent_service_response_includes_the_proxy_field_for_gateways_but_not_plain_services() {
     let bench = TestServer::new();
     for (kind, has_proxy) in [("mesh-gateway", true), ("api-gateway", true), ("", false)] {
         let body = json!({"Kind": kind, "Name": "s", "Port": 8443}).to_string();

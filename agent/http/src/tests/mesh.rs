@@ -192,7 +192,7 @@ async fn an_api_gateway_exposes_the_services_of_its_routes() {
 }
 
 #[tokio::test]
-async fn blocking_queries_on_a_service_see_new_gateways() {
+async fn blocking_connect_health_query_returns_when_a_terminating_gateway_changes() {
     let bench = TestServer::new();
     bench
         .has(json!({"Kind": "terminating-gateway", "ID": "out-1", "Service": "out", "Port": 8443}))
@@ -426,7 +426,7 @@ async fn prepared_queries_find_services_through_the_mesh() {
 }
 
 #[tokio::test]
-async fn proxy_defaults_always_show_access_logs() {
+async fn proxy_defaults_response_includes_access_logs_even_if_unset() {
     let bench = TestServer::with_acls();
     let entry = json!({"Kind": "proxy-defaults", "Name": "global"});
     let written = bench.put("/v1/config", entry.to_string()).await;
@@ -436,7 +436,7 @@ async fn proxy_defaults_always_show_access_logs() {
 }
 
 #[tokio::test]
-async fn the_agent_shows_a_gateway_with_proxy_defaults() {
+async fn agent_service_response_merges_proxy_defaults_into_a_gateway() {
     let bench = TestServer::new();
     bench.put("/v1/config", HTTP).await.is(200, "true");
     let gateway = r#"{"Name": "edge", "Kind": "mesh-gateway", "Port": 8443}"#;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_condition_that_cannot_be_decoded_prevents_the_write() {
+async fn kv_write_with_a_malformed_cas_parameter_is_not_applied() {
     let bench = TestServer::new();
     for query in ["cas=1%", "cas=1;flags=2"] {
         bench.put(&format!("/v1/kv/k?{query}"), "v").await;

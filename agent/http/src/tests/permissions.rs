@@ -53,7 +53,7 @@ async fn a_registration_needs_write_access_to_the_services_that_it_names() {
 }
 
 #[tokio::test]
-async fn check_for_an_unregistered_service_returns_404_to_the_service_owner() {
+async fn registering_a_check_for_a_missing_service_returns_404_instead_of_403() {
     let bench = TestServer::with_acls();
     bench.grant("service \"web\" { policy = \"write\" }");
     let check = r#"{"Name":"c","ServiceID":"web1","TTL":"1h"}"#;
@@ -208,7 +208,7 @@ async fn acl_filtered_responses_have_the_filtered_header() {
 }
 
 #[tokio::test]
-async fn cluster_diagnosis_skips_the_token_check_only_in_an_outage_on_a_client_without_acls() {
+async fn cluster_status_needs_a_token_except_on_a_leaderless_client_without_acls() {
     let path = "/v1/internal/ui/cluster?token=any";
     for (bench, in_outage) in [(TestServer::new(), 200), (TestServer::with_acls(), 500)] {
         bench.grant("");

@@ -71,7 +71,7 @@ async fn invalid_topology_requests_are_refused() {
 }
 
 #[tokio::test]
-async fn a_topology_has_upstreams_and_downstreams() {
+async fn topology_endpoint_lists_upstreams_and_downstreams_with_their_intentions() {
     let bench = TestServer::new();
     bench.fill_mesh().await;
     let intention = json!({"SourceName": "web", "DestinationName": "db", "Action": "deny"});
@@ -114,7 +114,7 @@ async fn a_topology_has_upstreams_and_downstreams() {
 }
 
 #[tokio::test]
-async fn routing_only_services_have_no_instances() {
+async fn topology_lists_an_upstream_defined_only_by_a_resolver_without_nodes() {
     let bench = TestServer::new();
     bench.fill_mesh().await;
     let upstreams = json!([{"DestinationName": "store", "LocalBindPort": 2}]);
@@ -140,7 +140,7 @@ async fn routing_only_services_have_no_instances() {
 }
 
 #[tokio::test]
-async fn gateway_services_have_addresses() {
+async fn services_of_an_ingress_gateway_are_listed_with_their_dns_addresses() {
     let bench = TestServer::new();
     bench.fill_mesh().await;
     let entry = json!({
@@ -188,7 +188,7 @@ async fn gateway_services_have_addresses() {
 }
 
 #[tokio::test]
-async fn gateway_intentions_are_listed_once() {
+async fn gateway_intentions_endpoint_lists_each_matching_intention_once() {
     let bench = TestServer::new();
     bench.fill_mesh().await;
     let gateway = json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "db"}, {"Name": "web"}]});
@@ -216,7 +216,7 @@ async fn gateway_intentions_are_listed_once() {
 }
 
 #[tokio::test]
-async fn blocking_topology_queries_see_changes() {
+async fn blocking_topology_query_returns_when_an_intention_changes() {
     let bench = TestServer::new();
     bench.fill_mesh().await;
     let path = format!("{TOPOLOGY}web?kind=");

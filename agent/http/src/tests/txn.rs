@@ -8,7 +8,7 @@ fn ops(ops: Value) -> String {
 }
 
 #[tokio::test]
-async fn transaction_applies_all_operations_and_omits_written_values() {
+async fn transaction_applies_all_operations_and_returns_values_only_for_reads() {
     let bench = TestServer::new();
     let body = ops(json!([
         {"KV": {"Verb": "set", "Key": "a", "Value": HELLO, "Flags": 42}},
@@ -126,7 +126,7 @@ async fn read_only_transactions_are_not_logged() {
 }
 
 #[tokio::test]
-async fn the_catalog_is_written_and_read() {
+async fn transaction_writes_and_reads_nodes_services_and_checks() {
     let bench = TestServer::new();
     let body = ops(json!([
         {"Node": {"Verb": "set", "Node": {"Node": "n", "Address": "10.0.0.1", "Meta": {"Rack": "A"}}}},

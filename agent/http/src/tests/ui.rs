@@ -98,7 +98,7 @@ async fn versions_come_from_node_meta_or_else_gossip() {
 }
 
 #[tokio::test]
-async fn services_are_summarized() {
+async fn ui_service_list_has_tags_nodes_and_check_counts_for_each_service() {
     let bench = TestServer::new();
     bench.get("/v1/internal/ui/services").await.is(200, "[]");
     bench.fill().await;
@@ -151,7 +151,7 @@ async fn services_are_summarized() {
 }
 
 #[tokio::test]
-async fn health_parameter_filters_whole_services_and_counts_instances() {
+async fn ui_service_list_with_health_parameter_counts_all_instances_by_status() {
     let bench = TestServer::new();
     bench.fill().await;
     let counts = |passing: usize, warning: usize, critical: usize, maintenance: usize| json!({"Passing": passing, "Warning": warning, "Critical": critical, "Maintenance": maintenance});
@@ -209,7 +209,7 @@ async fn syntax_errors_have_line_and_column() {
 }
 
 #[tokio::test]
-async fn gateways_count_their_services() {
+async fn ui_service_list_shows_the_number_of_services_linked_to_a_gateway() {
     let bench = TestServer::new();
     bench.fill().await;
     let entry = json!({
@@ -242,7 +242,7 @@ async fn gateways_count_their_services() {
 }
 
 #[tokio::test]
-async fn overview_counts_by_worst_check_status() {
+async fn catalog_overview_counts_nodes_and_services_by_their_worst_check_status() {
     let bench = TestServer::new();
     let path = "/v1/internal/ui/catalog-overview";
     let nothing = json!({"Nodes": null, "Services": null, "Checks": null});

@@ -31,7 +31,7 @@ fn instance(id: &str, name: &str, tag: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn change_to_a_filtered_out_row_does_not_end_a_blocking_query() {
+async fn change_to_a_filtered_out_instance_does_not_end_a_blocking_query() {
     let hidden = instance("1", "web", "old");
     let shown = instance("2", "web", "new");
     for path in [
@@ -75,7 +75,7 @@ async fn change_to_another_config_entry_does_not_end_a_blocking_query() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn change_to_a_row_hidden_by_acls_does_not_end_a_blocking_query() {
+async fn change_to_a_key_hidden_by_acls_does_not_end_a_blocking_query() {
     let bench = TestServer::with_acls();
     bench.put("/v1/kv/secret/1", "").await.is(200, "true");
     bench.grant(r#"key_prefix "" { policy = "list" } key_prefix "secret/" { policy = "deny" }"#);

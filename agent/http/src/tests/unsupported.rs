@@ -90,7 +90,7 @@ async fn health_query_for_a_peer_returns_an_empty_list() {
 }
 
 #[tokio::test]
-async fn profiles_need_enable_debug_and_report_what_is_unsupported() {
+async fn pprof_profiles_return_404_by_default_and_501_with_enable_debug() {
     let bench = TestServer::new();
     let text = "Invalid URL path: not a recognized HTTP API endpoint";
     bench.get("/debug/pprof/heap").await.is(404, text);

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn indexes_are_raised_only_if_clients_may_know_higher_ones() {
+    fn restore_raises_indexes_only_if_clients_may_have_seen_higher_indexes() {
         let snapshot = at(1, 300, 5000);
         for (own, floor) in [
             (at(1, 300, 6000), None),

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_token_lookup_is_audited_as_an_error_but_a_missing_token_is_not() {
+    fn audit_record_has_an_auth_error_only_if_the_token_lookup_failed() {
         assert_eq!(Identity::Missing.into_auth(), json!({}));
         assert!(Identity::Unknown.into_auth()["error"].is_string());
     }

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn all_allowlisted_parameters_are_shown_together() {
+    fn audit_record_keeps_all_allowlisted_parameters_of_one_request() {
         let query = SHOWN_PARAMS.join("&");
         assert_eq!(params(&Params::parse(&query), "").len(), SHOWN_PARAMS.len());
     }
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn index_above_parameter_is_shown() {
+    fn index_above_parameter_is_not_redacted() {
         assert_eq!(
             params(&Params::parse("index-above=5"), "")["index-above"],
             "5"

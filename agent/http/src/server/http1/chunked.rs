@@ -127,7 +127,7 @@ mod tests {
 
     /// The result does not depend on where the input is split.
     #[test]
-    fn fuzzed_input_decodes_the_same_whole_and_split() {
+    fn fuzzed_input_decodes_identically_in_one_read_or_two() {
         agent_testing::fuzz::run("http-chunked", &[WIRE.to_vec()], |bytes| {
             let (first, second) = bytes.split_at(bytes.len() / 2);
             match (decode(&[bytes]), decode(&[first, second])) {
@@ -176,7 +176,7 @@ mod tests {
             }
 
             #[test]
-            fn garbage_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
+            fn chunk_decoder_never_panics_on_random_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
                 let _ = decode(&[&bytes]);
             }
         }

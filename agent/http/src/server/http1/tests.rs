@@ -59,7 +59,7 @@ async fn a_body_over_the_limit_is_refused_before_it_is_read() {
 }
 
 #[tokio::test]
-async fn oversized_chunked_body_is_refused_and_skipping_it_is_bounded() {
+async fn oversized_chunked_body_is_refused_and_not_drained_beyond_the_limit() {
     let (mut client, http1) = pair();
     client
         .write_all(b"PUT /a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nabcd\r\n")
@@ -72,7 +72,7 @@ async fn oversized_chunked_body_is_refused_and_skipping_it_is_bounded() {
 }
 
 #[tokio::test]
-async fn continue_is_sent_only_when_the_body_is_read() {
+async fn http_100_continue_is_sent_only_when_the_handler_waits_for_the_body() {
     let (mut client, http1) = pair();
     let head = b"PUT /a HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 3\r\n\r\n";
     client.write_all(head).await.unwrap();
