@@ -244,7 +244,7 @@ fn every_consul_endpoint_is_listed_in_the_compatibility_table() {
 }
 
 #[test]
-fn missing_endpoints_and_commands_are_refused() {
+fn endpoints_and_commands_listed_as_missing_are_not_implemented() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-dev"]);
     cluster["A"].wait_until_up();
