@@ -195,11 +195,15 @@ pub(crate) fn inventories(
                 wanted.leave_out(row.name, reason);
             }
             (true, CatalogScope::All) => add_of_agent(&mut wanted, &row, &agents),
-            (false, _) if row.is_copy() => {
-                wanted.leave_out(row.name, "a copy of an agent's node from another migration")
-            }
+            (false, _) if row.is_copy() => wanted.leave_out(
+                row.name,
+                "another migration created this node as a copy of an agent's node",
+            ),
             (false, _) if agents.nodes.contains(&row.name.to_lowercase()) => {
-                wanted.leave_out(row.name, "an agent of the new cluster has this name");
+                wanted.leave_out(
+                    row.name,
+                    "an agent of the new cluster has the same node name",
+                );
             }
             (false, _) => {
                 let services = usable_services(&mut wanted, &row);
@@ -236,8 +240,7 @@ fn usable_services<'a>(inventory: &mut Inventory, row: &NodeRow<'a>) -> Vec<&'a 
         services.partition(|service| !text(service, "Kind").is_empty());
     for proxy in proxies {
         let name = service_name(&row.name.to_lowercase(), text(proxy, "ID"));
-        let reason =
-            "a proxy of the old service mesh, whose certificates the new one does not trust";
+        let reason = "this proxy belongs to the old service mesh, and the new mesh does not trust its certificates";
         inventory.leave_out(name, reason);
     }
     services

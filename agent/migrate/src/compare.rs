@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn update_copies_changes_from_the_old_cluster_and_keeps_those_in_the_new() {
+    fn update_overwrites_only_objects_that_changed_in_the_old_cluster() {
         let before = texts(&[
             ("changed", "1"),
             ("both", "1"),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn token_that_is_revoked_together_with_a_policy_is_deleted() {
+    fn copy_of_a_revoked_token_is_deleted_even_if_it_has_lost_a_policy() {
         let token = |policies: &[&str]| {
             let value = json!({ "Policies": policies });
             inventory(&[(
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_owned_by_the_migration_are_repaired_or_deleted_even_on_the_first_copy() {
+    fn objects_owned_by_the_migration_are_always_updated_or_deleted_to_match_the_old_cluster() {
         let maintained = |text| Object {
             is_maintained: true,
             ..object(text)
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn children_are_written_after_their_parent_and_deleted_with_it() {
+    fn services_and_checks_are_written_after_their_node_and_deleted_with_it() {
         let part = |stage, parent: Option<&str>| Object {
             stage,
             parent: parent.map(str::to_owned),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn node_is_not_deleted_while_the_new_cluster_has_its_own_objects_on_it() {
+    fn copied_node_is_not_deleted_while_it_has_objects_created_in_the_new_cluster() {
         let node = object("node");
         let own = Object {
             stage: 1,

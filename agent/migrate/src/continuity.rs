@@ -28,10 +28,10 @@ pub(crate) async fn raise_indexes(old: &ReadOnly, new: &Target) -> Option<String
         if new.send(&request).await.is_ok() {
             return None;
         }
-        "that needs release 0.5.0 and a management token"
+        "raising them needs release 0.5.0 and a management token"
     };
     Some(format!(
-        "Warning: the indexes of the new cluster cannot be raised, because {reason}. Restart programs that use blocking queries when they move, or they miss changes until their wait ends"
+        "Warning: the indexes of the new cluster cannot be raised, because {reason}. Restart programs that use blocking queries when they switch to the new cluster; otherwise they miss changes until their queries time out"
     ))
 }
 

@@ -330,7 +330,7 @@ impl Keys<'_> {
                 (Entries::Read(old), Entries::Read(new)) => (old, new),
                 (Entries::Refused(side), _) | (_, Entries::Refused(side)) => {
                     let reason = format!(
-                        "{side} rejects its name in a URL, and the keys with the same prefix are too large to be read together"
+                        "{side} rejects this key's name in a URL, and the keys with the same prefix are too large to be read together"
                     );
                     let names = keys[piece.range].iter().cloned();
                     tally.failed.extend(names.map(|name| Omission {
@@ -350,7 +350,8 @@ impl Keys<'_> {
                     old.retain(|pair| pair.key != *name);
                     tally.failed.push(Omission {
                         name: name.clone(),
-                        reason: "its name is not UTF-8: rename it in the old cluster".to_owned(),
+                        reason: "the key's name is not UTF-8: rename the key in the old cluster"
+                            .to_owned(),
                     });
                 }
             }
@@ -421,7 +422,7 @@ impl Keys<'_> {
                     Ok(Some(false)) => lasting.push(pair),
                     Ok(Some(true)) => {
                         let reason =
-                            "it is deleted when its session ends, and sessions are not copied";
+                            "the key is deleted when its session ends, and sessions are not copied";
                         tally.left_out.push(Omission {
                             name: pair.key.clone(),
                             reason: reason.to_owned(),
@@ -531,7 +532,7 @@ impl Keys<'_> {
         }
         if response.status == StatusCode::BAD_REQUEST {
             let reason = format!(
-                "{} rejects its name in a URL: delete it there with a transaction",
+                "{} rejects this key's name in a URL: delete the key from that cluster with a transaction",
                 Side::New
             );
             return Ok(Deletion::Rejected { reason });

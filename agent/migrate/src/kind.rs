@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn list_has_each_kind_once_in_the_order_of_copying() {
+    fn parsed_kinds_are_deduplicated_and_sorted_in_copy_order() {
         let kinds = Kind::parse_list("keys, tokens,policies,keys,").unwrap();
         assert_eq!(kinds, [Kind::Policies, Kind::Tokens, Kind::Keys]);
         let all = Kind::ALL.map(Kind::name).join(",");

@@ -88,7 +88,7 @@ impl<'a> Migration<'a> {
         if self.ends_sessions() {
             let count = sessions::list(self.new.reader()).await?.len();
             self.observer.note(&format!(
-                "Sessions to end in the new cluster, with their locks: {count}"
+                "Sessions in the new cluster that will be destroyed, releasing their locks: {count}"
             ));
         }
 

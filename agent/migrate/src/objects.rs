@@ -368,7 +368,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn object_written_by_a_failed_update_is_deleted_when_the_old_cluster_deletes_it() {
+    fn object_deletion_is_propagated_after_a_partly_failed_copy() {
         let mut last = LastCopy::default();
         let nothing = Inventory::default();
         let mut token = Inventory::default();
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn every_object_of_the_old_side_is_counted_once() {
+    fn summary_counts_every_object_of_the_old_cluster_once() {
         let names = ["created", "earlier", "kept", "refused", "same"];
         let mut old = Inventory::default();
         for name in names {

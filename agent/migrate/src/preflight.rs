@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn consul_that_filters_silently_requires_a_management_token() {
+    async fn migration_from_consul_before_1_11_requires_a_management_token() {
         const OLD: ScriptedAnswer = (
             200,
             r#"[{"ID": "1", "ServiceMeta": {"version": "1.10.12+ent"}}]"#,

@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn config_entries_are_listed_by_kind_where_the_whole_list_fails() {
+    async fn config_entries_are_listed_by_kind_if_listing_all_kinds_fails() {
         let mut answers = [(500, "invalid config entry kind: "); 1 + ENTRY_KINDS.len()];
         answers[2] = (200, "[{}]");
         answers[ENTRY_KINDS.len()] = (200, "[{}, {}]");
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn node_whose_name_is_redirected_is_read_from_a_list() {
+    async fn node_is_read_from_a_node_list_if_its_url_is_redirected() {
         let nodes = (200, r#"[{"Node": "a//b"}]"#);
         let whole = (200, r#"[{"Node": "a//b", "Services": [{"ID": "db"}]}]"#);
         let answers = [nodes, (200, "[]"), (301, ""), whole, (200, "[]")];

@@ -88,7 +88,7 @@ mod tests {
     use crate::Omission;
 
     #[test]
-    fn report_has_the_expected_json_format() {
+    fn migration_status_has_the_expected_json_format() {
         let mut tally = Tally {
             same: 2,
             ..Tally::default()
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn report_fits_into_a_termination_message() {
+    fn migration_status_fits_into_a_termination_message() {
         let omission = Omission {
             name: "\"é\u{1b}".repeat(200),
             reason: "x".repeat(10_000),

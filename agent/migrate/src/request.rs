@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_fields_are_sent_only_where_they_have_a_meaning() {
+    fn empty_fields_are_omitted_from_requests_unless_they_are_significant() {
         for (kind, shown, wanted) in [
             (
                 Kind::ConfigEntries,
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn token_is_created_with_its_secret_and_changed_without() {
+    fn token_secret_is_sent_on_creation_but_not_on_update() {
         let mut token = object("a1", json!({"Description": "x"}));
         token.at_creation.insert("SecretID".to_owned(), "s1".into());
         let created = (
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_changed_and_deleted_by_the_id_of_the_new_side() {
+    fn updates_and_deletes_use_the_id_that_the_object_has_in_the_new_cluster() {
         let old = &object("of-old", json!({"Name": "q"}));
         let new = &object("of-new", json!({"Name": "x"}));
         let changed = ("PUT /v1/query/of-new".to_owned(), json!({"Name": "q"}));

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn too_large_answer_is_recognised() {
+    async fn oversized_response_is_not_retried() {
         let server = ScriptedServer::start(&[(200, "0123456789")]).await;
         let client = Client::new(&server.address).expect("an address");
         let result = client.with_answer_bytes_max(5).get("/v1/kv/a").await;

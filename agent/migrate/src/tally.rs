@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn objects_that_are_only_planned_do_not_count_as_present() {
+    fn objects_that_a_dry_run_would_create_do_not_count_as_present() {
         let mut tally = Tally {
             is_plan: true,
             same: 2,

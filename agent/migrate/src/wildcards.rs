@@ -36,7 +36,7 @@ pub(crate) fn warning(entries: &[&Value]) -> Option<String> {
     };
     pairs.truncate(NAMES_MAX);
     Some(format!(
-        "Warning: intentions `* -> DESTINATION` and `SOURCE -> *` disagree on {}{more}. The first one decides here, but Consul's proxies may follow the second: add an intention for each pair",
+        "Warning: intentions `* -> DESTINATION` and `SOURCE -> *` disagree on {}{more}. `* -> DESTINATION` takes precedence in the new cluster, but Consul's proxies may follow `SOURCE -> *`: add an intention for each pair",
         pairs.join(", ")
     ))
 }
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warning_lists_only_conflicting_pairs_without_an_exact_intention() {
+    fn warning_lists_conflicting_wildcard_intentions_unless_an_exact_intention_exists() {
         let source = |name: &str, action: &str| json!({"Name": name, "Action": action});
         let to_all = json!({"Name": "*", "Sources": [source("batch", "allow"), source("own", "allow"), source("same", "deny"), source("*", "allow")]});
         let web = json!({"Name": "web", "Sources": [source("*", "deny"), source("own", "deny")]});

@@ -78,7 +78,7 @@ fn identical_external_node_needs_no_write() {
 }
 
 #[test]
-fn nodes_of_agents_keep_their_names() {
+fn copied_agent_nodes_keep_their_names() {
     let old = [
         agent("web1", &[("consul", 8300), ("web", 80)]),
         agent("server", &[("consul", 8300)]),
@@ -141,7 +141,7 @@ fn copy_of_a_service_is_deleted_when_it_moves_to_a_new_agent() {
 }
 
 #[test]
-fn service_with_the_same_name_address_and_port_on_another_node_counts_as_moved() {
+fn service_is_not_copied_if_a_new_agent_has_the_same_service_address_and_port() {
     let old = [agent("web1", &[("web", 80)])];
     let mut moved = agent("host-7", &[("web", 80)]);
     moved["Node"]["Address"] = "address of web1".into();
@@ -162,7 +162,7 @@ fn nothing_is_written_to_a_node_of_a_new_agent() {
 }
 
 #[test]
-fn external_scope_leaves_earlier_copies_of_agent_nodes_alone() {
+fn copying_only_external_nodes_keeps_earlier_copies_of_agent_nodes() {
     let old = [agent("web1", &[("api", 81), ("web", 80)])];
     let new = copied(&old);
     let (old, new) = inventories(CatalogScope::External, &old, &new);
@@ -217,7 +217,7 @@ fn copied_service_is_kept_until_the_new_agent_has_a_check_result() {
 }
 
 #[test]
-fn maintenance_mode_only_on_the_old_agent_is_a_failure() {
+fn migration_reports_a_failure_if_only_the_old_agent_has_a_service_in_maintenance() {
     let old = [critical("_service_maintenance:web", "")];
     let failures = |new: &[Value]| inventories(CatalogScope::All, &old, new).0.impossible.len();
     assert_eq!(

@@ -50,7 +50,7 @@ fn copied_token_keeps_its_accessor_and_secret_and_links_policies_by_name() {
 }
 
 #[test]
-fn token_in_its_last_minute_is_left_out_unless_it_was_copied() {
+fn token_that_expires_within_a_minute_is_skipped_unless_already_copied() {
     let mut endless = token_row("endless", "s3");
     endless["ExpirationTime"] = "0001-01-01T00:00:00Z".into();
     let rows = [token_row("copied", "s1"), token_row("new", "s2"), endless];
@@ -70,7 +70,7 @@ fn token_in_its_last_minute_is_left_out_unless_it_was_copied() {
 }
 
 #[test]
-fn login_and_legacy_tokens_are_reported_without_their_secret() {
+fn login_and_legacy_tokens_are_skipped_and_listed_without_their_secrets() {
     let rows = [
         json!({"AccessorID": "a1", "SecretID": "s1", "AuthMethod": "jwt"}),
         json!({"AccessorID": "a2", "SecretID": "s2", "Description": "old", "Rules": "key \"\" {}"}),
@@ -87,7 +87,7 @@ fn login_and_legacy_tokens_are_reported_without_their_secret() {
 }
 
 #[test]
-fn conflicting_secrets_and_accessors_are_reported() {
+fn token_is_not_copied_if_its_secret_or_accessor_id_conflicts_with_another_token() {
     let old = ["same", "moved", "other"].map(|name| token_row(name, name));
     let new = [
         token_row("same", "same"),
@@ -102,7 +102,7 @@ fn conflicting_secrets_and_accessors_are_reported() {
 }
 
 #[test]
-fn anonymous_token_is_changed_and_never_created() {
+fn anonymous_token_is_updated_instead_of_created() {
     let anonymous =
         json!({"AccessorID": ANONYMOUS, "SecretID": "anonymous", "Description": "Anonymous Token"});
     let old =
@@ -149,14 +149,14 @@ fn intentions_are_listed_separately_from_other_config_entries() {
 }
 
 #[test]
-fn mesh_entry_gets_the_name_that_consul_omits() {
+fn mesh_config_entry_without_a_name_is_named_mesh() {
     let (name, object) = only(Kind::ConfigEntries, json!({"Kind": "mesh"}));
     // The ID is used as the path for deleting the entry.
     assert_eq!([name, object.id], ["mesh/mesh", "mesh/mesh"]);
 }
 
 #[test]
-fn protocols_are_written_before_the_entries_that_depend_on_them() {
+fn proxy_and_service_defaults_are_written_before_resolvers_splitters_and_routers() {
     let kinds = [
         "service-router",
         "service-splitter",
@@ -251,7 +251,7 @@ fn revoked_tokens_are_pruned_except_the_one_in_use() {
 }
 
 #[test]
-fn entry_whose_name_changes_its_letter_case_is_not_deleted() {
+fn config_entry_is_not_deleted_when_only_the_case_of_its_name_changes() {
     let entry = |name: &str| [json!({"Kind": INTENTIONS, "Name": name})];
     let copied = inventory(Kind::Intentions, &entry("Web"));
     let (old, new) = inventories(Kind::Intentions, &entry("web"), &entry("Web"));
@@ -260,7 +260,7 @@ fn entry_whose_name_changes_its_letter_case_is_not_deleted() {
 }
 
 #[test]
-fn failover_targets_compare_equal_to_a_list_of_the_same_datacenters() {
+fn query_failover_targets_equal_a_datacenters_list_with_the_same_names() {
     let query = |failover: Value| only(Kind::Queries, json!({"Service": {"Failover": failover}}));
     assert_eq!(
         query(json!({"Targets": [{"Peer": "", "Datacenter": "west"}]})),
@@ -269,7 +269,7 @@ fn failover_targets_compare_equal_to_a_list_of_the_same_datacenters() {
 }
 
 #[test]
-fn query_for_a_peer_does_not_become_a_local_one() {
+fn prepared_query_for_a_peer_is_not_copied() {
     let found = inventory(Kind::Queries, &[json!({"Service": {"Peer": "other"}})]);
     assert_eq!((found.objects.len(), found.impossible.len()), (0, 1));
 }

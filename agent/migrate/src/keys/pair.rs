@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn addressable_part_is_neither_redirected_nor_refused() {
+    fn key_is_cut_to_a_prefix_that_consul_neither_redirects_nor_refuses_in_a_url() {
         for (key, wanted) in [
             ("app/.env", "app/.env"),
             ("app/.", "app/"),
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn printable_part_ends_before_characters_that_consul_refuses() {
+    fn key_is_cut_before_its_first_non_printable_character() {
         for (key, wanted) in [
             ("", ""),
             ("a b/é/日本-1", "a b/é/日本-1"),

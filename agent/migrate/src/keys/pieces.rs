@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_is_in_one_piece_of_limited_size() {
+    fn every_key_is_in_exactly_one_read_batch_of_limited_size() {
         let numbers = (0..700).map(|n| format!("app/{}/{n}", n % 7));
         let chain = (1..40).map(|n| "a".repeat(n));
         let odd = ["", "é", "é/x", "è", "/lead", "app/", "app//x", "日本/語"].map(str::to_owned);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_can_be_split_down_to_single_keys() {
+    fn read_batch_can_be_split_down_to_single_keys() {
         let keys = sorted((0..64).map(|n| format!("k{n:02}")));
         let mut open = pieces(&keys, 64);
         assert_eq!(open.len(), 1);

@@ -44,7 +44,7 @@ async fn key_whose_name_consul_refuses_in_urls_is_copied() {
 }
 
 #[tokio::test]
-async fn key_whose_name_is_redirected_is_written_in_a_transaction() {
+async fn key_is_written_in_a_transaction_if_its_url_is_redirected() {
     let old = [
         (200, r#"["a//b"]"#),
         (200, r#"[{"Key": "a//b", "Flags": 0}]"#),
@@ -54,7 +54,7 @@ async fn key_whose_name_is_redirected_is_written_in_a_transaction() {
 }
 
 #[tokio::test]
-async fn keys_whose_common_prefix_is_redirected_are_read_by_a_shorter_prefix() {
+async fn keys_are_read_with_a_shorter_prefix_if_the_url_of_their_prefix_is_redirected() {
     let entries = r#"[{"Key": "app/.env", "Flags": 0}, {"Key": "app/.git", "Flags": 0}]"#;
     let list = r#"["app/.env", "app/.git"]"#;
     let old = [(200, list), (301, ""), (200, entries)];
@@ -89,7 +89,7 @@ async fn key_whose_name_is_not_utf8_is_reported() {
 }
 
 #[tokio::test]
-async fn key_written_by_a_failed_update_is_deleted_when_the_old_cluster_deletes_it() {
+async fn key_deletion_is_propagated_after_a_partly_failed_copy() {
     let large: &str = "x".repeat(PIECE_BYTES_MAX + 1).leak();
     let b = (200, r#"[{"Key": "b", "Flags": 0}]"#);
     let done = (200, "true");
@@ -120,7 +120,7 @@ async fn key_written_by_a_failed_update_is_deleted_when_the_old_cluster_deletes_
 }
 
 #[tokio::test]
-async fn not_found_from_a_proxy_is_not_treated_as_an_empty_store() {
+async fn http_404_from_a_proxy_is_not_treated_as_an_empty_kv_store() {
     let server = ScriptedServer::start(&[(404, "no such page")]).await;
     let client = Client::new(&server.address).expect("an address");
     let old = ReadOnly::new(client, Side::Old, Arc::new(SeededRandom::new(1)));
@@ -128,7 +128,7 @@ async fn not_found_from_a_proxy_is_not_treated_as_an_empty_store() {
 }
 
 #[test]
-fn sorted_lists_are_compared_by_key_and_by_prefix() {
+fn sorted_key_list_is_searched_by_exact_key_or_by_prefix() {
     let keys = ["a", "app/1", "app/2", "b"].map(str::to_owned);
     assert!(has_keys_of(&keys, "app/", true));
     assert!(!has_keys_of(&keys, "app/", false));
