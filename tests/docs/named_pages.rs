@@ -70,7 +70,7 @@ fn pages_named_in_source_files_exist() {
 }
 
 #[test]
-fn pages_are_found_in_sentences_links_and_urls() {
+fn references_to_doc_pages_are_recognised_in_sentences_links_and_urls() {
     // `@` keeps these examples from being checked as pages.
     let text = "See @a/b.md. [c](../@c.md#one-two), `@d.md#three`: \
         https://example.com/consulcluster/blob/main/@e.md https://example.com/@no.md tests/@no.rs api-@no.md"
