@@ -83,7 +83,7 @@ fn wait_for_history(cluster: &Cluster) {
 }
 
 #[test]
-fn top_names_a_noisy_client_and_its_rate_limit_can_always_be_removed() {
+fn top_lists_a_noisy_client_and_operator_limit_sets_and_removes_its_rate_limit() {
     let cluster = start("");
     for agent in ["A", "B", "C", "D"] {
         for number in 0..25 {
@@ -162,7 +162,7 @@ fn top_names_a_noisy_client_and_its_rate_limit_can_always_be_removed() {
 }
 
 #[test]
-fn state_quota_error_names_the_leaking_prefix_and_a_delete_clears_it() {
+fn state_quota_error_names_the_largest_prefix_and_writes_resume_after_deleting_it() {
     let cluster = start(r#"limits { state_quota = "2MiB" }"#);
     let kinds = || {
         let status = json_of(cli(&cluster, ROOT, "status", &["-format=json"]));

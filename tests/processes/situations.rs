@@ -77,7 +77,7 @@ fn checks_use_the_ca_and_certificate_of_the_agent() {
 }
 
 #[test]
-fn checks_with_the_tls_of_the_agent_also_trust_the_cas_of_the_system() {
+fn checks_with_agent_tls_enabled_also_trust_the_system_cas() {
     let mut cluster = Cluster::new();
     let address = cluster.address("A");
     tls(&cluster, "ca create -domain=public");

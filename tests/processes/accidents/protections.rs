@@ -131,7 +131,7 @@ fn assert_failure_reports_are_exempt(limit: impl FnOnce(&Cluster)) {
 }
 
 #[test]
-fn failure_reports_and_repairs_are_exempt_from_a_token_limit() {
+fn failing_check_updates_and_deregistrations_bypass_a_token_rate_limit() {
     assert_failure_reports_are_exempt(|cluster| {
         let id = &get(cluster, "A", "acl/token/self").json()["AccessorID"];
         set_limits(
@@ -149,7 +149,7 @@ fn failure_reports_and_repairs_are_exempt_from_a_token_limit() {
 }
 
 #[test]
-fn failure_reports_repairs_and_renewals_are_exempt_from_server_rate_limits() {
+fn failing_check_updates_deregistrations_and_session_renewals_bypass_server_rate_limits() {
     assert_failure_reports_are_exempt(|cluster| {
         let session = accepted(cluster, "D", "session/create", &json!({"TTL": "1h"})).json();
         let rates = json!({"Priority": true, "ReadRate": 0, "WriteRate": 0, "ExcludeEndpoints": ["Health.ServiceNodes"]});
@@ -160,7 +160,7 @@ fn failure_reports_repairs_and_renewals_are_exempt_from_server_rate_limits() {
 }
 
 #[test]
-fn failure_reports_are_exempt_from_the_agent_rpc_rate() {
+fn failing_check_updates_bypass_the_agents_rpc_rate_limit() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_leader();
@@ -183,7 +183,7 @@ fn failure_reports_are_exempt_from_the_agent_rpc_rate() {
 }
 
 #[test]
-fn top_counts_only_rejected_check_updates_as_refused() {
+fn top_does_not_count_check_updates_that_bypass_a_rate_limit_as_refused() {
     let cluster = &start("");
     register(cluster, "A", "a");
     let id = &get(cluster, "A", "acl/token/self").json()["AccessorID"];
@@ -210,7 +210,7 @@ fn top_counts_only_rejected_check_updates_as_refused() {
 }
 
 #[test]
-fn a_full_state_quota_allows_failover_registration_and_small_restores() {
+fn failover_registrations_and_small_restores_succeed_when_the_state_quota_is_full() {
     let cluster = &start_readable(r#"limits { state_quota = "2MiB" } history { enabled = true }"#);
     wait_for_history(cluster);
     let run = |verb, arguments: &[&str]| cli(cluster, ROOT, verb, arguments);

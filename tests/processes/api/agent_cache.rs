@@ -143,7 +143,7 @@ fn a_client_merges_identical_blocking_queries_into_one_server_query() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_watcher_that_shares_a_shorter_query_keeps_its_own_wait_time() {
+fn merged_blocking_query_does_not_return_when_a_shorter_one_times_out() {
     let cluster = server_and_client("", "");
     let server = &cluster["A"];
     let client = cluster["B"].http();

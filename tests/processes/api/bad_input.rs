@@ -248,7 +248,7 @@ fn a_join_to_an_address_without_an_agent_fails() {
 }
 
 #[test]
-fn garbage_on_every_port_is_dropped() {
+fn servers_keep_working_after_random_bytes_on_every_port() {
     let mut random = Random::new(seed());
     let cluster = Cluster::formed();
 
@@ -287,7 +287,7 @@ fn send_tcp(address: SocketAddr, bytes: &[u8]) {
 }
 
 #[test]
-fn unknown_body_fields_are_refused_if_ignoring_them_is_unsafe_and_otherwise_ignored() {
+fn unknown_body_fields_are_refused_only_if_ignoring_them_is_unsafe() {
     const REFUSED: (u16, bool) = (400, true);
     const WARNED: (u16, bool) = (200, true);
     const IGNORED: (u16, bool) = (200, false);

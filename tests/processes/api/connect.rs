@@ -238,7 +238,7 @@ fn during_a_root_rotation_old_and_new_certificates_verify() {
 }
 
 #[test]
-fn watches_show_roots_certificates_and_services() {
+fn watch_command_prints_ca_roots_leaf_certificates_and_agent_services() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     let line = "connect: initialized primary datacenter CA with provider: provider=consul";

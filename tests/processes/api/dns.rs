@@ -102,7 +102,7 @@ fn a_server_without_a_leader_still_answers() {
 }
 
 #[test]
-fn a_reload_applies_the_settings_also_to_cached_answers() {
+fn reloaded_dns_ttl_also_applies_to_cached_answers() {
     let mut cluster = Cluster::new();
     let file = cluster.path("dns.hcl");
     let set_ttl = |seconds: u32| {

@@ -56,7 +56,7 @@ fn exec_runs_a_script_without_a_shebang_and_keeps_stdout_and_stderr_in_order() {
 }
 
 #[test]
-fn a_command_that_has_closed_its_output_sends_heartbeats() {
+fn exec_sends_heartbeats_after_the_command_has_closed_its_output() {
     let cluster = start();
     let exec = exec(&cluster, &format!("exec >/dev/null 2>&1; {UNTIL_RELEASED}"));
     exec.wait_for_line("D: heartbeat received");
@@ -65,7 +65,7 @@ fn a_command_that_has_closed_its_output_sends_heartbeats() {
 }
 
 #[test]
-fn a_command_survives_failed_writes_of_its_output() {
+fn exec_command_finishes_even_if_uploading_its_output_fails_temporarily() {
     let cluster = start();
     let a = &cluster["A"];
     let d = &cluster["D"];

@@ -148,7 +148,7 @@ fn cluster_id(agent: &Agent) -> String {
 }
 
 #[test]
-fn one_join_connects_datacenters_and_they_stay_separate_clusters() {
+fn one_wan_join_federates_two_datacenters_without_merging_their_clusters() {
     let both = Federation::separate();
     for agent in [&both.dc1["A"], &both.dc1[CLIENT]] {
         let wanted = (500, "No path to datacenter".to_owned());
@@ -430,7 +430,7 @@ fn the_web_interface_of_a_client_learns_the_primary_from_its_servers() {
 }
 
 #[test]
-fn an_unreachable_datacenter_has_a_distinct_error_and_recovers() {
+fn requests_to_an_unreachable_datacenter_fail_with_a_distinct_error_until_it_returns() {
     let mut both = Federation::joined();
     both.dc2["A"].put("/v1/kv/kept", "before");
     for name in SERVERS {
@@ -470,7 +470,7 @@ fn an_unreachable_datacenter_has_a_distinct_error_and_recovers() {
 }
 
 #[test]
-fn a_leaving_server_leaves_both_pools_and_requests_go_to_others() {
+fn leaving_server_leaves_lan_and_wan_pools_and_requests_use_the_remaining_servers() {
     let mut both = Federation::joined();
     both.dc2["A"].put("/v1/kv/k", "v");
     let (code, log) = both.dc2["C"].interrupt();
@@ -519,7 +519,7 @@ fn a_leaving_server_leaves_both_pools_and_requests_go_to_others() {
 }
 
 #[test]
-fn a_client_avoids_a_server_without_a_wan_pool() {
+fn client_sends_cross_datacenter_requests_only_to_servers_in_the_wan_pool() {
     let mut cluster = Cluster::new();
     let a = cluster.address("A");
     cluster["A"].start(&["-server", "-bootstrap"]);

@@ -85,7 +85,7 @@ fn register_sidecar(agent: &Agent) {
 }
 
 #[test]
-fn bootstrap_parameters_have_central_defaults_and_need_only_service_read() {
+fn envoy_bootstrap_params_include_proxy_defaults_and_need_only_service_read() {
     let cluster = server_with_acls();
     let agent = &cluster["A"];
     let client = Client::of(&cluster["A"]);
@@ -145,7 +145,7 @@ fn bootstrap_parameters_have_central_defaults_and_need_only_service_read() {
 }
 
 #[test]
-fn grpc_features_and_watches_need_a_token_and_watches_end_when_it_is_deleted() {
+fn grpc_calls_need_a_token_and_watch_streams_end_when_the_token_is_deleted() {
     let cluster = server_with_acls();
     let agent = &cluster["A"];
     let client = Client::of(&cluster["A"]);
@@ -454,7 +454,7 @@ fn dev_mode_opens_the_grpc_port_if_it_is_free() {
 }
 
 #[test]
-fn default_intention_policy_decides_where_no_intention_matches() {
+fn default_intention_policy_applies_if_no_intention_matches() {
     let cluster = server(r#"default_intention_policy = "deny""#);
     let check = cluster["A"].json("/v1/connect/intentions/check?source=web&destination=db");
     assert_eq!(check["Allowed"], false);

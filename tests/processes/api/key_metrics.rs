@@ -27,7 +27,7 @@ fn wait_until_above(agent: &Agent, series: &str, threshold: f64) {
 
 /// The alerts are an increase of either counter, and a last contact above 200 ms.
 #[test]
-fn usual_alerts_fire_after_an_election_and_without_a_quorum() {
+fn raft_metrics_cross_their_alert_thresholds_after_an_election_or_quorum_loss() {
     let mut cluster = Cluster::new();
     let first = cluster.address("A");
     for name in SERVERS {

@@ -5,7 +5,7 @@ use std::process::Command;
 use tests::{Cluster, Process, Signal, binary, eventually};
 
 #[test]
-fn lock_acquires_a_free_key_even_with_a_tiny_timeout_and_rejects_a_semaphore_key() {
+fn lock_command_succeeds_with_a_1ns_timeout_and_refuses_a_key_used_by_a_semaphore() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     let a = &cluster["A"];
@@ -29,7 +29,7 @@ fn lock_acquires_a_free_key_even_with_a_tiny_timeout_and_rejects_a_semaphore_key
 }
 
 #[test]
-fn no_signal_leaves_the_command_running_without_its_lock() {
+fn lock_command_forwards_termination_signals_to_its_child_and_releases_the_lock() {
     let cluster = Cluster::bootstrapped();
     let a = &cluster["A"];
     let script = "trap 'echo got-HUP; exit' HUP; trap 'echo got-QUIT; exit' QUIT; trap 'echo got-TERM; exit' TERM; \

@@ -226,7 +226,7 @@ fn a_rate_limit_entry_limits_every_server_until_it_is_deleted() {
 }
 
 #[test]
-fn a_control_plane_request_limit_counts_each_client_agent() {
+fn control_plane_request_limit_applies_to_rpcs_from_client_agents() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_line("consul: cluster leadership acquired");
@@ -250,7 +250,7 @@ fn a_control_plane_request_limit_counts_each_client_agent() {
 }
 
 #[test]
-fn permissive_mode_only_counts_and_a_reload_changes_the_mode() {
+fn permissive_rate_limit_mode_rejects_nothing_until_a_reload_sets_enforcing() {
     let mut cluster = Cluster::new();
     let file = limit(&cluster, "A", &zero_rates("permissive"));
     cluster["A"].start(&["-server", "-bootstrap", "-config-file", &file]);
@@ -285,7 +285,7 @@ fn permissive_mode_only_counts_and_a_reload_changes_the_mode() {
 }
 
 #[test]
-fn an_agent_over_its_rpc_rate_refuses_its_own_requests_only() {
+fn rpc_rate_limits_only_requests_that_originate_on_the_agent() {
     const BURST: usize = 40;
     let low_rate = json!({"rpc_rate": 1e-9, "rpc_max_burst": BURST});
     let mut cluster = Cluster::new();

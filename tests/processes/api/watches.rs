@@ -168,7 +168,7 @@ fn two_datacenters() -> Cluster {
 /// `ROUNDS=N` makes the run longer.
 #[test]
 #[ignore = "make test-all"]
-fn watchers_get_the_same_responses_as_from_a_server_under_random_changes() {
+fn blocking_queries_return_the_same_data_as_a_server_under_random_changes() {
     let mut random = Random::new(seed());
     let mut cluster = two_datacenters();
     let created = send(&cluster["A"], "PUT", "/v1/acl/policy", &policy(&mut random));
@@ -264,7 +264,7 @@ fn a_client_gets_only_the_changes_after_its_first_blocking_query() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn watches_and_pages_work_with_agents_of_the_last_release() {
+fn blocking_queries_and_kv_pagination_work_with_agents_of_the_last_release() {
     for old in ["A", "B"] {
         let mut cluster = Cluster::new();
         cluster[old].set_program(&released_agent(LAST_RELEASE));
@@ -282,7 +282,7 @@ fn watches_and_pages_work_with_agents_of_the_last_release() {
 }
 
 #[test]
-fn programs_can_ask_for_pages_and_changes_of_a_prefix() {
+fn kv_api_returns_a_prefix_in_pages_or_as_incremental_changes() {
     let mut cluster = Cluster::new();
     server_and_client(&mut cluster);
     let client = &cluster["B"];

@@ -39,7 +39,7 @@ fn catalog(agent: &Agent) -> Vec<String> {
 }
 
 #[test]
-fn cloned_directories_are_a_new_cluster_with_the_most_complete_data() {
+fn clone_command_forms_a_new_cluster_from_the_directory_with_the_most_complete_log() {
     let mut original = Cluster::bootstrapped();
     let mut copies = Cluster::new();
     let all = ["A", "B", "C", "D"];

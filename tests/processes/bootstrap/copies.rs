@@ -76,7 +76,7 @@ fn servers_started_from_copies_of_a_running_clusters_data_are_refused() {
 
 #[test]
 #[ignore = "make test-all"]
-fn copied_servers_wait_while_the_originals_are_frozen_and_are_then_refused() {
+fn copied_servers_wait_for_frozen_originals_and_are_refused_when_those_resume() {
     let mut cluster = cluster_and_copies();
     for name in SERVERS {
         cluster[name].signal(Signal::STOP);
@@ -93,7 +93,7 @@ fn copied_servers_wait_while_the_originals_are_frozen_and_are_then_refused() {
 }
 
 #[test]
-fn a_stopped_cluster_can_move_and_never_merges_with_the_original() {
+fn copy_of_a_stopped_cluster_starts_and_never_merges_with_the_original() {
     let mut cluster = cluster_and_copies();
     for name in SERVERS {
         cluster[name].kill();

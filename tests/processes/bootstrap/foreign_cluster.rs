@@ -19,7 +19,7 @@ fn wait_until_it_reads(cluster: &Cluster, name: &str, key: &str, value: &str) {
 }
 
 #[test]
-fn a_join_of_two_clusters_is_refused_and_names_the_stray_one() {
+fn joining_two_clusters_fails_with_an_error_that_names_the_probably_accidental_one() {
     let mut cluster = Cluster::formed();
     for _ in 0..20 {
         cluster["A"].put("/v1/kv/whose", "ours");
@@ -51,7 +51,7 @@ fn a_join_of_two_clusters_is_refused_and_names_the_stray_one() {
 }
 
 #[test]
-fn a_client_joins_another_cluster_only_if_it_was_restored_from_the_clients_cluster() {
+fn client_refuses_a_new_cluster_until_its_old_clusters_snapshot_is_restored_there() {
     let mut cluster = Cluster::new();
     start_alone(&mut cluster, "A", &[]);
     cluster["A"].put("/v1/kv/whose", "first");

@@ -85,7 +85,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
 
 /// Covers the last step of the manual bootstrap, when the server restarts without `-retry-join`.
 #[test]
-fn a_server_that_has_left_is_told_to_rejoin_and_can_only_recover_if_the_others_are_down() {
+fn server_that_has_left_is_told_to_rejoin_and_cannot_recover_while_its_peers_run() {
     let mut cluster = Cluster::bootstrapped();
     cluster["A"].interrupt();
     cluster.wait_for_voters(&["B", "C"]);
@@ -135,7 +135,7 @@ fn a_server_that_has_left_is_told_to_rejoin_and_can_only_recover_if_the_others_a
 
 /// Gossip marks such servers as failed, as it does when their gossip key and TLS settings have changed.
 #[test]
-fn recovery_is_refused_while_a_server_port_accepts_and_closes_connections() {
+fn recovery_is_refused_while_a_failed_server_still_accepts_tcp_connections() {
     let mut cluster = servers(&SERVERS);
     for name in ["B", "C"] {
         cluster[name].kill();
@@ -163,7 +163,7 @@ fn recovery_is_refused_while_a_server_port_accepts_and_closes_connections() {
 /// A file-by-file backup may contain a commit record that is newer than its log.
 #[test]
 #[ignore = "make test-all"]
-fn servers_that_all_lack_committed_entries_are_recovered() {
+fn cluster_is_recovered_even_if_every_server_lacks_committed_entries() {
     let mut cluster = servers(&SERVERS);
     cluster["A"].put("/v1/kv/early", "1");
     cluster.wait_until_equal(&SERVERS);
@@ -273,7 +273,7 @@ fn a_prepared_recovery_is_cancelled_when_the_quorum_returns() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_without_data_cannot_resolve_tokens_and_does_not_prevent_a_recovery() {
+fn server_without_raft_data_does_not_block_recovery_of_a_cluster_with_acls() {
     let mut cluster = Cluster::new();
     let acl = r#"-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" } }"#;
     for name in SERVERS {

@@ -103,7 +103,7 @@ fn set_aside(cluster: &Cluster, remedy: &Remedy, number: usize, node: &str) {
 
 #[test]
 #[ignore = "make test-all"]
-fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
+fn lost_servers_rejoin_a_recovered_cluster_after_their_data_is_moved_aside() {
     let mut cluster = secured();
     let a = cluster.address("A");
     // A forms the cluster, so that it has the initial token.
@@ -196,7 +196,7 @@ fn an_agent_without_servers_is_diagnosed_with_its_recovery_token() {
 }
 
 #[test]
-fn a_stray_server_that_knows_no_token_joins_the_cluster() {
+fn separately_bootstrapped_server_can_be_joined_to_a_cluster_with_acls() {
     let mut cluster = secured();
     cluster["A"].start(&["-server", "-bootstrap"]);
     wait_until_well(&cluster, "A");

@@ -319,7 +319,7 @@ fn maintenance_of_a_node_reaches_the_catalog_with_the_token_of_the_request() {
 }
 
 #[test]
-fn a_secondary_on_a_single_release_does_not_report_an_old_server() {
+fn secondary_datacenter_logs_no_old_server_warning_if_all_servers_are_current() {
     let mut cluster = Cluster::new();
     let acl = r#"-hcl=primary_datacenter = "dc1" acl { enabled = true enable_token_replication = true tokens { initial_management = "root" replication = "root" } }"#;
     cluster["A"].start(&["-server", "-bootstrap", acl]);

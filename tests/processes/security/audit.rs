@@ -49,7 +49,7 @@ fn status(agent: &Agent, method: &str, path: &str, body: &str) -> u16 {
 }
 
 #[test]
-fn records_name_the_caller_and_request_and_contain_no_secrets() {
+fn audit_records_identify_caller_and_request_and_contain_no_secrets() {
     let mut cluster = Cluster::new();
     let acl = format!(
         r#"acl {{ enabled = true, default_policy = "deny", tokens {{ initial_management = "{MANAGEMENT_TOKEN}" }} }}"#
@@ -149,7 +149,7 @@ fn records_name_the_caller_and_request_and_contain_no_secrets() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn a_full_disk_drops_and_counts_records_but_fails_no_request() {
+fn full_disk_drops_and_counts_audit_records_but_fails_no_request() {
     if !tests::as_root() {
         return;
     }
@@ -190,7 +190,7 @@ fn a_full_disk_drops_and_counts_records_but_fails_no_request() {
 }
 
 #[test]
-fn records_can_go_to_the_standard_output() {
+fn audit_records_can_be_written_to_stdout() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-hcl", &audit_to(Path::new("/dev/stdout"))]);
     cluster["A"].wait_until_up();

@@ -238,7 +238,7 @@ fn a_client_gets_a_certificate_and_renews_it_while_in_use() {
 
 #[test]
 #[ignore = "make test-all"]
-fn agents_without_an_agent_certificate_have_no_access() {
+fn clients_without_a_certificate_or_with_a_service_certificate_are_denied_access() {
     let mut cluster = one_server(STRICT, ALLOW_TLS);
     // TLS without a certificate.
     let file = configure(&cluster, "E", "ca.pem", "verify_outgoing = true", "");

@@ -114,7 +114,7 @@ fn security_and_limits_pages_name_existing_tests() {
 }
 
 #[test]
-fn a_documented_limit_without_a_row_or_an_existing_test_is_reported() {
+fn documentation_check_fails_if_a_limit_is_not_mapped_to_an_existing_test() {
     let source = "#[test]\n// why\n#[ignore]\nfn here() {}\nfn helper() {}\n#[tokio::test]\nasync fn there() {}\n";
     assert_eq!(tests_in(source), ["here", "there"]);
     let tests = BTreeSet::from(["here".to_owned()]);

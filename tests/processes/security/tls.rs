@@ -235,7 +235,7 @@ fn cas_and_certificates_are_rotated_under_load_without_a_failed_request() {
 }
 
 #[test]
-fn a_server_is_reachable_at_an_address_that_another_datacenters_server_used_before() {
+fn tls_connection_succeeds_after_an_address_moves_to_a_server_of_another_datacenter() {
     let mut cluster = Cluster::new();
     let authority = Authority::new(&cluster, "ca");
     write_authorities(&cluster, &authority.ca());

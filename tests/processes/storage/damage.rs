@@ -191,7 +191,7 @@ fn self_healing_stops_after_two_damaged_copies_until_they_are_deleted() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_damaged_server_changes_nothing_until_the_others_have_a_leader() {
+fn server_with_a_damaged_log_refuses_to_start_until_its_peers_have_a_leader() {
     let mut cluster = three_servers();
     write(&cluster, &SERVERS, "key");
     cluster["B"].kill();
@@ -207,7 +207,7 @@ fn a_damaged_server_changes_nothing_until_the_others_have_a_leader() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_damaged_single_server_changes_nothing_and_can_be_recovered_from_its_snapshot() {
+fn single_server_with_a_damaged_log_refuses_to_start_but_is_recoverable_from_its_snapshot() {
     let mut cluster = Cluster::new();
     let flags = ["-server", "-bootstrap"];
     cluster["A"].start(&flags);
@@ -241,7 +241,7 @@ fn a_damaged_single_server_changes_nothing_and_can_be_recovered_from_its_snapsho
 
 #[test]
 #[ignore = "make test-all"]
-fn a_leader_that_cannot_read_its_log_sends_a_snapshot_even_if_its_disk_keeps_failing() {
+fn leader_with_an_unreadable_log_sends_a_snapshot_even_after_repeated_disk_errors() {
     let mut cluster = three_servers();
     cluster["C"].kill();
     for _ in 0..3 {

@@ -80,7 +80,7 @@ fn quorum_recovery(agent: &tests::Agent, ahead: u64) -> String {
 }
 
 #[test]
-fn quorum_recovery_is_applied_once_and_only_to_the_log_that_it_names() {
+fn quorum_recovery_is_applied_once_and_only_if_it_matches_the_servers_log() {
     let mut cluster = Cluster::formed();
     for number in 0..50 {
         cluster["A"].put(&format!("/v1/kv/before/{number}"), &number.to_string());
@@ -169,7 +169,7 @@ fn raft_set_aside_moves_a_corrupt_directory_and_the_server_rejoins() {
 }
 
 #[test]
-fn raft_set_aside_in_a_pod_moves_the_keyring_of_another_cluster() {
+fn raft_set_aside_in_a_pod_also_moves_aside_the_keyring_of_another_cluster() {
     let key = || format!("-encrypt={}", run("agent", &["keygen"]).success().trim());
     let ours = key();
     let theirs = key();

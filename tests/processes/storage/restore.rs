@@ -12,7 +12,7 @@ fn has_index_offset(cluster: &Cluster, name: &str) -> bool {
 }
 
 #[test]
-fn watchers_of_a_lost_cluster_see_each_restore_and_the_writes_after_it() {
+fn restore_into_a_new_cluster_raises_indexes_above_those_of_the_lost_cluster() {
     let mut cluster = Cluster::new();
     let file = cluster.path("state.snap").display().to_string();
     cluster["A"].start(&["-server", "-bootstrap"]);
@@ -91,7 +91,7 @@ fn agents_resync_their_services_after_each_restore_before_the_periodic_sync() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn a_server_of_the_last_release_applies_a_restore_of_a_cluster_with_raised_indexes() {
+fn server_of_the_last_release_restores_a_snapshot_that_has_an_index_offset() {
     let mut cluster = Cluster::new();
     let file = cluster.path("state.snap").display().to_string();
     for name in ["D", "E"] {
@@ -115,7 +115,7 @@ fn a_server_of_the_last_release_applies_a_restore_of_a_cluster_with_raised_index
 
 #[test]
 #[ignore = "make test-all"]
-fn a_stale_snapshot_can_be_saved_from_a_restarted_survivor_but_not_from_an_empty_server() {
+fn stale_snapshot_save_works_without_a_quorum_but_fails_on_a_server_without_data() {
     let mut cluster = Cluster::formed();
     let file = cluster.path("state.snap").display().to_string();
     let leader = cluster.leader_among(&SERVERS);

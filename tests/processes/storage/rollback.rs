@@ -55,7 +55,7 @@ fn wait_for_late_write(cluster: &Cluster, name: &str) {
 }
 
 #[test]
-fn a_majority_with_rolled_back_disks_elects_no_server_that_lacks_a_write() {
+fn no_write_is_lost_when_the_disks_of_a_majority_are_rolled_back() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     for name in ["B", "C"] {
         roll_back(&mut cluster, name);
@@ -70,7 +70,7 @@ fn a_majority_with_rolled_back_disks_elects_no_server_that_lacks_a_write() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_majority_with_rolled_back_disks_waits_for_a_frozen_server() {
+fn servers_with_rolled_back_disks_elect_no_leader_while_the_intact_server_is_frozen() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     cluster["A"].signal(Signal::STOP);
     for name in ["B", "C"] {
@@ -201,7 +201,7 @@ fn old_voters_that_return_after_a_recovery_elect_no_leader() {
 
 #[test]
 #[ignore = "make test-all"]
-fn servers_that_cannot_elect_a_leader_name_the_missing_one() {
+fn server_without_a_quorum_names_the_missing_server_in_its_log_and_ready_response() {
     let mut cluster = Cluster::formed();
     for name in SERVERS {
         cluster[name].interrupt();

@@ -58,7 +58,7 @@ fn write_eventually(agent: &Agent, value: &str) {
 }
 
 #[test]
-fn idle_connections_leave_descriptors_for_the_log_raft_and_gossip() {
+fn idle_connections_cannot_exhaust_the_file_descriptors_needed_by_raft_and_gossip() {
     let mut cluster = Cluster::new();
     cluster["A"].start_through(&["prlimit", "--nofile=64:256"]);
     let limits = "limits { rpc_max_conns_per_client = 1000, rpc_handshake_timeout = \"10m\" }";
@@ -171,7 +171,7 @@ fn a_server_without_inodes_reports_it_and_recovers() {
 
 #[test]
 #[ignore = "make test-all"]
-fn an_agent_waits_for_threads_at_its_start_and_needs_no_new_ones_later() {
+fn agent_retries_thread_creation_at_startup_and_needs_no_new_threads_afterwards() {
     const GIB: u64 = 1 << 30;
     let mut cluster = Cluster::new();
     // Make the stack of one thread as large as the address space limit, so that no thread can start.
@@ -207,7 +207,7 @@ fn an_agent_waits_for_threads_at_its_start_and_needs_no_new_ones_later() {
 }
 
 #[test]
-fn an_interrupted_start_leaves_the_pid_file_of_another_agent() {
+fn interrupted_start_keeps_the_pid_file_of_another_agent() {
     let mut cluster = Cluster::new();
     let path = cluster.path("pid");
     fs::write(&path, "7\n").expect("a file");

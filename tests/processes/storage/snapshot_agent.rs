@@ -27,7 +27,7 @@ fn snapshots(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn only_the_lock_holder_saves_and_a_standby_takes_over_and_reports_failures_as_critical() {
+fn only_the_snapshot_agent_with_the_lock_saves_and_a_standby_takes_over() {
     let cluster = server();
     let start = |name: &str| {
         let mut command = Command::new(binary("agent"));
@@ -91,7 +91,7 @@ fn only_the_lock_holder_saves_and_a_standby_takes_over_and_reports_failures_as_c
 }
 
 #[test]
-fn a_consul_config_file_saves_to_s3_and_a_prefix_is_restored_from_there() {
+fn snapshot_agent_with_a_consul_config_file_saves_a_restorable_snapshot_to_s3() {
     let cluster = server();
     let root = cluster.path("s3");
     fs::create_dir_all(root.join("bucket")).expect("room");
@@ -159,7 +159,7 @@ fn a_consul_config_file_saves_to_s3_and_a_prefix_is_restored_from_there() {
 }
 
 #[test]
-fn save_does_not_delete_the_new_snapshot_when_delete_names_it_by_another_path() {
+fn save_keeps_the_new_snapshot_if_the_delete_flag_has_another_path_to_the_same_file() {
     let cluster = server();
     let [new, old] = ["x.snap", "./x.snap"].map(|name| cluster.path(name).display().to_string());
     let output = cluster["A"].cli(&["snapshot", "save", "-delete", &old, &new]);

@@ -312,7 +312,7 @@ fn a_snapshot_is_saved_to_a_new_directory_before_the_old_one_is_deleted() {
 
 /// The kubelet keeps 12 KiB of termination messages per pod, which must suffice for up to six containers.
 #[test]
-fn save_deletes_only_as_many_snapshots_as_fit_into_its_report() {
+fn save_deletes_only_as_many_snapshots_as_its_termination_message_can_list() {
     let fixture = Fixture::new();
     let long = format!("s3://keep/{0}/{0}/{0}/{0}", "x".repeat(200));
     let older: Vec<String> = (0..10).map(|n| format!("-delete={long}-{n}")).collect();

@@ -202,7 +202,7 @@ fn bytes_read(server: &Agent) -> u64 {
 /// Compares the contents of a snapshot key by key. The cost of a restart must not depend on the number of past writes.
 #[test]
 #[ignore = "make test-all"]
-fn a_large_state_survives_a_snapshot_and_a_restart_reads_only_the_snapshot_and_the_log() {
+fn large_state_is_restored_on_restart_by_reading_only_the_snapshot_and_the_log() {
     let (mut cluster, config) = cluster_with_frequent_snapshots();
     let flags = ["-server", "-config-file", &config];
     cluster["B"].kill();

@@ -148,7 +148,7 @@ fn everything_is_copied_once_by_a_migration() {
 }
 
 #[test]
-fn migration_keeps_query_and_intention_ids_and_fails_on_a_conflict() {
+fn migration_keeps_query_and_intention_ids_and_fails_on_a_query_id_conflict() {
     let cluster = two_clusters(&[]);
     let old = &cluster["D"];
     let new = &cluster["E"];

@@ -120,7 +120,7 @@ fn a_client_keeps_its_services_and_checks_through_upgrades_and_downgrades() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn a_failed_check_reaches_a_server_of_the_last_release_after_its_token_is_deleted() {
+fn check_failure_is_synced_to_a_server_of_the_last_release_after_token_deletion() {
     let cluster = start(&released_agent(LAST_RELEASE), &binary("agent"));
     register_api(&cluster);
     let token = format!("/v1/acl/token/{APP_ID}?token={ROOT}");

@@ -42,7 +42,7 @@ fn a_start_that_fails_on_a_busy_port_leaves_no_cluster_directory() {
 }
 
 #[test]
-fn a_single_local_cluster_is_shown_with_its_pids_and_can_be_resumed_after_down() {
+fn local_cluster_status_shows_pids_and_up_resumes_the_cluster_after_down() {
     let cluster = LocalCluster::new("{servers: 1}");
     // Earlier releases left such a directory behind after a failed start.
     let leftover = cluster.folder.path().join(".consulcluster/other");

@@ -8,7 +8,7 @@ use super::local::{LocalCluster, path};
 use crate::bootstrap::clone::copy;
 
 #[test]
-fn a_copied_directory_is_refused_until_it_is_cloned_and_then_runs_beside_the_original() {
+fn copied_cluster_directory_can_run_beside_the_original_only_after_cloning() {
     let spec = "{servers: 3, clients: 1}";
     let original = LocalCluster::new(spec);
     let second = LocalCluster::new(spec);

@@ -110,7 +110,7 @@ fn a_cluster_that_was_stopped_in_a_rollout_starts_with_the_edited_spec() {
 }
 
 #[test]
-fn a_failing_step_is_printed_once_and_the_next_step_is_printed_too() {
+fn retried_step_is_printed_only_once_and_does_not_hide_later_steps() {
     let cluster = LocalCluster::new("{servers: 1}");
     let _up = cluster.up();
     cluster.wait_until_steady(1);
@@ -200,7 +200,7 @@ fn start_second_bootstrap_server(cluster: &LocalCluster, data: &Path) -> Child {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_second_bootstrap_server_joins_the_cluster_again() {
+fn operator_rejoins_a_server_that_has_bootstrapped_its_own_cluster() {
     let cluster = LocalCluster::new("{servers: 3}");
     cluster.operator("up", &["--detach"]).success();
     let id = cluster.status()["status"]["clusterID"].clone();
@@ -274,7 +274,7 @@ fn a_second_bootstrap_server_joins_the_cluster_again() {
 }
 
 #[test]
-fn a_refused_server_of_another_cluster_is_reported_and_the_cluster_stays_ready() {
+fn join_by_a_server_of_another_cluster_raises_an_alarm_and_the_cluster_stays_ready() {
     let cluster = LocalCluster::new("{servers: 3}");
     let _up = cluster.up();
     cluster.wait_until_steady(3);

@@ -68,7 +68,7 @@ fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {
 }
 
 #[test]
-fn agents_that_deny_requests_are_managed_with_the_tokens_in_the_file() {
+fn cluster_with_default_deny_acls_starts_only_if_the_spec_has_the_operators_tokens() {
     let spec = |tokens: &str| {
         let acl = format!("enabled: true, default_policy: deny, tokens: {{{tokens}}}");
         format!("{{servers: 3, config: {{acl: {{{acl}}}}}}}")
@@ -148,7 +148,7 @@ fn a_downgrade_across_a_data_format_is_rejected_with_an_error() {
 }
 
 #[test]
-fn an_interrupted_start_reports_what_is_left_behind() {
+fn interrupted_up_command_reports_that_the_cluster_was_not_ready() {
     let cluster = LocalCluster::new("{servers: 1}");
     let agent = cluster.dir().with_extension("sh");
     fs::write(&agent, "#!/bin/sh\nkill $PPID\n").unwrap();

@@ -9,7 +9,7 @@ use tests::{Http, eventually, run};
 use super::local::{LocalCluster, condition, path};
 
 #[test]
-fn up_performs_the_manual_bootstrap_from_a_file() {
+fn up_command_bootstraps_a_cluster_with_the_same_steps_as_a_manual_bootstrap() {
     let spec = "{servers: 3, clients: 2, config: {ui_config: {enabled: true}}}";
     let cluster = LocalCluster::new(spec);
     let output = cluster
@@ -254,7 +254,7 @@ fn a_single_server_runs_without_the_bootstrap_flag_and_gives_a_warning() {
 
 #[test]
 #[ignore = "make test-all"]
-fn without_a_file_three_servers_and_two_clients_start() {
+fn up_command_without_a_spec_file_starts_three_servers_and_two_clients() {
     let cluster = LocalCluster::new("{}");
     let mut arguments = cluster.arguments("up");
     arguments.retain(|word| *word != cluster.file().display().to_string());

@@ -95,7 +95,7 @@ fn identity(server: &AclServer, service: &str) -> String {
 }
 
 #[test]
-fn client_without_the_default_policy_protects_the_data_of_the_cluster() {
+fn client_without_default_deny_still_enforces_the_acl_policy_of_the_servers() {
     for settings in ["", ALLOW] {
         let mut server = AclServer::new();
         let web = identity(&server, "web");
@@ -176,7 +176,7 @@ fn client_without_the_default_policy_protects_the_data_of_the_cluster() {
 }
 
 #[test]
-fn client_denies_connections_like_its_servers_unless_an_intention_policy_allows_them() {
+fn authorize_on_a_client_uses_the_servers_default_deny_unless_an_intention_policy_is_set() {
     let allow = &["-default-intention-policy=allow"][..];
     let connection =
         json!({"Target": "db", "ClientCertURI": "spiffe://test.consul/ns/default/dc/dc1/svc/web"});
@@ -201,7 +201,7 @@ fn client_denies_connections_like_its_servers_unless_an_intention_policy_allows_
 }
 
 #[test]
-fn client_keeps_the_server_policy_while_offline_and_drops_it_when_servers_disable_acls() {
+fn client_persists_the_servers_acl_policy_until_the_servers_disable_acls() {
     let mut server = AclServer::new();
     let cluster = &mut server.cluster;
     let line = "PUT agent/maintenance?enable=false";
@@ -236,7 +236,7 @@ fn client_without_acls_resolves_no_token_while_the_servers_allow_by_default() {
 }
 
 #[test]
-fn client_without_acls_resolves_tokens_while_one_server_has_acls_disabled() {
+fn client_without_acls_rejects_unknown_tokens_even_if_one_server_has_acls_disabled() {
     let mut server = AclServer::new();
     let cluster = &mut server.cluster;
     let join = format!("-retry-join={}", cluster.address("A"));
@@ -277,7 +277,7 @@ fn client_without_acls_registers_configured_services_with_the_agent_or_default_t
 }
 
 #[test]
-fn alias_check_in_a_config_file_falls_back_to_the_agent_token_if_its_own_is_denied() {
+fn configured_alias_check_uses_the_agent_token_if_its_own_token_is_denied() {
     let mut server = AclServer::new();
     let web = server
         .token("web", r#"service "web" { policy = "write" }"#)
@@ -297,7 +297,7 @@ fn alias_check_in_a_config_file_falls_back_to_the_agent_token_if_its_own_is_deni
 }
 
 #[test]
-fn status_names_clients_with_an_acl_mismatch_or_a_failure_only_with_node_read() {
+fn status_shows_the_names_of_problem_clients_only_to_tokens_with_node_read() {
     let mut server = AclServer::new();
     let operator = server.token("operator", r#"operator = "read""#).secret;
     let cluster = &mut server.cluster;

@@ -101,7 +101,7 @@ fn a_server_sends_no_log_line_to_a_deleted_token() {
 }
 
 #[test]
-fn a_reload_keeps_a_token_set_through_the_api_and_warns_about_the_unused_setting() {
+fn reload_keeps_a_token_set_by_api_and_warns_that_the_configured_token_is_unused() {
     for persists in [false, true] {
         let server = AclServer::with(&format!(
             r#"enable_token_persistence = {persists} tokens {{ initial_management = "{MANAGEMENT_TOKEN}" default = "anonymous" }}"#
@@ -128,7 +128,7 @@ fn a_reload_keeps_a_token_set_through_the_api_and_warns_about_the_unused_setting
 }
 
 #[test]
-fn a_bootstrap_secret_keeps_its_case_and_its_token_can_drop_its_own_policies() {
+fn bootstrap_token_with_an_uppercase_secret_can_remove_its_own_policies() {
     let server = AclServer::with("");
     let secret = MANAGEMENT_TOKEN.to_uppercase();
     let token = eventually("the bootstrap", || {

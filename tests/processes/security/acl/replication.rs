@@ -204,7 +204,7 @@ fn text(value: &Value, key: &str) -> String {
 }
 
 #[test]
-fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
+fn policies_roles_and_global_tokens_are_replicated_and_local_tokens_are_kept() {
     let both = Datacenters::new(MANAGEMENT_TOKEN);
     both.wait_for_replication();
     let primary = both.primary();
@@ -560,7 +560,7 @@ fn replication_with_a_read_only_token_copies_nothing_and_reports_the_error() {
 }
 
 #[test]
-fn without_token_replication_tokens_are_resolved_in_the_primary_and_bootstrap_is_refused() {
+fn secondary_without_token_replication_resolves_tokens_in_the_primary() {
     let mut dc1 = Cluster::new();
     let mut dc2 = Cluster::new();
     start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
@@ -602,7 +602,7 @@ fn without_token_replication_tokens_are_resolved_in_the_primary_and_bootstrap_is
 }
 
 #[test]
-fn without_token_replication_a_secondary_that_has_its_own_acls_keeps_them() {
+fn secondary_without_token_replication_keeps_its_existing_acls() {
     const NEW_TOKEN: &str = "88888888-1f0e-49f1-8d0f-6a7b9c3e4d21";
     let both = Datacenters::restarted_with(&settings_without_token_replication(NEW_TOKEN));
     eventually("the primary datacenter is reachable", || {
@@ -634,7 +634,7 @@ fn without_token_replication_a_secondary_that_has_its_own_acls_keeps_them() {
 }
 
 #[test]
-fn a_secondary_cannot_bootstrap_a_primary_without_acls_and_denies_unresolved_tokens() {
+fn acl_bootstrap_in_a_secondary_is_refused_if_the_primary_has_acls_disabled() {
     let mut dc1 = Cluster::new();
     let mut dc2 = Cluster::new();
     dc1["A"].start(&["-server", "-bootstrap"]);
@@ -659,7 +659,7 @@ fn a_secondary_cannot_bootstrap_a_primary_without_acls_and_denies_unresolved_tok
 }
 
 #[test]
-fn a_token_outlives_its_policy_and_the_down_policy_grants_no_access_to_acls() {
+fn token_survives_policy_deletion_and_down_policy_allow_grants_no_acl_access() {
     let mut both = Datacenters::of_servers(r#"token_ttl = "1h" down_policy = "allow""#);
     let policy = both.create("policy", &json!({"Name": "unused"}));
     let policy = format!("/v1/acl/policy/{}", text(&policy, "ID"));
@@ -678,7 +678,7 @@ fn a_token_outlives_its_policy_and_the_down_policy_grants_no_access_to_acls() {
 }
 
 #[test]
-fn a_deregistration_is_not_blocked_by_a_write_that_waits_for_an_unresponsive_primary() {
+fn write_waiting_for_an_unresponsive_primary_does_not_block_a_deregistration() {
     let both = Datacenters::of_servers(r#"token_ttl = "1ms""#);
     let secondary = both.secondary();
     let token = both.create(
@@ -705,7 +705,7 @@ fn a_deregistration_is_not_blocked_by_a_write_that_waits_for_an_unresponsive_pri
 }
 
 #[test]
-fn a_secondary_does_not_revive_a_deleted_token_on_restore_and_rejects_bootstrap_after_promotion() {
+fn deleted_token_is_removed_again_after_a_snapshot_restore_in_a_secondary() {
     let both = Datacenters::of_servers("enable_token_replication = true");
     let token = both.create("token", &json!({}));
     let token = format!("/v1/acl/token/{}", text(&token, "AccessorID"));
@@ -723,7 +723,7 @@ fn a_secondary_does_not_revive_a_deleted_token_on_restore_and_rejects_bootstrap_
 }
 
 #[test]
-fn a_secondary_without_acl_objects_forwards_a_logout_and_refuses_a_bootstrap_after_its_promotion() {
+fn secondary_without_acl_data_forwards_logout_and_refuses_bootstrap_once_promoted() {
     let both = Datacenters::of_servers("");
     let primary = both.primary();
     let issuer = Issuer::new("a");

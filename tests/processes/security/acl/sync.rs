@@ -212,7 +212,7 @@ fn a_check_update_with_a_cached_token_does_not_wait_for_the_servers() {
 }
 
 #[test]
-fn other_requests_wait_for_a_slow_server_to_revalidate_their_token() {
+fn listing_agent_services_waits_for_a_slow_server_to_revalidate_the_token() {
     let (cluster, _) = server_and_client(r#"token_ttl = "1ms""#);
     let [secret, accessor] = token(
         &cluster,
@@ -251,7 +251,7 @@ fn client_that_gets_acls_before_the_servers_applies_its_default_policy() {
 }
 
 #[test]
-fn only_tokens_from_the_api_are_persisted() {
+fn only_agent_tokens_set_through_the_api_are_persisted() {
     let (cluster, _) = server_and_client("enable_token_persistence = true");
     put(
         &cluster,

@@ -33,7 +33,7 @@ fn wait_for_check(agent: &Agent, status: &str, part: &str) {
 }
 
 #[test]
-fn failing_or_shared_storage_loses_no_snapshot() {
+fn snapshot_rotation_deletes_nothing_on_storage_errors_and_keeps_other_clusters_files() {
     let cluster = server();
     let other = server();
     let agent = &cluster["A"];
@@ -100,7 +100,7 @@ fn failing_or_shared_storage_loses_no_snapshot() {
 }
 
 #[test]
-fn a_token_that_cannot_lock_makes_the_check_critical_until_the_token_file_is_replaced() {
+fn snapshot_agent_check_is_critical_until_its_token_file_has_a_token_with_session_write() {
     let mut cluster = Cluster::new();
     let acl = format!(
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" }} }}"#
