@@ -130,7 +130,7 @@ fn pages_offer_only_actions_that_the_token_allows() {
 }
 
 #[test]
-fn pages_report_server_failures() {
+fn web_interface_passes_its_browser_tests_for_server_outages() {
     let mut cluster = Cluster::new();
     for name in SERVERS {
         cluster[name].set_common_flags(&["-ui"]);
