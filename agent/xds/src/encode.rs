@@ -19,7 +19,7 @@ const USUAL_JSON_BYTES: usize = 2048;
 /// Envoy's protobuf descriptors, decoded when the first proxy connects.
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let descriptors = include_bytes!("../descriptors/envoy.binpb");
-    DescriptorPool::decode(&descriptors[..]).expect("every test of this crate decodes them")
+    DescriptorPool::decode(&descriptors[..]).expect("the embedded Envoy descriptors are valid")
 });
 
 /// An xDS resource type.
@@ -124,7 +124,8 @@ impl Kind {
     }
 
     fn descriptor(self) -> MessageDescriptor {
-        descriptor(self.type_url()).expect("the descriptors have every type of resources")
+        descriptor(self.type_url())
+            .expect("the embedded Envoy descriptors include every resource type")
     }
 }
 

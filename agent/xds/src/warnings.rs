@@ -176,12 +176,12 @@ fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
             let place = format!("Listeners[{at}].Services[{number}]");
             let own: &crate::model::GatewayLimits = &service.limits;
             if *limits.entry(&service.name).or_insert(own) != own && service.name != "*" {
-                warnings.push(format!("{place} gets the limits and health check of the first listener with that service: give both the same"));
+                warnings.push(format!("{place} gets the limits and health check of the first listener with that service: give both the same settings"));
             }
             for host in &service.hosts {
                 let first = *owners.entry(host.to_lowercase()).or_insert(number);
                 if first != number {
-                    warnings.push(format!("{place}.Hosts has {host:?}, which leads to Services[{first}]: give each host to one service"));
+                    warnings.push(format!("{place}.Hosts has {host:?}, which already leads to Services[{first}]: give each host to only one service"));
                 }
             }
             warnings.extend(mistakes::of_headers(&place, &service.headers));

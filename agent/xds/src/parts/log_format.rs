@@ -96,7 +96,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn unknown_variables_are_found_at_any_depth() {
+    fn unknown_variables_in_a_nested_json_log_format_produce_a_warning() {
         let problem = |text: &str| {
             let format = json!({"a": [{"b": text}], "c": 1}).to_string();
             super::access_log_problem(&json!({"Enabled": true, "JSONFormat": format}))

@@ -190,7 +190,7 @@ pub(crate) fn problem(settings: &Tls) -> Option<&'static str> {
         None | Some("TLS_AUTO" | NEWEST)
     );
     (allows_newest && !settings.cipher_suites.is_empty()).then_some(
-        "CipherSuites does not apply to TLS 1.3, which is preferred: to enforce it, set the maximum version to TLSv1_2",
+        "CipherSuites does not apply to TLS 1.3, which is preferred: to enforce CipherSuites, set the maximum version to TLSv1_2",
     )
 }
 

@@ -93,7 +93,7 @@ fn taken_address(upstream: &Upstream, others: &[Upstream], datacenter: &str) -> 
     };
     let [first, second] = [other, upstream].map(|upstream| id_of(upstream, datacenter));
     Some(format!(
-        "the upstreams {first:?} and {second:?} both have {address}: change one"
+        "the upstreams {first:?} and {second:?} both have {address}: change one of them"
     ))
 }
 

@@ -19,7 +19,7 @@ use agent_state::entries::gateways::INGRESS;
 use agent_state::entries::intentions::ANY;
 
 /// The warning for a listener that fails [`has_complete_sds`].
-pub(crate) const INCOMPLETE_SDS: &str = "is left out: TLS.SDS needs ClusterName and CertResource, and in a service also Hosts and an HTTP listener";
+pub(crate) const INCOMPLETE_SDS: &str = "is left out: TLS.SDS needs ClusterName and CertResource; a service with TLS.SDS also needs Hosts and an HTTP listener";
 
 /// A service behind a listener.
 struct Backend<'a> {

@@ -429,22 +429,22 @@ fn recreated_listener_does_not_use_the_route_of_its_draining_predecessor() {
 
 proptest! {
     #[test]
-    fn guarantees_hold_during_random_xds_configuration_changes(story in story(0, 0)) {
+    fn xds_stream_invariants_hold_during_random_configuration_changes(story in story(0, 0)) {
         check(story);
     }
 
     #[test]
-    fn guarantees_hold_with_rejections_by_envoy(story in story(20, 0)) {
+    fn xds_stream_invariants_hold_when_envoy_rejects_updates(story in story(20, 0)) {
         check(story);
     }
 
     #[test]
-    fn guarantees_hold_with_reconnects_by_envoy(story in story(0, 3)) {
+    fn xds_stream_invariants_hold_when_envoy_reconnects(story in story(0, 3)) {
         check(story);
     }
 
     #[test]
-    fn guarantees_hold_with_rejections_and_reconnects_by_envoy(story in story(10, 3)) {
+    fn xds_stream_invariants_hold_when_envoy_rejects_updates_and_reconnects(story in story(10, 3)) {
         check(story);
     }
 }

@@ -143,7 +143,7 @@ fn route_switches_after_its_new_cluster_is_ready_and_before_the_old_one_is_remov
 }
 
 #[test]
-fn intentions_do_not_wait_for_clusters() {
+fn route_with_intentions_is_sent_before_new_clusters_are_acknowledged() {
     let mut proxy = Proxy::running();
     let mut new = config("b", "2");
     new[3].has_intentions = true;
@@ -220,7 +220,7 @@ fn the_old_cluster_is_not_removed_while_the_proxy_rejects_the_new_route() {
 }
 
 #[test]
-fn after_a_reconnect_only_differences_and_endpoints_are_sent() {
+fn reconnected_proxy_gets_only_changed_resources_and_its_endpoints() {
     let mut proxy = Proxy::default();
     let mut has = config("a", "1");
     has.extend([
@@ -257,7 +257,7 @@ fn after_a_reconnect_only_differences_and_endpoints_are_sent() {
 }
 
 #[test]
-fn a_name_gets_updates_only_while_it_is_subscribed() {
+fn proxy_gets_updates_of_a_resource_only_while_subscribed_to_it() {
     let mut proxy = Proxy::running();
     let resource_names_unsubscribe = vec!["a".to_owned()];
     proxy
@@ -286,7 +286,7 @@ fn subscriptions_to_unknown_names_are_limited() {
 }
 
 #[test]
-fn retry_rejected_resends_a_rejected_listener() {
+fn rejected_listener_is_resent_on_retry() {
     let mut proxy = Proxy::running();
     proxy
         .stream
@@ -299,7 +299,7 @@ fn retry_rejected_resends_a_rejected_listener() {
 }
 
 #[test]
-fn a_starting_proxy_gets_the_endpoints_of_its_first_clusters_before_any_other_cluster() {
+fn starting_proxy_gets_no_cluster_update_until_it_has_its_initial_endpoints() {
     let mut proxy = Proxy::default();
     proxy.configure(config("a", "1"));
     proxy.subscribe(Cluster, &[]);
@@ -357,7 +357,7 @@ fn constantly_changing_cluster_does_not_block_the_first_listeners_and_routes() {
 }
 
 #[test]
-fn constantly_changing_cluster_blocks_no_failover_route_or_removal() {
+fn constantly_changing_cluster_does_not_block_updates_of_other_resources() {
     let mut proxy = Proxy::running();
     let mut round = |number: u8, replies: &[Kind], expected: &[&str]| {
         let mut new = config("member", "2");
@@ -377,7 +377,7 @@ fn constantly_changing_cluster_blocks_no_failover_route_or_removal() {
 }
 
 #[test]
-fn route_that_keeps_changing_with_its_cluster_is_delayed_only_once() {
+fn route_waits_for_only_one_update_of_a_constantly_changing_cluster() {
     let mut proxy = Proxy::running();
     let changed = |content: &str| {
         let mut new = config("a", content);
@@ -442,7 +442,7 @@ fn the_fallback_for_a_rejected_certificate_is_sent_before_any_other_certificate(
 }
 
 #[test]
-fn rejection_state_is_tracked_per_resource() {
+fn updating_one_rejected_cluster_leaves_the_other_marked_as_rejected() {
     let mut proxy = Proxy::running();
     for name in ["x", "y"] {
         proxy.stream.update(Arc::new(resource(Cluster, name, "")));

@@ -92,7 +92,7 @@ fn another_datacenter_is_reached_directly_or_through_gateways() {
 }
 
 #[test]
-fn unreachable_datacenter_blocks_nothing_and_keeps_existing_endpoints() {
+fn upstream_in_an_unreachable_datacenter_gets_a_listener_and_placeholder_endpoints() {
     let unavailable = vec![Need::Instances(Selection::new(Source::Mesh, "api", "dc2"))];
     let served = web(
         &World {

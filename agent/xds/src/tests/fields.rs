@@ -130,7 +130,7 @@ fn is_warned_about(kind: &str, path: &str) -> bool {
 }
 
 #[test]
-fn every_entry_field_is_applied_or_warned_about_or_irrelevant_to_proxies() {
+fn no_config_entry_field_for_proxies_is_silently_ignored() {
     let examples = examples();
     let encoder = Encoder::default();
     let unchanged: Vec<_> = examples

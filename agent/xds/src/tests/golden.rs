@@ -33,7 +33,7 @@ fn world() -> World {
 }
 
 #[test]
-fn tcp_sidecar() {
+fn tcp_sidecar_matches_the_golden_file() {
     let mut world = world();
     world.entry(json!({"Kind": "service-intentions", "Name": "web", "Sources": [{"Name": "a.b", "Action": "deny"}]}));
     let limits = json!({"limits": [{"max_connections": 5}], "passive_health_check": {"interval": "3s", "max_failures": 2}});
@@ -48,7 +48,7 @@ fn tcp_sidecar() {
 }
 
 #[test]
-fn http_sidecar_with_a_discovery_chain() {
+fn http_sidecar_with_a_discovery_chain_matches_the_golden_file() {
     let mut world = world();
     let logs =
         json!({"Enabled": true, "Type": "file", "Path": "/log", "TextFormat": "%RESPONSE_CODE%"});
@@ -75,7 +75,7 @@ fn http_sidecar_with_a_discovery_chain() {
 }
 
 #[test]
-fn transparent_sidecar() {
+fn transparent_sidecar_matches_the_golden_file() {
     let mut world = world();
     world.denies_by_default = true;
     world.instance(
@@ -95,7 +95,7 @@ fn transparent_sidecar() {
 }
 
 #[test]
-fn ingress_gateway() {
+fn ingress_gateway_matches_the_golden_file() {
     let mut world = world();
     world.entry(json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
     let shop = json!({
@@ -114,7 +114,7 @@ fn ingress_gateway() {
 }
 
 #[test]
-fn api_gateway() {
+fn api_gateway_matches_the_golden_file() {
     let mut world = world();
     world.entry(json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
     world.entry(json!({"Kind": "file-system-certificate", "Name": "shop", "Certificate": "/shop.pem", "PrivateKey": "/shop.key"}));
@@ -136,7 +136,7 @@ fn api_gateway() {
 }
 
 #[test]
-fn terminating_gateway() {
+fn terminating_gateway_matches_the_golden_file() {
     let mut world = World::default();
     world.instance(
         "dc1",
@@ -158,7 +158,7 @@ fn terminating_gateway() {
 }
 
 #[test]
-fn mesh_gateway() {
+fn mesh_gateway_matches_the_golden_file() {
     let mut world = world();
     world.instance(
         "dc2",

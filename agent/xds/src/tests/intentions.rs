@@ -104,7 +104,7 @@ fn rbac_rules_agree_with_authorize_for_every_combination_of_wildcards() {
 }
 
 #[test]
-fn the_first_matching_permission_decides_or_else_the_default_policy() {
+fn first_matching_permission_applies_and_unmatched_requests_get_the_default_policy() {
     for denies_by_default in [true, false] {
         let mut world = World {
             denies_by_default,

@@ -95,7 +95,7 @@ fn header_that_cannot_be_set_is_removed_from_the_request() {
 }
 
 #[test]
-fn gateway_fallback_omits_values_that_only_envoy_can_validate() {
+fn fallback_routes_of_a_gateway_omit_values_that_envoy_might_reject() {
     let served = ingress(&[
         router(
             "api",
@@ -150,7 +150,7 @@ fn wildcard_destination_address_is_omitted_from_the_shared_listener() {
 }
 
 #[test]
-fn balancers_logs_and_hosts_that_envoy_would_reject_are_warned_about() {
+fn load_balancer_log_and_host_settings_that_envoy_would_reject_produce_warnings() {
     let resolver = |balancer: Value| json!({"Kind": "service-resolver", "Name": "a", "LoadBalancer": balancer});
     let logs =
         |logs: Value| json!({"Kind": "proxy-defaults", "Name": "global", "AccessLogs": logs});
@@ -222,7 +222,7 @@ fn host_shared_by_two_services_produces_a_warning() {
 }
 
 #[test]
-fn destination_does_not_hide_a_registered_service_with_the_same_name() {
+fn gateway_has_separate_clusters_for_a_destination_and_a_service_with_the_same_name() {
     let mut world = World::default();
     world.instance(
         "dc1",
@@ -303,7 +303,7 @@ fn a_service_named_star_gets_no_route_configuration() {
 }
 
 #[test]
-fn different_spellings_of_a_destination_address_are_matched_once() {
+fn equivalent_spellings_of_a_destination_address_produce_a_single_match() {
     let serve = |protocol: &str| {
         let destination = json!({"Addresses": ["fd00::1", "fd00:0::1", "a:80"], "Port": 80});
         World::default()

@@ -139,7 +139,7 @@ fn the_fallback_of_a_public_listener_is_the_same_listener_without_access_logs() 
 }
 
 #[test]
-fn a_missing_certificate_blocks_a_sidecar_but_only_that_service_on_a_gateway() {
+fn missing_certificate_blocks_a_whole_sidecar_but_only_one_service_of_a_gateway() {
     let unavailable = vec![Need::Leaf {
         service: "web".to_owned(),
         hosts: Vec::new(),
@@ -201,7 +201,7 @@ fn a_bracketed_ipv6_bind_address_does_not_fall_back_to_all_addresses() {
 }
 
 #[test]
-fn an_ingress_gateway_asks_for_no_name_that_the_ca_would_refuse() {
+fn ingress_certificate_omits_host_names_that_the_ca_would_refuse() {
     let service = json!({"Name": "api", "Hosts": ["*.dc1.consul", "shop.example"]});
     let listener = json!({"Port": 443, "Protocol": "http", "Services": [service]});
     let mut world = World::default();

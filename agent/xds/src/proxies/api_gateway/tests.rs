@@ -38,7 +38,7 @@ fn tls(served: &Served) -> &Value {
 }
 
 #[test]
-fn matches_have_the_precedence_of_the_gateway_api() {
+fn routes_are_ordered_by_the_match_precedence_of_the_gateway_api() {
     let path = |how: &str, value: &str| json!({"Path": {"Match": how, "Value": value}});
     let present = json!([{"Match": "present", "Name": "x"}]);
     let ranked = [
@@ -185,7 +185,7 @@ fn policies_that_cannot_be_enforced_deny_requests() {
 }
 
 #[test]
-fn leaf_certificate_contains_no_server_names() {
+fn gateway_certificate_omits_host_names_that_would_match_consul_servers() {
     let mut world = world(json!({"TLS": {"MinVersion": "TLSv1_2"}}), to_web());
     let hostnames = ["a.b", "server.dc1.consul", "*.dc1.consul"];
     world.entry(json!({"Kind": "http-route", "Name": "s", "Parents": [{"Name": "edge"}], "Hostnames": hostnames, "Rules": to_web()}));
@@ -235,7 +235,7 @@ fn service_with_weight_0_gets_requests_only_if_all_weights_are_0() {
 }
 
 #[test]
-fn router_of_a_single_service_is_combined_with_the_rules_matches() {
+fn service_router_applies_within_a_rule_that_has_a_single_service() {
     let matches = json!([{"Path": {"Match": "prefix", "Value": "/a"}}]);
     let mut world = world(
         json!({}),
@@ -311,7 +311,7 @@ fn grpc_and_http2_listeners_serve_http_routes() {
 }
 
 #[test]
-fn the_first_passive_health_check_of_a_service_applies() {
+fn first_passive_health_check_wins_if_rules_disagree_about_a_service() {
     let rule = |limits: Value| json!({"Services": [{"Name": "web", "Limits": limits}]});
     let checked = |failures: u32| rule(json!({"PassiveHealthCheck": {"MaxFailures": failures}}));
     let rules = json!([rule(json!({})), checked(3), checked(2)]);
