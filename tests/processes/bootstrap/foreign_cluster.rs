@@ -39,7 +39,7 @@ fn joining_two_clusters_fails_with_an_error_that_names_the_probably_accidental_o
         assert!(ids.iter().all(|id| text.contains(id)), "{text}");
         assert!(text.contains("(voters: 3, log index: "), "{text}");
         assert!(
-            text.contains("that of 'D' is probably the stray one"),
+            text.contains("the cluster of 'D' is probably the stray one"),
             "{text}"
         );
     }

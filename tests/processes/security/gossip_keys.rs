@@ -142,13 +142,13 @@ fn agents_with_another_key_or_none_cannot_join_and_both_sides_log_why() {
         assert!(output.contains("closed"), "{output}");
     }
     cluster["A"].wait_for_line("No installed keys could decrypt the message");
-    cluster["A"].wait_for_line("it is not encrypted, but encrypt_verify_incoming requires it");
+    cluster["A"].wait_for_line("is not encrypted, but encrypt_verify_incoming requires");
     // A join in the other direction fails as well.
     let e = cluster.address("E");
     cluster["A"].cli(&["join", &e]).failure();
     let f = cluster.address("F");
     cluster["A"].cli(&["join", &f]).failure();
-    cluster["F"].wait_for_line("it is encrypted, and this node has no gossip key");
+    cluster["F"].wait_for_line("is encrypted, and this node has no gossip key");
     wait_for_all(&cluster);
     let info = cluster["A"].cli(&["info"]).success();
     assert!(info.contains("encrypted = true"), "{info}");

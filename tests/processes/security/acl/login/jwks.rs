@@ -126,7 +126,7 @@ fn logins_fail_while_the_key_server_is_untrusted_or_its_answer_invalid() {
     config["JWKSCACert"] = json!(new_authority().cert);
     create_method(&http, "stranger", &config);
     let why = refused(&http, "stranger", &bearer);
-    assert!(why.contains("its keys cannot be fetched"), "{why}");
+    assert!(why.contains("keys cannot be fetched"), "{why}");
     assert!(why.contains("certificate"), "{why}");
     for (name, status, body, wanted) in [
         (
