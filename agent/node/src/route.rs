@@ -57,6 +57,10 @@ pub(super) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a request that does not wait for a change.
 const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 
+/// Without a leader, a retry fails within this time, because a dead server is detected in 3 s. A retry that lasts longer has been
+/// waiting at a leader, so its failure starts a new outage.
+const FAILED_RETRY_TIME_MAX: Duration = Duration::from_secs(4);
+
 /// Retry interval while there is no leader. On clients it grows with the number of agents, so that all of them together
 /// retry at most 10,000 times a second.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -130,29 +134,35 @@ impl Router {
 
     /// Repeats `attempt` while there is no leader, until `rpc_hold_timeout` or the request's deadline.
     ///
-    /// The hold timeout starts at the first failure rather than at the call, because a blocking query may wait a long time before
-    /// it fails.
+    /// The hold timeout starts at the first failure of each outage, because a blocking query may wait long enough to meet
+    /// several outages.
     pub(super) async fn retry_while_leaderless<T, F>(
         &self,
-        mut deadline: Instant,
+        deadline: Instant,
         attempt: impl Fn() -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output: Into<Result<T, Error>>>,
     {
+        let mut hold_end = deadline;
+        let mut last_retry: Option<Instant> = None;
         loop {
             match attempt().await.into() {
                 Err(error @ (Error::NoLeader | Error::NoServers | Error::NoRoom(_))) => {
                     let now = Instant::now();
-                    // Only the first failure shortens the deadline.
-                    deadline = deadline.min(now + self.config.rpc_hold_timeout);
-                    if now >= deadline {
+                    let is_new_outage =
+                        last_retry.is_none_or(|at| now - at > FAILED_RETRY_TIME_MAX);
+                    if is_new_outage {
+                        hold_end = deadline.min(now + self.config.rpc_hold_timeout);
+                    }
+                    if now >= hold_end {
                         return Err(self.count_failure(error));
                     }
                 }
                 result => return result.map_err(|error| self.count_failure(error)),
             }
-            Box::pin(self.wait_for_leader(deadline)).await;
+            Box::pin(self.wait_for_leader(hold_end)).await;
+            last_retry = Some(Instant::now());
         }
     }
 
