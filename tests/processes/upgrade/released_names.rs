@@ -19,12 +19,11 @@ const LITERALS: [(&str, &str); 3] = [
     ("reason", "operator"),
 ];
 
-/// The sources of `agent::client`, with the modules that it re-exports.
-const CLIENT: [&str; 3] = [
-    "agent/client/src",
-    "agent/types/src/archive.rs",
-    "agent/types/src/pem.rs",
-];
+/// The sources of `agent::client`, with the module that it re-exports as a whole.
+const CLIENT: [&str; 2] = ["agent/client/src", "agent/types/src/archive.rs"];
+
+/// The module from which `agent::client` re-exports single functions.
+const PEM: &str = "agent/types/src/pem.rs";
 
 /// Lines of the list: a kind, and a name.
 type Names = BTreeSet<String>;
@@ -60,8 +59,20 @@ fn published(programs: &Path, read: impl Fn(&str) -> String) -> Names {
     }
     let values = yaml("charts/consulcluster-operator/values.yaml");
     add_paths(&mut names, "value ", &values, |value| value);
-    names.extend(signatures(&CLIENT.map(read).concat()));
+
+    let client = CLIENT.map(&read).concat();
+    names.extend(signatures(&client));
+    names.extend(signatures(&read(PEM)).filter(|signature| is_reexported(signature, &client)));
     names
+}
+
+/// Whether the code of the client has a `pub use` for this function of [`PEM`].
+fn is_reexported(signature: &str, client: &str) -> bool {
+    let exports = client.split("pub use agent_types::pem::").skip(1);
+    exports
+        .filter_map(|rest| rest.split(';').next())
+        .flat_map(|list| list.split(['{', ',', '}']))
+        .any(|name| signature.starts_with(&format!("client fn {}(", name.trim())))
 }
 
 /// The signatures of all public functions, each on one line.

@@ -80,14 +80,6 @@ pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     pem::certificates(pem).map_err(|error| error.to_string())
 }
 
-/// Parses the certificates in a PEM text, which may have none.
-///
-/// # Errors
-/// If the text is damaged.
-pub fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    pem::all(pem).map_err(|error| error.to_string())
-}
-
 /// Checks that a PEM text has CA certificates.
 ///
 /// # Errors
@@ -237,7 +229,7 @@ fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, PairError
 /// A message about the first invalid certificate.
 pub fn roots(pem: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    for root in all(pem)? {
+    for root in pem::all(pem).map_err(|error| error.to_string())? {
         roots.add(root).map_err(|error| error.to_string())?;
     }
     Ok(roots)
