@@ -12,7 +12,7 @@ use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, escape, table};
 use agent_client::Client;
 use agent_client::api::catalog::Node;
-use agent_client::api::{self, Request, Slashes};
+use agent_client::api::{self, Request};
 
 #[derive(Subcommand)]
 #[command(defer = true)]
@@ -139,7 +139,7 @@ async fn find_nodes(flags: &NodesFlags, client: &Client) -> Result<(Vec<Node>, b
         }
     }
     let request = match flags.service.as_ref().filter(|name| !name.is_empty()) {
-        Some(service) => api::catalog::service(service, Slashes::Kept),
+        Some(service) => api::catalog::service(service),
         None => api::catalog::nodes(),
     };
     let (mut nodes, may_be_filtered) =
@@ -238,7 +238,7 @@ async fn find_services(
 ) -> Result<(BTreeMap<String, Vec<String>>, bool), Failure> {
     let failed = "Error listing services";
     if let Some(node) = flags.node.as_ref().filter(|name| !name.is_empty()) {
-        let request = api::catalog::node(node, Slashes::Kept).params(flags.server.params());
+        let request = api::catalog::node(node).params(flags.server.params());
         let (found, may_be_filtered) = list(client, &request, failed).await?;
         let mut services: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for service in found.into_iter().flat_map(|on| on.services.into_values()) {

@@ -35,24 +35,6 @@ pub mod snapshot;
 
 pub use request::{Param, Request, Unparsed};
 
-/// How slashes in an object's name are encoded in a request path. Agents accept both forms.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Slashes {
-    /// Slashes stay `/`, which is what Consul's CLI sends.
-    Kept,
-    /// Slashes become `%2F`, so that the name is one path segment.
-    Escaped,
-}
-
-impl Slashes {
-    fn escape(self, name: &str) -> String {
-        match self {
-            Self::Kept => escape_path(name),
-            Self::Escaped => escape_segment(name),
-        }
-    }
-}
-
 /// The response to a request that creates an object with a new ID.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Created {
@@ -80,7 +62,7 @@ pub fn query<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) ->
     text
 }
 
-/// Escapes `text` for use as one segment of a URL path.
+/// Escapes `text` for use as one segment of a URL path. Agents decode the path before routing, so `%2F` reaches them as a slash.
 fn escape_segment(text: &str) -> String {
     encode(text, COMPONENT).into_owned()
 }

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::decide::Report;
 use crate::Failure;
+use agent_client::api;
 use agent_client::api::session::{NewSession, Session};
-use agent_client::api::{self, Slashes};
 use agent_client::{Client, KvPut};
 use agent_data_dir::takeover::plan::{Plan, Server};
 
@@ -174,7 +174,7 @@ impl Board<'_> {
     async fn sessions(&self, node: &str, plan: &Plan) -> Result<Vec<Session>, Failure> {
         // Use a stale read, because Consul may already have lost its quorum: a follower stops Consul as soon as it has seen the
         // sessions of all servers.
-        let request = api::session::on_node(node, Slashes::Kept).stale();
+        let request = api::session::on_node(node).stale();
         let mut sessions = self.0.send(&request).await.map_err(failed)?;
         sessions.retain(|session| session.name == session_name(plan));
         Ok(sessions)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Request, Slashes, escape_path};
+use super::{Request, escape_path, escape_segment};
 
 /// A catalog node. The entries for service instances contain the same node fields.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -64,13 +64,13 @@ pub fn services() -> Request<BTreeMap<String, Vec<String>>> {
 }
 
 /// Lists the node of each instance of a service.
-pub fn service(name: &str, slashes: Slashes) -> Request<Vec<Node>> {
-    Request::get(format!("/v1/catalog/service/{}", slashes.escape(name)))
+pub fn service(name: &str) -> Request<Vec<Node>> {
+    Request::get(format!("/v1/catalog/service/{}", escape_segment(name)))
 }
 
 /// Reads the services of a node; `None` if the node does not exist.
-pub fn node(name: &str, slashes: Slashes) -> Request<Option<NodeServices>> {
-    Request::get(format!("/v1/catalog/node/{}", slashes.escape(name)))
+pub fn node(name: &str) -> Request<Option<NodeServices>> {
+    Request::get(format!("/v1/catalog/node/{}", escape_segment(name)))
 }
 
 /// Reads a node and its services. Unlike in [`node`], the services are a list, not a map.

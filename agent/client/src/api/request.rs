@@ -213,7 +213,7 @@ impl Client {
 
 #[cfg(test)]
 mod tests {
-    use crate::api::{Slashes, acl, catalog, kv, session};
+    use crate::api::{acl, catalog, kv, session};
 
     #[test]
     fn parameters_are_escaped_and_keep_their_order() {
@@ -231,15 +231,8 @@ mod tests {
     }
 
     #[test]
-    fn slashes_in_a_name_are_escaped_only_on_request() {
-        assert_eq!(
-            catalog::node("a/b", Slashes::Kept).path,
-            "/v1/catalog/node/a/b"
-        );
-        assert_eq!(
-            catalog::node("a/b", Slashes::Escaped).path,
-            "/v1/catalog/node/a%2Fb"
-        );
+    fn slashes_in_a_node_name_are_escaped() {
+        assert_eq!(catalog::node("a/b").path, "/v1/catalog/node/a%2Fb");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{Created, Request, Slashes, escape_segment};
+use super::{Created, Request, escape_segment};
 
 /// The fields of a session that this project uses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -84,6 +84,6 @@ pub fn destroy(id: &str) -> Request {
 }
 
 /// Lists the sessions of a node.
-pub fn on_node(node: &str, slashes: Slashes) -> Request<Vec<Session>> {
-    Request::get(format!("/v1/session/node/{}", slashes.escape(node)))
+pub fn on_node(node: &str) -> Request<Vec<Session>> {
+    Request::get(format!("/v1/session/node/{}", escape_segment(node)))
 }

@@ -1,6 +1,6 @@
 //! Removes what a sync has created, when a direction is turned off or the sync is deleted.
 
-use agent_client::api::{Slashes, catalog};
+use agent_client::api::catalog;
 use k8s_openapi::api::core::v1::Service;
 use kube::api::ListParams;
 use kube::{Api, Resource as _, ResourceExt as _};
@@ -115,7 +115,7 @@ impl Task {
         // Check for instances that ACLs hide. That can only happen with an external cluster, because the cleanup of a
         // ConsulCluster uses a management token.
         if self.spec.external.is_some() {
-            let request = catalog::node(node, Slashes::Escaped);
+            let request = catalog::node(node);
             registered.is_filtered = consul.execute(request).await?.is_filtered;
         }
         for transaction in removal(&registered, owner) {

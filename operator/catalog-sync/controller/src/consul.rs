@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_client::api::{Request, Slashes, catalog, health, kv};
+use agent_client::api::{Request, catalog, health, kv};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
@@ -222,7 +222,7 @@ impl Consul {
     /// Reads a node with its services and checks.
     pub(super) async fn read_node(&self, node: &str) -> Result<Registered, Blocker> {
         // Parse each response before fetching the next, so that only one is in memory.
-        let services = catalog::node(node, Slashes::Escaped);
+        let services = catalog::node(node);
         let registered = Registered::read(&self.get_large(services).await?);
         let checks = self.get_large(health::node(node)).await?;
         let registered = registered.and_then(|it| it.with_checks(&checks));
@@ -257,7 +257,7 @@ impl Consul {
     /// The indexes of the services and of the checks of a node, without the content.
     pub(super) async fn node_indexes(&self, node: &str) -> Result<[u64; 2], Blocker> {
         // Use filters that match nothing, because only the index of each response is needed.
-        let services = catalog::node(node, Slashes::Escaped).filter(r#"ID == """#);
+        let services = catalog::node(node).filter(r#"ID == """#);
         let checks = health::node(node).filter(r#"CheckID == """#);
         Ok([
             self.execute(services).await?.index,

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use agent_client::api::Slashes;
 use agent_client::api::session::{self, NewSession, Session};
 use http::StatusCode;
 use tokio::time::Instant;
@@ -57,9 +56,7 @@ impl Heartbeat {
     /// Takes over the session of a previous operator process, or creates a new session. With a live session, the instances pass
     /// their checks again.
     pub(super) async fn begin(&mut self, consul: &Consul) -> Result<(), Blocker> {
-        let sessions = consul
-            .execute(session::on_node(&self.node, Slashes::Escaped))
-            .await?;
+        let sessions = consul.execute(session::on_node(&self.node)).await?;
         let mut sessions = sessions
             .json::<Option<Vec<Session>>>()?
             .into_iter()

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use agent_client::api::{Slashes, catalog, health};
+use agent_client::api::{catalog, health};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -112,7 +112,7 @@ impl Catalog {
         let mut hidden = BTreeMap::new();
         let began = Instant::now();
         for name in sources.difference(&self.names) {
-            let request = catalog::service(name, Slashes::Escaped);
+            let request = catalog::service(name);
             let reply = consul.execute(request).await?;
             // The token may have regained its read permission since the list was read.
             let instances: Option<Vec<IgnoredAny>> = reply.json()?;
