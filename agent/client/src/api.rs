@@ -6,8 +6,8 @@
 //! Documents that callers print, edit or pass on are [`serde_json::Value`], so that unknown fields are kept.
 
 use bytes::Bytes;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer};
 
 use crate::{Client, Error, Response};
 use agent_types::percent::{COMPONENT, PATH, encode};
@@ -65,12 +65,6 @@ pub fn query<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) ->
 /// Escapes `text` for use as one segment of a URL path. Agents decode the path before routing, so `%2F` reaches them as a slash.
 fn escape_segment(text: &str) -> String {
     encode(text, COMPONENT).into_owned()
-}
-
-fn null_is_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
-    deserializer: D,
-) -> Result<T, D::Error> {
-    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
 impl Client {

@@ -15,6 +15,7 @@ pub mod formats;
 pub mod go_base64;
 pub mod go_bool;
 pub mod go_hash;
+pub mod go_json;
 mod gossip_key;
 pub mod live_keys;
 pub mod name;

@@ -22,7 +22,7 @@ pub struct Spec {
     /// Command line for a shell.
     pub command: String,
     /// Program and arguments, instead of `command`.
-    #[serde(deserialize_with = "null_is_empty")]
+    #[serde(deserialize_with = "crate::go_json::null_is_default")]
     pub args: Vec<String>,
     /// Content of a script to run instead of `command` or `args`.
     #[serde(with = "base64")]
@@ -30,10 +30,6 @@ pub struct Spec {
     /// Time without output after which the caller gives up on a node; in nanoseconds on the wire.
     #[serde(with = "nanoseconds")]
     pub wait: Duration,
-}
-
-fn null_is_empty<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
-    Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
 mod base64 {

@@ -63,7 +63,7 @@ pub struct AgentMember {
     #[serde(default)]
     pub port: u16,
     /// Gossip tags.
-    #[serde(default, deserialize_with = "super::null_is_default")]
+    #[serde(default, deserialize_with = "agent_types::go_json::null_is_default")]
     pub tags: BTreeMap<String, String>,
     /// Status.
     #[serde(default)]

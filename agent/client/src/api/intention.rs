@@ -28,10 +28,10 @@ pub struct Intention {
     /// `allow` or `deny`; empty if the intention has L7 permissions instead.
     pub action: String,
     /// The L7 permissions.
-    #[serde(deserialize_with = "super::null_is_default")]
+    #[serde(deserialize_with = "agent_types::go_json::null_is_default")]
     pub permissions: Vec<Value>,
     /// Metadata.
-    #[serde(deserialize_with = "super::null_is_default")]
+    #[serde(deserialize_with = "agent_types::go_json::null_is_default")]
     pub meta: BTreeMap<String, String>,
     /// If several intentions match, the one with the highest precedence applies.
     pub precedence: i64,
