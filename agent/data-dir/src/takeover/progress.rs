@@ -189,9 +189,8 @@ fn gossip_keys(config: &Config) -> io::Result<Vec<hmac::Key>> {
     }
 
     let text = text_file::read(&file).map_err(io::Error::other)?;
-    let damaged = || io::Error::other(format!("{} is damaged", file.display()));
-    let keys: Vec<String> = serde_json::from_str(&text).map_err(|_| damaged())?;
-    keys.iter()
-        .map(|key| Ok(for_hmac(&key.parse().map_err(|_| damaged())?)))
-        .collect()
+    // Discard the parser's error, because it may quote a key.
+    let keys: Vec<GossipKey> = serde_json::from_str(&text)
+        .map_err(|_| io::Error::other(format!("{} is damaged", file.display())))?;
+    Ok(keys.iter().map(for_hmac).collect())
 }
