@@ -82,7 +82,7 @@ pub(crate) enum Error {
          or set spec.recovery.moveAside if the other servers have a leader"
     )]
     ForeignVolume { owner: String, here: String },
-    #[error(transparent)]
+    #[error("{}", .0.with_remedy())]
     Takeover(#[from] takeover::Error),
     #[error("Error starting agent: {0}")]
     Start(#[from] StartError),

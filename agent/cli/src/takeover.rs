@@ -263,9 +263,7 @@ fn ensure(holds: bool, message: impl FnOnce() -> String) -> Result<(), Failure> 
 fn with_next(next: &str) -> impl FnOnce(Failure) -> Failure {
     move |failure| match failure {
         Failure::Message(text) => {
-            let text = text
-                .trim_end_matches(takeover::CANCEL)
-                .trim_end_matches(['.', ' ']);
+            let text = text.trim_end_matches(['.', ' ']);
             Failure::Message(format!("{text}.\nNext: {next}"))
         }
         other => other,

@@ -64,7 +64,7 @@ To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}
     #[error("{0} is in use, so Consul may still be running on this data directory: stop it first")]
     Running(String),
     #[error(
-        "Consul has begun an election (term {prepared}, now {found}), so {leader} may lack writes, and the swap must be cancelled. {CANCEL}"
+        "Consul has begun an election (term {prepared}, now {found}), so {leader} may lack writes, and the swap must be cancelled."
     )]
     Election {
         prepared: u64,
@@ -72,7 +72,7 @@ To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}
         leader: String,
     },
     #[error(
-        "this server was Consul's leader, and its last snapshot was not saved, so the swap must be cancelled. {CANCEL}"
+        "this server was Consul's leader, and its last snapshot was not saved, so the swap must be cancelled."
     )]
     NotSaved,
     #[error(
@@ -80,13 +80,25 @@ To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}
     )]
     Written,
     #[error(
-        "Consul could still accept writes, because these servers are not waiting for its data: {0}. Replace Consul there, or see in their logs why they do not start, and try again. {CANCEL}"
+        "Consul could still accept writes, because these servers are not waiting for its data: {0}. Replace Consul there, or see in their logs why they do not start, and try again."
     )]
     NotWaiting(String),
     #[error("{0} contains no Consul data that was taken over: nothing was changed")]
     NotTakenOver(PathBuf),
     #[error(transparent)]
     Registrations(#[from] consul_files::Error),
+}
+
+impl Error {
+    /// The message for an agent that fails to start. It ends with [`CANCEL`] if cancelling the takeover is a remedy.
+    pub fn with_remedy(&self) -> String {
+        match self {
+            Self::Election { .. } | Self::NotSaved | Self::NotWaiting(_) => {
+                format!("{self} {CANCEL}")
+            }
+            _ => self.to_string(),
+        }
+    }
 }
 
 /// Takes over the locked data directory if Consul was the last to use it. Returns addresses to join in that case.
