@@ -95,7 +95,7 @@ fn observe(
         id: node.node_id,
         name: node.name.clone(),
         address: node.addr,
-        member_status: member.map_or_else(|| "none".to_owned(), |m| m.status.to_string()),
+        member_status: member.map(|member| member.status),
         version: member
             .and_then(|m| m.tags.get("build"))
             .map_or_else(String::new, |build| {
@@ -123,7 +123,7 @@ fn observe(
 /// stall.
 fn is_healthy(server: &ServerHealth, status: &agent_raft::Status, config: &Autopilot) -> bool {
     let trailing = status.last_index.saturating_sub(server.last_index);
-    server.member_status == Status::Alive.to_string()
+    server.member_status == Some(Status::Alive)
         && server
             .last_contact
             .is_some_and(|age| age <= config.last_contact_threshold)

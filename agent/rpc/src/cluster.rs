@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use agent_gossip::KeyringOp;
+use agent_gossip::{KeyringOp, Status};
 use agent_types::coordinate::Coordinate;
 use agent_types::diagnosis::CatalogHealth;
 
@@ -46,8 +46,9 @@ pub struct ServerHealth {
     pub name: String,
     /// Server RPC address.
     pub address: SocketAddr,
-    /// Status in gossip: `alive`, `leaving`, `left`, `failed`, or `none` when gossip does not know the server.
-    pub member_status: String,
+    /// Status in gossip; `None` when gossip does not know the server.
+    #[serde(with = "status_name")]
+    pub member_status: Option<Status>,
     /// Consul version that the server reports in its `build` tag.
     pub version: String,
     /// Whether the server is the leader.
@@ -64,6 +65,38 @@ pub struct ServerHealth {
     pub voter: bool,
     /// Time of the last change of `healthy`, in milliseconds since the Unix epoch.
     pub stable_since_ms: u64,
+}
+
+impl ServerHealth {
+    /// The status in gossip as the API shows it: `alive`, `leaving`, `left`, `failed` or `none`.
+    pub fn member_status_name(&self) -> String {
+        status_name::of(self.member_status)
+    }
+}
+
+/// The wire format of [`ServerHealth::member_status`], which is the name of the status.
+mod status_name {
+    use agent_gossip::Status;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn of(status: Option<Status>) -> String {
+        status.map_or_else(|| "none".to_owned(), |status| status.to_string())
+    }
+
+    pub(super) fn serialize<S: Serializer>(
+        status: &Option<Status>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&of(*status))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Status>, D::Error> {
+        let name = String::deserialize(from)?;
+        let all = [Status::Alive, Status::Leaving, Status::Left, Status::Failed];
+        Ok(all.into_iter().find(|status| status.to_string() == name))
+    }
 }
 
 /// Health of all servers of the Raft configuration.

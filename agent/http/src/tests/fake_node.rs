@@ -270,7 +270,7 @@ impl Api for Arc<FakeNode> {
             id: Uuid::from_u128(n.into()),
             name: format!("s{n}"),
             address: SocketAddr::from(([127, 0, 0, n], 8300)),
-            member_status: "alive".to_owned(),
+            member_status: Some(agent_gossip::Status::Alive),
             version: "1.19.0".to_owned(),
             leader,
             last_contact: Some(Duration::from_micros(u64::from(n - 1) * 1500)),

@@ -34,7 +34,7 @@ fn health_without_leader(server: &RaftServer, observed: &ClusterObservations) ->
         id: server.id,
         name: server.node.clone(),
         address: server.address,
-        member_status: member.map_or_else(|| "none".to_owned(), |m| m.status.to_string()),
+        member_status: member.map(|member| member.status),
         version: version.unwrap_or_default().to_owned(),
         leader: false,
         last_contact: None,

@@ -194,7 +194,7 @@ fn bring_back(observed: &ClusterObservations, missing: &[&ServerHealth]) -> Vec<
     // Gossip reconnects by itself only to failed members, so the other missing servers need `agent join`.
     let unlisted = down
         .iter()
-        .filter(|server| server.member_status != "failed");
+        .filter(|server| server.member_status != Some(Status::Failed));
     let mut steps: Vec<Step> = unlisted
         .map(|server| {
             let text = format!("If {} is running, join it:", server.name);

@@ -70,8 +70,7 @@ fn warning(kind: Kind, what: String, steps: Vec<Step>) -> Problem {
 /// Whether a server responds to the leader although gossip has declared it failed.
 fn lacks_only_gossip(server: &ServerHealth) -> bool {
     let age = server.last_contact;
-    server.member_status == Status::Failed.to_string()
-        && age.is_some_and(|age| age <= RESPONSE_AGE_MAX)
+    server.member_status == Some(Status::Failed) && age.is_some_and(|age| age <= RESPONSE_AGE_MAX)
 }
 
 fn unhealthy_server(
@@ -92,15 +91,15 @@ fn unhealthy_server(
     // `force-leave` has no effect on this agent.
     let is_alive_here =
         member(observed, server.id).is_some_and(|member| member.status == Status::Alive);
-    let status = match server.member_status.as_str() {
-        "failed" if is_alive_here => "alive",
+    let status = match server.member_status {
+        Some(Status::Failed) if is_alive_here => Some(Status::Alive),
         status => status,
     };
     Some(match status {
-        "leaving" => return None,
+        Some(Status::Leaving) => return None,
         // `non_voters` reports this server.
-        "alive" if !server.voter && is_alive_here => return None,
-        "alive" => {
+        Some(Status::Alive) if !server.voter && is_alive_here => return None,
+        Some(Status::Alive) => {
             let contact = match last_contact(server) {
                 Some(age) => format!("it last answered the leader {age} ago"),
                 None => "it has not answered the leader yet".to_owned(),
@@ -117,7 +116,7 @@ fn unhealthy_server(
                 vec![Step::agent(text, "status", &[]).on(name)],
             )
         }
-        "failed" if lacks_only_gossip(server) => warning(
+        Some(Status::Failed) if lacks_only_gossip(server) => warning(
             Kind::ServerDown,
             format!("Server {name} responds to the leader, but gossip does not reach it."),
             vec![
@@ -129,12 +128,12 @@ fn unhealthy_server(
                 )),
             ],
         ),
-        "failed" => warning(
+        Some(Status::Failed) => warning(
             Kind::ServerDown,
             format!("Server {name} has failed: it is not running, or is unreachable."),
             vec![start, force_leave(name)],
         ),
-        _ => {
+        Some(Status::Left) | None => {
             let text = format!("If {name} is permanently gone, remove it instead:");
             let peer = format!("-id={}", server.id);
             warning(
@@ -179,7 +178,7 @@ impl Cluster<'_> {
     fn repair_first(&self) -> Option<Step> {
         let (leaving, broken): (Vec<_>, Vec<_>) = self
             .broken()
-            .partition(|server| server.member_status == Status::Leaving.to_string());
+            .partition(|server| server.member_status == Some(Status::Leaving));
         let names = |servers: &[&ServerHealth]| {
             list(&Vec::from_iter(servers.iter().map(|server| &server.name)))
         };

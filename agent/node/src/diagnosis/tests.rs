@@ -53,7 +53,7 @@ fn server(n: u8) -> ServerHealth {
         id: Uuid::from_u128(n.into()),
         name: format!("s{n}"),
         address: ([127, 0, 0, n], 8300).into(),
-        member_status: "alive".to_owned(),
+        member_status: Some(Status::Alive),
         version: "1.19.0".to_owned(),
         leader: n == 1,
         last_contact: Some(Duration::from_micros(2500)),
@@ -93,7 +93,7 @@ impl Cluster {
     /// Makes server `n` unresponsive, with this gossip status.
     fn lose(&mut self, n: usize, status: Status) {
         self.member(n).status = status;
-        self.servers[n - 1].member_status = status.to_string();
+        self.servers[n - 1].member_status = Some(status);
         self.servers[n - 1].last_contact = Some(Duration::from_secs(9));
         self.servers[n - 1].healthy = false;
     }
@@ -356,7 +356,7 @@ fn after_leave() -> Cluster {
     cluster.observed.members.truncate(1);
     cluster.observed.statuses.truncate(1);
     for server in &mut cluster.servers[1..] {
-        server.member_status = "none".to_owned();
+        server.member_status = None;
         server.healthy = false;
     }
     let remembered = (cluster.servers[1].id, ([127, 0, 0, 2], 9301).into());
