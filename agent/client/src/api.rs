@@ -27,6 +27,7 @@ pub mod keyring;
 pub mod kv;
 pub mod operator;
 pub mod peering;
+pub mod prepared_query;
 pub mod raft;
 mod request;
 pub mod service;

@@ -17,6 +17,11 @@ pub fn set_ca_configuration(configuration: &impl Serialize) -> Request {
     Request::put(CA_CONFIGURATION_PATH).with_json(configuration)
 }
 
+/// Reads the CA's root certificates from the servers.
+pub fn ca_roots() -> Request<Value> {
+    Request::get("/v1/connect/ca/roots")
+}
+
 /// Lists the status of all proxies. The function is generic because the response type is defined in `agent-rpc`, which depends on
 /// this crate.
 pub fn proxy_status<T>() -> Request<T> {

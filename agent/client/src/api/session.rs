@@ -83,6 +83,11 @@ pub fn destroy(id: &str) -> Request {
     Request::put(format!("/v1/session/destroy/{}", escape_segment(id)))
 }
 
+/// Lists all sessions.
+pub fn list() -> Request<Vec<Session>> {
+    Request::get("/v1/session/list")
+}
+
 /// Lists the sessions of a node.
 pub fn on_node(node: &str) -> Request<Vec<Session>> {
     Request::get(format!("/v1/session/node/{}", escape_segment(node)))

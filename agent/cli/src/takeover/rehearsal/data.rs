@@ -11,7 +11,8 @@ use super::compare::{Differences, Kind, list};
 use super::{Consul, Findings, text};
 use crate::Failure;
 use crate::takeover::scratch::Scratch;
-use agent_client::{Client, archive, escape_path};
+use agent_client::api::{self, Request, acl};
+use agent_client::{Client, archive};
 use agent_data_dir::consul_snapshot::ConsulSnapshot;
 use agent_data_dir::takeover::{awaited, first_state};
 use agent_env::Env;
@@ -36,8 +37,6 @@ const MEMORY_FACTOR: u64 = 32;
 
 /// Prefix of the IDs of built-in policies, whose rules depend on the version.
 const BUILT_IN: &str = "00000000-0000-0000-0000-";
-
-const SESSION_LIST: &str = "/v1/session/list";
 
 const KEYS: Kind = kind("keys", &["KVS"], &["Key"]);
 const SESSIONS: Kind = Kind {
@@ -170,7 +169,7 @@ pub(super) async fn check(consul: &Consul, findings: &mut Findings) -> Result<()
 impl Comparison<'_> {
     async fn all(&mut self, consul: &Consul) {
         // Compare sessions and their keys first, because sessions are not renewed on the temporary server and would expire.
-        self.compare(&SESSIONS, SESSION_LIST).await;
+        self.compare(&SESSIONS, api::session::list()).await;
         self.keys().await;
         self.queries().await;
         self.catalog().await;
@@ -181,10 +180,11 @@ impl Comparison<'_> {
             return;
         }
         let settings = &consul.about["DebugConfig"];
-        self.compare(&ENTRIES, "/v1/config/").await;
+        // An empty kind lists the entries of all kinds.
+        self.compare(&ENTRIES, api::config_entry::list("")).await;
         if settings["ConnectEnabled"] == true {
-            self.compare(&INTENTIONS, "/v1/connect/intentions").await;
-            self.compare(&ROOTS, "/v1/connect/ca/roots").await;
+            self.compare(&INTENTIONS, api::intention::list()).await;
+            self.compare(&ROOTS, api::connect::ca_roots()).await;
         }
         if settings["ACLsEnabled"] == true {
             self.acls().await;
@@ -193,14 +193,13 @@ impl Comparison<'_> {
 
     async fn keys(&mut self) {
         if self.snapshot.size <= LISTED_BYTES_MAX {
-            self.compare(&KEYS, "/v1/kv/?recurse").await;
+            self.compare(&KEYS, api::kv::list("")).await;
             return;
         }
         let store = self.store;
         let step = self.sample_step(&KEYS, store.kv_entries().count());
         for entry in store.kv_entries().step_by(step) {
-            self.compare(&KEYS, &format!("/v1/kv/{}", escape_path(entry.key())))
-                .await;
+            self.compare(&KEYS, api::kv::get(entry.key())).await;
         }
     }
 
@@ -208,14 +207,14 @@ impl Comparison<'_> {
     /// conditions that this agent lacks.
     async fn queries(&mut self) {
         let mut failing = BTreeSet::new();
-        for query in self.compare(&QUERIES, "/v1/query").await {
+        for query in self.compare(&QUERIES, api::prepared_query::list()).await {
             if text(&query["Template"], "Type").is_empty() {
                 continue;
             }
             // Append a suffix to the name, because the catch-all template has an empty name, which cannot be used in the path.
             let name = text(&query, "Name");
-            let path = format!("/v1/query/{}~/explain", escape_path(name));
-            let explained = self.ours.get(&path).await;
+            let request = api::prepared_query::explain(&format!("{name}~"));
+            let explained = self.ours.response_to(&request).await;
             if explained.is_ok_and(|response| is_invalid(response.status)) {
                 failing.insert(name.to_owned());
             }
@@ -230,12 +229,12 @@ impl Comparison<'_> {
     }
 
     async fn catalog(&mut self) {
-        self.compare(&CHECKS, "/v1/health/state/any").await;
-        let nodes = self.compare(&NODES, "/v1/catalog/nodes").await;
+        self.compare(&CHECKS, api::health::state("any")).await;
+        let nodes = self.compare(&NODES, api::catalog::nodes()).await;
         let mut has_proxies = false;
         for node in nodes.iter().step_by(self.sample_step(&NODES, nodes.len())) {
-            let path = format!("/v1/catalog/node/{}", escape_path(text(node, "Node")));
-            let services = self.compare(&SERVICES, &path).await;
+            let request = api::catalog::node(text(node, "Node"));
+            let services = self.compare(&SERVICES, request).await;
             has_proxies |= services
                 .iter()
                 .any(|service| !text(service, "Kind").is_empty());
@@ -248,23 +247,24 @@ impl Comparison<'_> {
     }
 
     async fn acls(&mut self) {
-        self.compare(&ROLES, "/v1/acl/roles").await;
-        self.compare(&RULES, "/v1/acl/binding-rules").await;
+        self.compare(&ROLES, acl::list(acl::Kind::Role)).await;
+        self.compare(&RULES, acl::list(acl::Kind::BindingRule))
+            .await;
         // Also read these objects individually, because the lists omit auth method configurations, policy rules and, before
         // Consul 1.11, token secrets.
-        for (kind, plural, singular, id) in [
-            (&METHODS, "auth-methods", "auth-method", "Name"),
-            (&POLICIES, "policies", "policy", "ID"),
-            (&TOKENS, "tokens", "token", "AccessorID"),
+        for (kind, acl_kind, id) in [
+            (&METHODS, acl::Kind::AuthMethod, "Name"),
+            (&POLICIES, acl::Kind::Policy, "ID"),
+            (&TOKENS, acl::Kind::Token, "AccessorID"),
         ] {
-            let mut objects = self.compare(kind, &format!("/v1/acl/{plural}")).await;
+            let mut objects = self.compare(kind, acl::list(acl_kind)).await;
             objects.retain(|object| object["SecretID"].is_null());
             for object in objects
                 .iter()
                 .step_by(self.sample_step(kind, objects.len()))
             {
-                let path = format!("/v1/acl/{singular}/{}", escape_path(text(object, id)));
-                self.compare(kind, &path).await;
+                self.compare(kind, acl::read(acl_kind, text(object, id)))
+                    .await;
             }
         }
     }
@@ -283,11 +283,12 @@ impl Comparison<'_> {
     }
 
     /// Compares the responses to one query, and returns Consul's objects.
-    async fn compare(&mut self, kind: &'static Kind, path: &str) -> Vec<Value> {
+    async fn compare<T>(&mut self, kind: &'static Kind, request: Request<T>) -> Vec<Value> {
         if self.abandoned.contains(kind) {
             return Vec::new();
         }
-        self.try_compare(kind, path).await.unwrap_or_else(|error| {
+        let compared = self.try_compare(kind, &request.returning()).await;
+        compared.unwrap_or_else(|error| {
             self.abandoned.insert(kind);
             self.warnings
                 .push(format!("Not all {} were compared: {error}", kind.name));
@@ -298,13 +299,13 @@ impl Comparison<'_> {
     async fn try_compare(
         &mut self,
         kind: &'static Kind,
-        path: &str,
+        request: &Request<Value>,
     ) -> Result<Vec<Value>, agent_client::Error> {
-        let objects = read(&self.consul, kind, path).await?;
+        let objects = read(&self.consul, kind, request).await?;
         if objects.is_empty() {
             return Ok(objects);
         }
-        let ours = read(&self.ours, kind, path).await?;
+        let ours = read(&self.ours, kind, request).await?;
         let mut found = kind.compare(self.snapshot.index, &objects, &ours);
         let now = Timestamp::now();
         found.retain(|(object, _)| !is_exempt(kind, object, &self.failed_nodes, now));
@@ -317,7 +318,7 @@ impl Comparison<'_> {
                 .is_ok_and(|id| self.store.session(&id).is_some())
         };
         if found.iter().any(|(object, _)| had_session(object)) {
-            let sessions = read(&self.ours, &SESSIONS, SESSION_LIST).await?;
+            let sessions = read(&self.ours, &SESSIONS, &api::session::list().returning()).await?;
             let living: BTreeSet<_> = sessions.iter().map(|session| text(session, "ID")).collect();
             found
                 .retain(|(object, _)| !had_session(object) || living.contains(text(object, field)));
@@ -342,8 +343,12 @@ fn is_exempt(kind: &Kind, object: &Value, failed_nodes: &BTreeSet<String>, now: 
 }
 
 /// The objects in the response to a query.
-async fn read(client: &Client, kind: &Kind, path: &str) -> Result<Vec<Value>, agent_client::Error> {
-    let mut body: Value = match client.get_json(path).await {
+async fn read(
+    client: &Client,
+    kind: &Kind,
+    request: &Request<Value>,
+) -> Result<Vec<Value>, agent_client::Error> {
+    let mut body = match client.send(request).await {
         Err(agent_client::Error::Status { status, body }) if is_absent(status, &body) => {
             Value::Null
         }
