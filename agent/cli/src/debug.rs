@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io};
 use agent_client::api::{self, Request};
-use agent_client::{Client, Error, Response};
+use agent_client::{Client, Error};
 use agent_types::duration::{self, GoDuration};
 
 mod archive;
@@ -304,11 +304,6 @@ impl Plan {
                 None => return Err(CaptureError::Closed { target }),
             }
         }
-    }
-
-    async fn get(&self, path: &str, time: Duration) -> Result<Response, Error> {
-        let client = self.client.with_timeout(time);
-        client.get(path).await.and_then(Response::success)
     }
 }
 

@@ -6,6 +6,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{CaptureError, Plan};
 use agent_client::Error;
+use agent_client::api::{Request, agent};
 
 /// Extra time that a response may take beyond the duration of its profile.
 const SLACK: Duration = Duration::from_secs(30);
@@ -16,14 +17,14 @@ pub(super) async fn capture(plan: &Plan, end: Instant) -> Result<(), CaptureErro
         return Ok(());
     }
     // Fetch the heap profile first, to fail early: an agent that does not serve it serves no other profile either.
-    download(plan, "heap", "heap.prof", SLACK).await?;
-    let seconds = plan.duration.as_secs();
+    download(plan, agent::profile("heap"), "heap.prof", SLACK).await?;
+    let seconds = plan.duration.as_secs().to_string();
     let long = plan.duration + SLACK;
-    let profile = format!("profile?seconds={seconds}");
-    let trace = format!("trace?seconds={seconds}");
+    let profile = agent::profile("profile").param("seconds", &seconds);
+    let trace = agent::profile("trace").param("seconds", &seconds);
     let (profile, trace, regular) = tokio::join!(
-        download(plan, &profile, "profile.prof", long),
-        download(plan, &trace, "trace.out", long),
+        download(plan, profile, "profile.prof", long),
+        download(plan, trace, "trace.out", long),
         at_intervals(plan, end),
     );
     profile.and(trace).and(regular)
@@ -36,15 +37,21 @@ async fn at_intervals(plan: &Plan, end: Instant) -> Result<(), CaptureError> {
         next += plan.interval;
         let folder = jiff::Timestamp::now().strftime("%Y-%m-%dT%H-%M-%SZ");
         for name in ["heap", "goroutine"] {
-            download(plan, name, &format!("{folder}/{name}.prof"), SLACK).await?;
+            let file = format!("{folder}/{name}.prof");
+            download(plan, agent::profile(name), &file, SLACK).await?;
         }
     }
     Ok(())
 }
 
 /// Downloads a profile into a file.
-async fn download(plan: &Plan, what: &str, file: &str, time: Duration) -> Result<(), CaptureError> {
-    match plan.get(&format!("/debug/pprof/{what}"), time).await {
+async fn download(
+    plan: &Plan,
+    request: Request,
+    file: &str,
+    time: Duration,
+) -> Result<(), CaptureError> {
+    match plan.client.with_timeout(time).execute(&request).await {
         Ok(response) => {
             let written = plan.write(file, &response.body);
             written.map_err(CaptureError::ProfileNotWritten)

@@ -166,6 +166,11 @@ pub fn force_leave(node: &str) -> Request {
     Request::put(format!("/v1/agent/force-leave/{}", escape_segment(node)))
 }
 
+/// Downloads a Go profile, such as `heap`. Only Consul's agents have profiles.
+pub fn profile(name: &str) -> Request {
+    Request::get(format!("/debug/pprof/{}", escape_segment(name)))
+}
+
 /// Reloads the agent's configuration files.
 pub fn reload() -> Request {
     Request::put("/v1/agent/reload")
