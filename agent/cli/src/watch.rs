@@ -227,7 +227,7 @@ fn watched(flags: &Flags) -> Result<Watched, Failure> {
     match (flags.filter.as_str(), flags.kind.as_str()) {
         ("", _) => Ok(watched),
         (filter, "services" | "nodes" | "service" | "checks") => {
-            Ok(watched.with("filter", Some(filter.to_owned())))
+            Ok(watched.with("filter", Some(filter)))
         }
         (_, kind) => Err(Failure::Message(format!(
             "A watch of the type {kind} has no -filter"
@@ -262,7 +262,7 @@ mod tests {
         let args: Vec<_> = args.iter().map(|&a| a.to_owned()).collect();
         let flags = flags::parse(&args).expect("valid flags");
         match watched(&flags) {
-            Ok(watched) => Ok(watched.url(Vec::new())),
+            Ok(watched) => Ok(watched.url().to_owned()),
             Err(Failure::Message(text)) => Err(text),
             Err(other) => panic!("{other:?}"),
         }

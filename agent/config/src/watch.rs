@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use agent_client::{Client, Response, escape_path, query};
+use agent_client::api::{self, Request};
+use agent_client::{Client, Response};
 use agent_state::CheckStatus;
 use agent_types::event;
 
@@ -61,10 +62,8 @@ pub enum TargetError {
 /// The query of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Watched {
-    /// Path of the API, without parameters.
-    path: String,
-    /// Parameters of the query.
-    params: Vec<(&'static str, Option<String>)>,
+    /// The request, without the parameters that make it block.
+    request: Request<Value>,
     /// Whether the response is a list with one element, which is the watched data.
     is_single: bool,
     /// Whether the response is a list of keys.
@@ -95,73 +94,67 @@ impl Target<'_> {
     /// # Errors
     /// A parameter is missing, or contradicts another.
     pub fn query(&self) -> Result<Watched, TargetError> {
-        let required = |value: &str, name: &'static str| match value {
-            "" => Err(TargetError::MissingParameter(name)),
-            value => Ok(escape_path(value)),
-        };
-        let mut watched = Watched {
-            path: String::new(),
-            params: Vec::new(),
+        Ok(Watched {
+            request: self.request()?,
             is_single: self.kind == "key",
             has_keys: matches!(self.kind, "key" | "keyprefix"),
             has_events: self.kind == "event",
-        };
-        watched.path = match self.kind {
-            "key" => format!("/v1/kv/{}", required(self.key, "key")?),
-            "keyprefix" => {
-                watched.params.push(("recurse", None));
-                format!("/v1/kv/{}", required(self.prefix, "prefix")?)
-            }
-            "services" => "/v1/catalog/services".to_owned(),
-            "nodes" => "/v1/catalog/nodes".to_owned(),
+        })
+    }
+
+    fn request(&self) -> Result<Request<Value>, TargetError> {
+        Ok(match self.kind {
+            "key" => api::kv::get(required(self.key, "key")?).returning(),
+            "keyprefix" => api::kv::list(required(self.prefix, "prefix")?).returning(),
+            "services" => api::catalog::services().returning(),
+            "nodes" => api::catalog::nodes().returning(),
             "service" => {
-                let tags = self.tags.iter().map(|tag| ("tag", Some(tag.clone())));
-                watched.params.extend(tags);
+                let tags = self.tags.iter().map(|tag| ("tag", Some(tag.as_str())));
+                let request = api::health::service(required(self.service, "service")?).params(tags);
                 if self.passing_only {
-                    watched.params.push(("passing", Some("1".to_owned())));
+                    request.param("passing", "1")
+                } else {
+                    request
                 }
-                format!("/v1/health/service/{}", required(self.service, "service")?)
             }
             "checks" => match (self.service, self.state) {
-                ("", "") => "/v1/health/state/any".to_owned(),
-                ("", state) => format!("/v1/health/state/{}", escape_path(state)),
-                (service, "") => format!("/v1/health/checks/{}", escape_path(service)),
+                ("", "") => api::health::state("any"),
+                ("", state) => api::health::state(state),
+                (service, "") => api::health::checks(service),
                 _ => return Err(TargetError::ServiceAndState),
             },
-            "event" => {
-                let name = Some(self.name).filter(|name| !name.is_empty());
-                let name = name.map(|name| ("name", Some(name.to_owned())));
-                watched.params.extend(name);
-                "/v1/event/list".to_owned()
-            }
-            "connect_roots" => "/v1/agent/connect/ca/roots".to_owned(),
-            "connect_leaf" => {
-                let service = required(self.service, "service name")?;
-                format!("/v1/agent/connect/ca/leaf/{service}")
-            }
+            "event" if self.name.is_empty() => api::event::list(),
+            "event" => api::event::list().param("name", self.name),
+            "connect_roots" => api::connect::agent_ca_roots(),
+            "connect_leaf" => api::connect::leaf(required(self.service, "service name")?),
             "agent_service" => {
-                let id = required(self.service, "service ID")?;
-                format!("/v1/agent/service/{id}")
+                api::service::read(required(self.service, "service ID")?).returning()
             }
             "" => return Err(TargetError::NoType),
             other => return Err(TargetError::UnknownType(other.to_owned())),
-        };
-        Ok(watched)
+        })
+    }
+}
+
+/// Returns the value of a parameter that must be set.
+fn required<'a>(value: &'a str, name: &'static str) -> Result<&'a str, TargetError> {
+    match value {
+        "" => Err(TargetError::MissingParameter(name)),
+        value => Ok(value),
     }
 }
 
 impl Watched {
     /// Adds a parameter to the query.
     #[must_use]
-    pub fn with(mut self, name: &'static str, value: Option<String>) -> Self {
-        self.params.push((name, value));
+    pub fn with(mut self, name: &str, value: Option<&str>) -> Self {
+        self.request = self.request.params([(name, value)]);
         self
     }
 
-    /// The request path with the query's own parameters, followed by the parameters in `more`.
-    pub fn url(&self, more: Vec<(&str, Option<&str>)>) -> String {
-        let own = self.params.iter().map(|(n, v)| (*n, v.as_deref()));
-        format!("{}{}", self.path, query(more.into_iter().chain(own)))
+    /// The request path with the query's own parameters.
+    pub fn url(&self) -> &str {
+        &self.request.path
     }
 
     /// Waits for data that is newer than `seen`. `params` are added to the query.
@@ -174,18 +167,16 @@ impl Watched {
         params: Vec<(&str, Option<&str>)>,
         seen: &Seen,
     ) -> Result<(Value, Seen), agent_client::Error> {
-        let index = seen.index.to_string();
-        // Rebind, so that the vector can also hold references to the local `index`.
-        let mut all = params;
+        let mut request = self.request.clone().params(params);
         if seen.index > 0 {
-            all.extend([("index", Some(index.as_str())), ("wait", Some(WAIT))]);
+            request = request.blocking(seen.index, WAIT);
         }
         if !seen.hash.is_empty() {
-            all.extend([("hash", Some(seen.hash.as_str())), ("wait", Some(WAIT))]);
+            request = request.param("hash", &seen.hash).param("wait", WAIT);
         }
-        let path = self.url(all);
+
         loop {
-            let response = client.get(&path).await?;
+            let response = client.response_to(&request).await?;
             let next = Seen {
                 index: response.index().unwrap_or(0),
                 hash: response.content_hash().unwrap_or_default().to_owned(),
@@ -199,8 +190,12 @@ impl Watched {
                 return Ok((Value::Null, next));
             }
             let response = Response::success(response)?;
-            let value: Value = serde_json::from_slice(&response.body)
-                .map_err(|source| agent_client::Error::Decode { url: path, source })?;
+            let value: Value = serde_json::from_slice(&response.body).map_err(|source| {
+                agent_client::Error::Decode {
+                    url: request.path,
+                    source,
+                }
+            })?;
             return Ok((self.selected(value, seen), next));
         }
     }

@@ -103,7 +103,7 @@ fn to_watch(layer: &WatchLayer) -> Result<Watch, WatchError> {
     check_keys(layer, kind)?;
     for (name, value) in [("dc", &layer.datacenter), ("filter", &layer.filter)] {
         if !text(value).is_empty() {
-            watched = watched.with(name, value.clone());
+            watched = watched.with(name, value.as_deref());
         }
     }
     if layer.stale == Some(true) {
@@ -215,10 +215,7 @@ mod tests {
             }
         "#;
         let watches = load_text("a.hcl", text).unwrap().config.watches;
-        let urls: Vec<_> = watches
-            .iter()
-            .map(|watch| watch.watched.url(Vec::new()))
-            .collect();
+        let urls: Vec<_> = watches.iter().map(|watch| watch.watched.url()).collect();
         assert_eq!(
             urls,
             [

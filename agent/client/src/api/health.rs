@@ -9,6 +9,11 @@ pub fn service(name: &str) -> Request<Value> {
     Request::get(format!("/v1/health/service/{}", escape_segment(name)))
 }
 
+/// Lists the checks of all instances of a service.
+pub fn checks(service: &str) -> Request<Value> {
+    Request::get(format!("/v1/health/checks/{}", escape_segment(service)))
+}
+
 /// Lists the checks of a node.
 pub fn node(name: &str) -> Request<Value> {
     Request::get(format!("/v1/health/node/{}", escape_segment(name)))
