@@ -8,6 +8,7 @@ use super::help::Example as _;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::Client;
+use agent_client::api::acl::{Link, NodeIdentity, ServiceIdentity};
 use agent_client::api::{self, Request};
 
 mod auth_method;
@@ -287,8 +288,11 @@ impl GrantFlags {
         append(row, "Policies", policies.await?);
         let services = self.service_identity.iter().map(|text| {
             let (name, datacenters) = text.split_once(':').unwrap_or((text, ""));
-            let datacenters: Vec<_> = datacenters.split(',').filter(|dc| !dc.is_empty()).collect();
-            json!({ "ServiceName": name, "Datacenters": datacenters })
+            let datacenters = datacenters.split(',').filter(|dc| !dc.is_empty());
+            json!(ServiceIdentity {
+                service_name: name.to_owned(),
+                datacenters: datacenters.map(str::to_owned).collect(),
+            })
         });
         let services: Vec<_> = services.collect();
         narrow_identities(row, &services, io);
@@ -299,8 +303,11 @@ impl GrantFlags {
                     "-node-identity {text:?} must be NODE:DATACENTER"
                 )));
             };
-            let identity = json!({ "NodeName": name, "Datacenter": datacenter });
-            append(row, "NodeIdentities", [identity]);
+            let identity = NodeIdentity {
+                node_name: name.to_owned(),
+                datacenter: datacenter.to_owned(),
+            };
+            append(row, "NodeIdentities", [json!(identity)]);
         }
         append(row, "TemplatedPolicies", self.templated(io)?);
         Ok(())
@@ -446,9 +453,9 @@ impl<'a> Call<'a> {
     ) -> Result<Vec<Value>, Failure> {
         let mut links = Vec::new();
         for id in ids {
-            links.push(json!({ "ID": self.whole_id(kind, id).await? }));
+            links.push(json!(Link::Id(self.whole_id(kind, id).await?)));
         }
-        links.extend(names.iter().map(|name| json!({ "Name": name })));
+        links.extend(names.iter().map(|name| json!(Link::Name(name.clone()))));
         Ok(links)
     }
 }
