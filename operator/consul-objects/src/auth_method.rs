@@ -159,7 +159,9 @@ impl Declared {
         let kept = grants(wanted);
         let deletions = rules(found)
             .filter(|rule| !kept.contains(&grant(rule)))
-            .map(|rule| acl::delete_found(acl::Kind::BindingRule, rule["ID"].as_str()).returning());
+            // Consul refuses an empty ID, so a rule without an ID is reported and not skipped.
+            .map(|rule| rule["ID"].as_str().unwrap_or_default())
+            .map(|id| acl::delete(acl::Kind::BindingRule, id).returning());
 
         let mut present = grants(found);
         let creations = rules(wanted)

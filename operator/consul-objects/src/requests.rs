@@ -92,14 +92,15 @@ impl Declared {
 
     /// The request that deletes the object that was found.
     pub fn delete_request(&self, found: &Value) -> Request {
-        let id = self.id_of(found);
+        // Consul always returns the ID. It refuses an empty one, so a malformed object cannot pass as deleted.
+        let id = self.id_of(found).unwrap_or_default();
         match self.kind {
             ObjectKind::ConfigEntry => config_entry::delete_by_key(&self.content.key)
                 .cas(cas_index(found))
                 .returning(),
-            ObjectKind::Policy => acl::delete_found(acl::Kind::Policy, id).returning(),
-            ObjectKind::Role => acl::delete_found(acl::Kind::Role, id).returning(),
-            ObjectKind::Token => acl::delete_found(acl::Kind::Token, id).returning(),
+            ObjectKind::Policy => acl::delete(acl::Kind::Policy, id).returning(),
+            ObjectKind::Role => acl::delete(acl::Kind::Role, id).returning(),
+            ObjectKind::Token => acl::delete(acl::Kind::Token, id).returning(),
             ObjectKind::AuthMethod => {
                 acl::delete(acl::Kind::AuthMethod, &self.content.name).returning()
             }

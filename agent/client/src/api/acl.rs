@@ -155,14 +155,6 @@ pub fn delete(kind: Kind, id: &str) -> Request<Value> {
     Request::delete(kind.path_of(id))
 }
 
-/// Deletes an object by the ID that a response gave. Without an ID, the path ends after the kind, and the agent refuses it.
-pub fn delete_found(kind: Kind, id: Option<&str>) -> Request<Value> {
-    match id {
-        Some(id) => delete(kind, id),
-        None => Request::delete(kind.path()),
-    }
-}
-
 /// Reads the token that the request is sent with.
 pub fn token_self() -> Request<Value> {
     Request::get(TOKEN_SELF_PATH)
