@@ -1,7 +1,8 @@
 //! Declares which server answers each typed request, and sends requests accordingly.
 //!
 //! Reads, proposals, snapshots and the Raft configuration are not in the table, because their route depends on their arguments.
-//! Neither are the requests that an agent addresses to a specific server or datacenter.
+//! Neither are the requests that an agent addresses to a specific server or datacenter. [`Route::call_once`] overrides the table
+//! for token lookups that have a fallback, and so need their own timeout and no retries.
 
 use std::net::SocketAddr;
 use std::time::Duration;
