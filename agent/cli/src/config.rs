@@ -9,6 +9,7 @@ use super::api::{ApiFlags, ServerFlags};
 use super::document_file::DocumentFile;
 use super::help::Example as _;
 use super::ignored::{self, Rule};
+use super::omissions::Omissions;
 use super::{CommandResult, Failure, Io, Line, escape, flags, history};
 use agent_client::Client;
 use agent_client::api::{self, Request};
@@ -109,8 +110,11 @@ async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
     }
     let request = api::config_entry::list(&flags.kind).params(params);
     let prefix = format!("Error listing config entries for kind {:?}", flags.kind);
-    let found = client.send(&request).await;
+    let mut omissions = Omissions::default();
+    let found = omissions.read(&client, &request).await;
     let found = found.map_err(Failure::because(&prefix))?;
+    omissions.warn(io);
+
     for entry in found {
         // The `mesh` entry has no `Name` field. It is a singleton that is named after its kind.
         let name = entry["Name"].as_str().unwrap_or(&flags.kind);

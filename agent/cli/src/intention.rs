@@ -8,6 +8,7 @@ use super::api::{ApiFlags, ServerFlags};
 use super::document_file::DocumentFile;
 use super::help::Example as _;
 use super::ignored::{self, Rule};
+use super::omissions::Omissions;
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, Line, config, escape, flags};
 use agent_client::api::intention::{Intention, Selector};
@@ -188,7 +189,7 @@ fn strip_default_scope(intention: &mut Value, io: &mut Io<'_>) {
                 intention[field] = name.into();
             }
             _ => io.warn(format!(
-                "Warning: only the namespace \"default\" exists, so the whole of {given:?} is used as the service name"
+                "Warning: only the namespace \"default\" exists, so the whole of {given:?} is used as the service name. To get or delete this intention, use its ID from `intention list`."
             )),
         }
     }
@@ -363,9 +364,12 @@ pub(crate) struct ListFlags {
 async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let request = api::intention::list().params(flags.server.params());
-    let found = client.send(&request).await;
+    let mut omissions = Omissions::default();
+    let found = omissions.read(&client, &request).await;
     let prefix = "Failed to retrieve the intentions list";
     let found = found.map_err(Failure::because(prefix))?;
+    omissions.warn(io);
+
     if found.is_empty() {
         io.fail("There are no intentions.");
         return Ok(NEGATIVE);

@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::api::ApiFlags;
+use super::omissions::Omissions;
 use super::{CommandResult, Failure, Io, escape};
 use agent_client::{Client, api};
 
@@ -45,8 +46,11 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
 }
 
 async fn list(client: &Client, io: &mut Io<'_>) -> CommandResult {
-    let checks = client.send(&api::service::checks()).await;
+    let mut omissions = Omissions::default();
+    let checks = omissions.read(client, &api::service::checks()).await;
     let checks = checks.map_err(Failure::because("Error getting checks"))?;
+    omissions.warn(io);
+
     for check in checks.values() {
         let is_service = check.check_id.starts_with(SERVICE_CHECK_PREFIX);
         if check.check_id == NODE_CHECK {

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::{CommandResult, Io, escape};
 use agent_client::api::Request;
-use agent_client::{Client, Error};
+use agent_client::{Client, Error, Response};
 
 /// Exit code of a command that completed only partially.
 const INCOMPLETE: u8 = 3;
@@ -18,15 +18,20 @@ const NAMES_MAX: usize = 20;
 
 /// The omissions of a command, as one sentence for each kind.
 #[derive(Default)]
-pub(super) struct Omissions(Vec<String>);
+pub(super) struct Omissions {
+    sentences: Vec<String>,
+    /// Whether a list was empty for a request without a token, while ACLs deny by default. Agents do not tell such a request
+    /// whether they have filtered its results, so this is not a certain omission.
+    may_lack_token: bool,
+}
 
 impl Omissions {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.sentences.is_empty()
     }
 
     pub(super) fn add(&mut self, sentence: impl Into<String>) {
-        self.0.push(sentence.into());
+        self.sentences.push(sentence.into());
     }
 
     /// Adds a sentence followed by the list of these names. Adds nothing if there are no names.
@@ -64,26 +69,51 @@ impl Omissions {
         self.add("ACLs hide some results from this token, so the hidden results are left out. Use a token with more permissions.");
     }
 
-    /// Reads a list, and records whether ACLs have filtered it. Agents report such filtering only for requests with a token.
+    /// Reads a list, and records whether ACLs have filtered it. A 404 without a body is an empty list.
     pub(super) async fn read_list<T: DeserializeOwned>(
         &mut self,
         client: &Client,
         request: &Request<Vec<T>>,
     ) -> Result<Vec<T>, Error> {
         let response = client.response_to(request).await?;
-        if response
-            .headers
-            .contains_key("X-Consul-Results-Filtered-By-Acls")
-        {
-            self.add_hidden();
-        }
         if response.status == StatusCode::NOT_FOUND && response.body.is_empty() {
+            self.record_filtering(client, &response);
             return Ok(Vec::new());
         }
+        self.parse(client, request, &response.success()?)
+    }
+
+    /// Reads a list or a map, and records whether ACLs have filtered it.
+    pub(super) async fn read<T: DeserializeOwned>(
+        &mut self,
+        client: &Client,
+        request: &Request<T>,
+    ) -> Result<T, Error> {
+        let response = client.execute(request).await?;
+        self.parse(client, request, &response)
+    }
+
+    fn parse<T: DeserializeOwned>(
+        &mut self,
+        client: &Client,
+        request: &Request<T>,
+        response: &Response,
+    ) -> Result<T, Error> {
+        self.record_filtering(client, response);
         let url = request.path.clone();
-        request
-            .parse(&response.success()?.body)
-            .map_err(|source| Error::Decode { url, source })
+        let parsed = request.parse(&response.body);
+        parsed.map_err(|source| Error::Decode { url, source })
+    }
+
+    fn record_filtering(&mut self, client: &Client, response: &Response) {
+        let headers = &response.headers;
+        if headers.contains_key("X-Consul-Results-Filtered-By-Acls") {
+            self.add_hidden();
+        }
+        let policy = headers.get("X-Consul-Default-Acl-Policy");
+        let is_empty = matches!(response.body.trim_ascii(), b"" | b"[]" | b"{}");
+        self.may_lack_token |=
+            is_empty && !client.has_token() && policy.is_some_and(|policy| policy == "deny");
     }
 
     /// Prints the last line of a command that writes, and returns its exit code.
@@ -99,15 +129,18 @@ impl Omissions {
 
     /// Prints the omissions to the error stream, for a command whose standard output and exit code must not change.
     pub(super) fn warn(&self, io: &mut Io<'_>) {
-        self.0
+        self.sentences
             .iter()
             .for_each(|sentence| io.warn(escape::line(sentence)));
+        if self.may_lack_token {
+            io.warn("ACLs may hide results from a request without a token. Give a token with -token-file or CONSUL_HTTP_TOKEN.");
+        }
     }
 }
 
 impl fmt::Display for Omissions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
+        self.sentences
             .iter()
             .try_for_each(|sentence| writeln!(f, "{}", escape::line(sentence)))
     }

@@ -370,6 +370,12 @@ impl Client {
         }))
     }
 
+    /// Whether this client sends a token that was set with [`Client::with_token`].
+    pub fn has_token(&self) -> bool {
+        let token = self.inner.headers.get("x-consul-token");
+        token.is_some_and(|token| !token.is_empty())
+    }
+
     /// The agent's address.
     pub fn address(&self) -> &Address {
         &self.inner.endpoint.address

@@ -90,6 +90,39 @@ fn history_and_undo_commands_report_what_they_skip() {
 }
 
 #[test]
+fn list_commands_warn_only_if_acls_may_hide_results() {
+    let cluster = start("");
+    let lists = [
+        "maint",
+        "intention list",
+        "config list -kind=service-intentions",
+        "kv export hidden/",
+        "kv get -recurse hidden/",
+    ];
+    let warnings = |token: &str, line: &str| {
+        let words: Vec<_> = line.split(' ').collect();
+        let (verb, arguments) = words.split_at(words.len().min(2));
+        cli(&cluster, token, &verb.join(" "), arguments).stderr
+    };
+    for line in lists {
+        assert!(!warnings(ROOT, line).contains("ACLs"), "{line}");
+    }
+
+    for line in [
+        "maint -enable",
+        "intention create web db",
+        "kv put hidden/a b",
+    ] {
+        expect(&cluster, ROOT, line, 0, "");
+    }
+    for line in lists {
+        assert!(!warnings(ROOT, line).contains("ACLs"), "{line}");
+        assert!(warnings(APP, line).contains("ACLs hide"), "{line}");
+        assert!(warnings("", line).contains("without a token"), "{line}");
+    }
+}
+
+#[test]
 fn a_secondary_datacenter_has_its_own_config_entry_history() {
     let mut cluster = Cluster::new();
     let both = [
