@@ -264,7 +264,7 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'namespaces has either names or "*" alone: to leave some out, use excludeNamespaces'
+                - message: 'namespaces cannot combine "*" with names: to leave namespaces out, use excludeNamespaces'
                   rule: '!has(self.namespaces) || size(self.namespaces) < 2 || !(''*'' in self.namespaces)'
               toKubernetes:
                 description: 'Create a Service for each service of the catalog. Default: off.'
@@ -295,7 +295,7 @@ spec:
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: prefix must start with a lower-case letter and have only those, digits and '-', because it begins the names of Services
+                    - message: prefix must start with a lower-case letter and contain only lower-case letters, digits and '-', because it is part of Service names
                       rule: self.matches('^([a-z][-a-z0-9]*)?$')
                   serviceType:
                     default: ExternalName
@@ -330,7 +330,7 @@ spec:
               rule: has(self.toConsul) || has(self.toKubernetes)
             - message: set either cluster, for a ConsulCluster in this namespace, or external, for a cluster that runs elsewhere
               rule: has(self.cluster) != has(self.external)
-            - message: 'cluster cannot change, because the instances would stay in the former one: create another resource'
+            - message: 'cluster cannot change, because the synced instances would stay in the old cluster: create another resource'
               rule: has(self.cluster) == has(oldSelf.cluster) && (!has(self.cluster) || self.cluster == oldSelf.cluster)
           status:
             default:

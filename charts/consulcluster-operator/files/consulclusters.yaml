@@ -841,7 +841,7 @@ spec:
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: 'namespaces has either names or "*" alone: to leave some out, use excludeNamespaces'
+                    - message: 'namespaces cannot combine "*" with names: to leave namespaces out, use excludeNamespaces'
                       rule: '!has(self.namespaces) || size(self.namespaces) < 2 || !(''*'' in self.namespaces)'
                   toKubernetes:
                     description: 'Create a Service for each service of the catalog. Default: off.'
@@ -872,7 +872,7 @@ spec:
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - message: prefix must start with a lower-case letter and have only those, digits and '-', because it begins the names of Services
+                        - message: prefix must start with a lower-case letter and contain only lower-case letters, digits and '-', because it is part of Service names
                           rule: self.matches('^([a-z][-a-z0-9]*)?$')
                       serviceType:
                         default: ExternalName
@@ -2617,7 +2617,7 @@ spec:
                 minimum: 1.0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'servers must be 1, 3, 5 or 7: an even number tolerates no more failures than one fewer'
+                - message: 'servers must be 1, 3, 5 or 7: an even number tolerates no more failures than the odd number below it'
                   rule: self in [1, 3, 5, 7]
                 - message: servers changes by at most two at a time
                   rule: self - oldSelf <= 2 && oldSelf - self <= 2
@@ -3103,11 +3103,11 @@ spec:
               rule: '!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)'
             - message: 'remove tls.caBundle with mode: Disabled'
               rule: '!has(self.tls) || self.tls.mode != ''Disabled'' || !has(self.tls.caBundle)'
-            - message: 'clientPods.hostPorts and clientPods.hostPath need clientDaemonSet: true; the pods of clients keep their data with clientPods.storage'
+            - message: 'clientPods.hostPorts and clientPods.hostPath need clientDaemonSet: true; to keep the data of the pods of spec.clients, use clientPods.storage'
               rule: '!has(self.clientPods) || !(has(self.clientPods.hostPath) || (has(self.clientPods.hostPorts) && self.clientPods.hostPorts)) || (has(self.clientDaemonSet) && self.clientDaemonSet)'
-            - message: 'clientPods.storage cannot change while there are clients, because the volumes of a StatefulSet cannot: set clients: 0 first'
+            - message: 'clientPods.storage cannot change while there are clients, because the volume claim templates of a StatefulSet are immutable: set clients: 0 first'
               rule: 'oldSelf.clients == 0 || ((has(self.clientPods) && has(self.clientPods.storage)) ? (has(oldSelf.clientPods) && has(oldSelf.clientPods.storage) && self.clientPods.storage == oldSelf.clientPods.storage) : !(has(oldSelf.clientPods) && has(oldSelf.clientPods.storage)))'
-            - message: 'externalAccess needs clients: 0, because every gossip member must reach every other and these pods have no external address: use clientDaemonSet, or set externalAccess.agents: false if only other datacenters connect'
+            - message: 'externalAccess needs clients: 0, because every gossip member must reach every other, and client pods have no external address: use clientDaemonSet, or set externalAccess.agents: false if only other datacenters connect'
               rule: '!has(self.externalAccess) || !self.externalAccess.agents || self.clients == 0'
             - message: 'networkPolicy would block the gossip of external agents: remove it and use a firewall, or set externalAccess.agents: false if only other datacenters connect'
               rule: '!has(self.externalAccess) || !self.externalAccess.agents || !has(self.networkPolicy) || !self.networkPolicy'
@@ -3115,7 +3115,7 @@ spec:
               rule: '!has(oldSelf.externalAccess) || !oldSelf.externalAccess.agents || !has(self.networkPolicy) || !self.networkPolicy'
             - message: 'externalAccess sets the advertised addresses: remove advertise_addr and advertise_addr_wan from config and extraArgs'
               rule: '!has(self.externalAccess) || ((!has(self.config) || !has(self.config.advertise_addr_wan)) && (!has(self.extraArgs) || self.extraArgs.all(a, !a.contains(''advertise_addr''))))'
-            - message: 'dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None'
+            - message: 'dnsConfig.nameservers allows at most three addresses, and needs at least one with dnsPolicy: None'
               rule: 'has(self.dnsConfig) && has(self.dnsConfig.nameservers) && size(self.dnsConfig.nameservers) > 0 ? size(self.dnsConfig.nameservers) <= 3 : !has(self.dnsPolicy) || self.dnsPolicy != ''None'''
             - message: 'dnsPolicy: None must resolve Services: add the cluster domain, such as cluster.local, to dnsConfig.searches, and set the option ndots to 5'
               rule: '!has(self.dnsPolicy) || self.dnsPolicy != ''None'' || (has(self.dnsConfig) && has(self.dnsConfig.searches) && size(self.dnsConfig.searches) > 0)'
@@ -3125,13 +3125,13 @@ spec:
               rule: '!has(self.mesh) || !self.mesh.enabled || !has(self.extraArgs) || self.extraArgs.all(a, !a.lowerAscii().contains(''grpc''))'
             - message: 'mesh uses port 8502: choose another externalAccess.clientGossipPort, such as 8303'
               rule: '!has(self.mesh) || !self.mesh.enabled || !has(self.externalAccess) || !has(self.externalAccess.clientGossipPort) || self.externalAccess.clientGossipPort != 8502'
-            - message: 'federation needs externalAccess, so that the servers of other datacenters reach these: set it, with agents: false if no external agents join'
+            - message: 'federation needs externalAccess, so that other datacenters can reach this cluster''s servers: set externalAccess, with agents: false if no external agents join'
               rule: '!has(self.federation) || has(self.externalAccess)'
             - message: 'federation needs gossip encryption, TLS and ACLs: enable gossip, tls and acl'
               rule: '!has(self.federation) || ((!has(self.gossip) || self.gossip.enabled) && (!has(self.tls) || self.tls.mode != ''Disabled'') && (!has(self.acl) || self.acl.enabled))'
             - message: 'federation.secretName is required in a secondary datacenter, and not allowed in the primary: check datacenter, and export the Secret with kubectl consulcluster federation-secret'
               rule: '!has(self.federation) || (self.datacenter.lowerAscii() == self.federation.primaryDatacenter) != has(self.federation.secretName)'
-            - message: 'a secondary datacenter uses the gossip key of the primary: set gossip.secretRef and gossip.rotateDays there'
+            - message: 'a secondary datacenter uses the gossip key of the primary: set gossip.secretRef and gossip.rotateDays only in the primary'
               rule: '!has(self.federation) || !has(self.federation.secretName) || !has(self.gossip) || !(has(self.gossip.secretRef) || has(self.gossip.rotateDays))'
             - message: 'federation.primaryDatacenter sets primary_datacenter: remove that key from config'
               rule: '!has(self.federation) || !has(self.config) || !has(self.config.primary_datacenter)'
