@@ -2181,8 +2181,8 @@ spec:
                         type: string
                       token:
                         description: |-
-                          Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. The data is moved
-                          once per value, to a directory whose name contains the value.
+                          Identifies this request, for example by today's date: 1 to 64 letters, digits, `.`, `_` or `-`. The data is moved
+                          only once for each token, so use a new token to move it again. The name of the target directory contains the token.
                         maxLength: 64
                         minLength: 1
                         pattern: ^[A-Za-z0-9._-]+$

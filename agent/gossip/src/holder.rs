@@ -148,8 +148,10 @@ impl Prober<'_> {
     }
 }
 
-/// Checks that this node is not already running at the address where its data directory was last used. Call it before anything
-/// else is started, so that a process on a copied directory does no harm, not even to agents of earlier releases.
+/// Detects a copied data directory: checks whether this node is still running at the address where the directory was last used.
+///
+/// Call this before starting anything else, so that a duplicate exits before it can harm other agents, including those of earlier
+/// releases.
 ///
 /// # Errors
 /// [`StartError::Duplicate`] if this node is already running there.

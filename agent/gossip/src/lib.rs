@@ -291,7 +291,8 @@ pub enum JoinError {
         address: SocketAddr,
         /// A description of the two clusters, and the remedy.
         reason: String,
-        /// The other cluster's ID, if that cluster has restored a snapshot of this node's current or former cluster.
+        /// The ID of the remote cluster. Set only if it has restored a snapshot of a cluster that this node belongs to, or once
+        /// belonged to.
         successor: Option<Uuid>,
     },
     /// One of the two sides refused: another datacenter, or a name or node id in use.

@@ -80,8 +80,8 @@ pub(crate) enum Refusal {
     #[error("{alarm}")]
     Foreign {
         alarm: Box<Alarm>,
-        /// The sender's cluster, if it has restored a snapshot of this node's current or former cluster, so that this node could
-        /// move to it.
+        /// The ID of the sender's cluster, to which this node could move. Set only if it has restored a snapshot of a cluster that
+        /// this node belongs to, or once belonged to.
         successor: Option<Uuid>,
     },
 }

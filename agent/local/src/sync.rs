@@ -60,7 +60,8 @@ struct Retry {
     attempt: Vec<Refusal>,
     /// Whether this exact change was refused with all its tokens.
     is_refused: bool,
-    /// Why the last complete attempt, with all tokens, failed.
+    /// Why the last completed attempt failed. An attempt tries the change's tokens in turn, and is complete when it has no further
+    /// token to try.
     refusal: Option<Refusal>,
     /// When the next attempt is due. `None` means immediately.
     due: Option<Instant>,

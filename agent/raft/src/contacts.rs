@@ -60,7 +60,8 @@ impl Contacts {
             .is_some_and(|(of, sent)| *of == term && *sent >= time)
     }
 
-    /// The latest send time that a majority of each voter set has confirmed to the leader of `term`.
+    /// Returns the latest time at which a quorum is known to have followed the leader of `term`, measured by when the leader sent
+    /// the confirmed messages. During joint consensus, a quorum needs a majority of each voter set in `configs`.
     pub(super) fn quorum<'a>(
         &self,
         own: RaftId,

@@ -1,4 +1,4 @@
-//! Scrubbing: a running server rereads its files, and replaces damaged ones from the state in its memory (safety rule 26).
+//! Scrubbing: a running server rereads its files, and rebuilds damaged ones from its in-memory state (safety rule 26).
 //!
 //! | damaged | replaced by |
 //! | --- | --- |

@@ -19,7 +19,7 @@ use operator_plan::problem::Problem;
 
 /// Number of retries, for transient errors.
 const RETRIES: i32 = 2;
-/// Delay while waiting.
+/// Requeue delay while the snapshot is waiting to start or its Job is running.
 const AGAIN: Duration = Duration::from_secs(5);
 
 /// Input of the decision.

@@ -30,7 +30,7 @@ pub(super) use strategy::{POD_GENERATION, Progress, generation_label};
 const PAGE_SIZE: u32 = 250;
 
 impl Reader<'_> {
-    /// Lists the pods of the DaemonSet, unless the DaemonSet's status is sufficient.
+    /// Reads the state of the node agents from their DaemonSet. Also lists its pods, but only while a change may be in progress.
     pub(super) async fn node_agents(
         &self,
         set: &DaemonSet,

@@ -11,7 +11,8 @@ use super::{Kube, defaults, names, pod_status, spec_warnings};
 const OUT_OF_MEMORY_AGE_MAX: SignedDuration = SignedDuration::from_hours(1);
 
 impl Kube {
-    /// All Warning Events about the pods, the spec and this reconcile's skipped safeguards.
+    /// Returns all Warning Events about the pods and the spec. Also includes the warnings of this reconcile: that a check Job was
+    /// skipped, or that a deleted pod would get the new template before its turn in the rollout.
     pub fn pod_warnings(&self, now: Timestamp) -> Vec<ClusterEvent> {
         let kills = self.out_of_memory(now).map(|note| ("OutOfMemory", note));
         let starves = self.best_effort().map(|note| ("BestEffort", note));

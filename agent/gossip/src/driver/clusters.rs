@@ -94,14 +94,15 @@ impl Driver {
         self.start_exchange(sender, FrameKind::Push, ExchangePurpose::Routine);
     }
 
-    /// The cluster of the sender of `theirs`, if that cluster has restored a snapshot of this node's current or former cluster.
+    /// Returns the ID of the sender's cluster if it is a successor: it has restored a snapshot of a cluster that this node belongs
+    /// to, or once belonged to.
     fn successor_in(&self, theirs: &Exchange) -> Option<Uuid> {
         let own = cluster_of(&self.own_tags())?;
         pool_of(theirs)?.successor_of(&[&self.former_clusters[..], &[own]].concat())
     }
 
-    /// Moves this client to a cluster that has restored a snapshot of the client's current or former cluster. Does nothing if a
-    /// server of the current cluster has come back since the client searched for one.
+    /// Moves this client to a successor cluster (see `successor_in`). Does nothing if a server of the current cluster has come back
+    /// since the client searched for one.
     pub(super) fn move_to(&mut self, successor: Uuid) {
         let own = cluster_of(&self.own_tags());
         let Some(own) = own.filter(|own| *own != successor && !self.has_living_server()) else {

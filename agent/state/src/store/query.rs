@@ -211,12 +211,13 @@ pub enum Query {
     Graph(GraphQuery),
     /// The history of the cluster's servers.
     History,
-    /// Names of services, as [`Answer::Services`] without tags. Release 0.2.0 does not support this query.
+    /// The names of the services in a [`ServiceGroup`]. The answer is an [`Answer::Services`] without tags. Release 0.2.0 does not
+    /// support this query.
     ServiceGroup(ServiceGroup),
     /// The history of keys and config entries. Release 0.3.0 does not support this query.
     Revisions(Box<RevisionQuery>),
-    /// One node as [`Answer::NodeInfos`], for the anti-entropy sync of its agent. With `node:write`, rows that the token may not
-    /// read are redacted instead of omitted. Release 0.4.0 does not support this query.
+    /// One node, for the anti-entropy sync of its agent. The answer is an [`Answer::NodeInfos`]. With `node:write`, rows that the
+    /// token may not read are redacted instead of omitted. Release 0.4.0 does not support this query.
     NodeInventory {
         /// Its name; case does not matter.
         node: String,

@@ -57,8 +57,9 @@ pub(super) struct Slot {
     changed: u64,
     /// The generation of the oldest change that the proxy has not received. Only meaningful if the proxy is behind.
     behind_since: u64,
-    /// Whether the proxy got this cluster from an earlier stream. This stream knows neither the cluster's members nor its
-    /// endpoints, so all dependent resources wait for its first change.
+    /// Whether the proxy holds a version of this cluster that an earlier stream sent. This stream does not know the members or
+    /// endpoints of that version. So the first update of the cluster counts as the oldest pending change, and all dependent
+    /// resources wait until the proxy has received it.
     is_inherited: bool,
     /// Whether the proxy may hold a version of this resource that refers to removed clusters. That can happen if the resource was
     /// unwanted for a while, or comes from an earlier stream.

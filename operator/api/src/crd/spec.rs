@@ -375,8 +375,8 @@ pub struct MoveAside {
     /// Consul node name of the server.
     #[schemars(length(min = 1, max = 253))]
     pub server: String,
-    /// Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. The data is moved
-    /// once per value, to a directory whose name contains the value.
+    /// Identifies this request, for example by today's date: 1 to 64 letters, digits, `.`, `_` or `-`. The data is moved
+    /// only once for each token, so use a new token to move it again. The name of the target directory contains the token.
     #[serde(deserialize_with = "super::validate::token")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[A-Za-z0-9._-]+$"))]
     pub token: String,

@@ -49,7 +49,7 @@ pub struct Kube {
     pub(crate) user_secrets: UserSecrets,
     /// Why no change is allowed: the Secret of the cluster is missing or damaged.
     pub(crate) secrets_problem: Option<SecretProblem>,
-    /// Event reasons and notes for the safeguards that this reconcile had to skip.
+    /// The reason and note of each Warning Event that this reconcile raised: `CheckSkipped` or `UnguardedRollout`.
     pub(crate) warnings: Vec<(&'static str, String)>,
     /// Why a pod of the DaemonSet is pending.
     pub(crate) daemon_problem: Option<String>,

@@ -56,8 +56,10 @@ pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, 
     }
 }
 
-/// Removes the `emptyDir` data volume, and mounts an `emptyDir` for the gossip state only. The gossip state must not persist: a
-/// keyring that missed a rotation would lock the client out, and a restored volume would have the member list of another cluster.
+/// Prepares the template for a persistent data directory by removing the default `emptyDir` data volume.
+///
+/// The gossip state must not persist, so its subdirectory gets an `emptyDir` of its own. Otherwise a keyring that missed a rotation
+/// would lock the client out, and a restored volume would have the member list of another cluster.
 fn keep_data(template: &mut Template) {
     let volumes = template.pod().volumes.get_or_insert_default();
     volumes.retain(|volume| volume.name != "data");
