@@ -244,9 +244,9 @@ fn unschedulable_server_is_rolled_back_when_the_node_of_another_server_dies() {
     wait_reported(&env, "Insufficient cpu");
     assert_eq!(env.condition("c", "Stalled", "True"), None);
     let events = env.events("c");
-    let is_postponed = events.iter().any(|(reason, message)| {
-        reason == "TrialFailed" && message.contains("it had not started when")
-    });
+    let is_postponed = events
+        .iter()
+        .any(|(reason, message)| reason == "TrialFailed" && message.contains("was down too"));
     assert!(is_postponed, "{events:#?}");
 
     env.apply("c", json!({"servers": 3}));

@@ -99,7 +99,7 @@ impl Search {
             Service::Ecs { cluster, family }
         } else {
             if service.is_some_and(|name| name != "ec2") {
-                warnings.push("service is ignored, and ec2 is used: it must be ec2 or ecs");
+                warnings.push("service is ignored because it is neither ec2 nor ecs; using ec2");
             }
             if cluster.is_some() || family.is_some() {
                 warnings.push("ecs_cluster and ecs_family are ignored: they need service=ecs");

@@ -52,7 +52,7 @@ impl RepairKind {
     pub fn description(self) -> &'static str {
         match self {
             Self::Rejoined => "set its damaged Raft data aside, and rejoined",
-            Self::Rewritten => "replaced a damaged file from the state in its memory",
+            Self::Rewritten => "replaced a damaged file with one rebuilt from its in-memory state",
         }
     }
 

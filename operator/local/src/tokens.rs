@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn error_for_default_deny_names_the_missing_tokens() {
+    fn default_deny_requires_tokens_and_the_error_says_which_are_missing() {
         let read = |tokens: Value| {
             let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
             Tokens::read(&spec(json!({ "acl": acl })))

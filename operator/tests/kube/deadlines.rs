@@ -71,7 +71,7 @@ async fn an_unschedulable_server_stalls_a_new_cluster_only_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_lost_node_stalls_the_cluster_only_at_the_deadline() {
+async fn a_cluster_with_a_lost_node_is_not_marked_stalled_until_the_deadline() {
     let platform = settled(unprotected(3)).await;
     platform.world().lose_node("demo-server-2");
     assert_stalls_at_deadline(&platform, "NodeLost", "has not reported").await;

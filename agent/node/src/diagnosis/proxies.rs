@@ -89,7 +89,7 @@ fn unauthorized(proxies: &[&ProxyStatus]) -> Option<Problem> {
         (ProxyState::Refused, _) | (_, None) => vec![
             create_token(first),
             Step::manual(
-                "Restart its Envoy with that token, in `-token-file` of `agent connect envoy`.",
+                "Restart the proxy's Envoy, and pass that token to `agent connect envoy` with `-token-file`.",
             ),
         ],
         (_, Some(accessor)) if first.kind == CONNECT_PROXY => vec![Step::agent(

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn disconnected_agentless_proxy_is_unknown_if_a_server_does_not_respond() {
+    fn agentless_proxy_is_unknown_rather_than_disconnected_if_a_server_does_not_respond() {
         assert_eq!(merged(row("pod", "s1", Disconnected, 1), None), Unknown);
         assert_eq!(merged(row("pod", "s1", InSync, 1), None), InSync);
         assert_eq!(

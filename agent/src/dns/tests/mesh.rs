@@ -18,7 +18,7 @@ fn mesh_service(kind: &str, id: &str, port: u16, destination: &str) -> Service {
 }
 
 #[tokio::test]
-async fn connect_gateway_and_virtual_lookups_return_mesh_addresses() {
+async fn mesh_lookups_return_the_address_of_the_sidecar_or_gateway_or_the_virtual_ip() {
     let dns = TestServer::new("");
     dns.apply(Command::Virtual(VirtualIpCommand::Begin));
     let sidecar = mesh_service("connect-proxy", "web-proxy", 20000, "web");

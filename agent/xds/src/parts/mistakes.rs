@@ -120,10 +120,9 @@ pub(crate) fn of_headers(place: &str, headers: &Headers) -> Vec<String> {
         let written = written.map(|(name, value)| (name, value.as_str()));
         let all = written.chain(changes.remove.iter().map(|name| (name, "")));
         let reasons = all.filter_map(|(name, value)| check_header_change(name, value).err());
-        found.extend(
-            reasons
-                .map(|why| format!("{place}.{field} has a header change that is left out: {why}")),
-        );
+        found.extend(reasons.map(|why| {
+            format!("{place}.{field} has an invalid header modifier, which is ignored: {why}")
+        }));
     }
     found
 }

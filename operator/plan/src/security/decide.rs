@@ -245,7 +245,7 @@ pub fn unapplied(
     } else if token_rotation::is_reference_unused(secrets, user_secrets)
         && !token_rotation::is_pending(cluster, secrets, user_secrets)
     {
-        Some("the token in spec.acl.tokenSecretRef is not the management token: store a new UUID there, or remove the field".to_owned())
+        Some("spec.acl.tokenSecretRef refers to a token that is not the cluster's management token: store a new UUID in that Secret to rotate the management token, or remove the field".to_owned())
     } else {
         None
     }

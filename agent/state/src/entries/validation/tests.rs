@@ -196,7 +196,7 @@ fn route_weight_defaults_to_one_but_an_explicit_zero_is_kept_beside_other_weight
 }
 
 #[test]
-fn route_matches_get_defaults() {
+fn http_route_match_is_stored_with_a_default_path_and_an_uppercase_method() {
     let found = stored(json!({"Kind": "http-route", "Name": "r",
         "Rules": [{"Matches": [{"Method": "get"}, {"Path": {"Match": "exact", "Value": "/a"}}], "Services": [{"Name": "web"}]}]}));
     let conditions = &found["Rules"][0]["Matches"];

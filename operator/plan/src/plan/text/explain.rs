@@ -29,7 +29,7 @@ pub fn explain(step: &Step) -> &'static str {
             "all servers are voters that have caught up with the leader, so the others form a quorum without it"
         }
         Step::StopUnformed { .. } => {
-            "the bootstrap is reserved for this server, and it needs -bootstrap to form the cluster"
+            "this server was chosen to form the cluster but runs without -bootstrap, or it cannot start and its configuration is outdated"
         }
         Step::RepairSecondBootstrap { .. } => {
             "this server formed a separate cluster with no other members; no data is deleted, and it joins with an empty data directory"

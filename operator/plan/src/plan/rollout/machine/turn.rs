@@ -187,7 +187,10 @@ impl Turn {
             && let Some(other) = facts.other_server_down(member)
         {
             let cause = member.health.cause().unwrap_or_default();
-            let cause = format!("it had not started when {} failed: {cause}", other.name);
+            let cause = format!(
+                "it did not start ({cause}), and {} was down too",
+                other.name
+            );
             return self.fail(cause, Verdict::Postponed, facts);
         }
         Judgement::Open(self)
