@@ -281,7 +281,7 @@ fn superseded(input: &Input<'_>, started: Option<&Time>) -> Option<String> {
             input.restore.spec.cluster
         ));
     }
-    later_restore(input).map(|name| format!("a newer ConsulRestore, \"{name}\", has started"))
+    later_restore(input).map(|name| format!("the ConsulRestore \"{name}\" was started later"))
 }
 
 /// Decides once a Job UID is recorded. Only that Job may run.

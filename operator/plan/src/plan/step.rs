@@ -101,8 +101,8 @@ pub enum Step {
         /// remain.
         leave: bool,
     },
-    /// Stop a server that was started without `-bootstrap` before a cluster existed, and move its
-    /// empty `raft/` directory aside, so that it can start with `-bootstrap`.
+    /// Stop a server before a cluster exists, and move its empty `raft/` directory aside, so that
+    /// it can start with `-bootstrap` or with the current configuration.
     StopUnformed {
         /// Node name.
         server: String,

@@ -58,7 +58,7 @@ impl Display for Step {
             Step::StopUnformed { server } => {
                 write!(
                     f,
-                    "stop {server}, which was started without -bootstrap and formed no cluster, and move its raft/ aside"
+                    "stop {server}, which has formed no cluster, and move its raft/ aside"
                 )
             }
             Step::RepairSecondBootstrap { server, cluster } => {
