@@ -1,4 +1,4 @@
-//! This version must open the data directories and snapshots of earlier releases with all their data. `docs/internals/testing.md`
+//! This version must open the data directories and snapshots of earlier releases with all their data. `deploy/release/README.md`
 //! describes how to add a release.
 //!
 //! Each release has these files in `tests/data-dirs`:
