@@ -76,11 +76,11 @@ impl Omissions {
         request: &Request<Vec<T>>,
     ) -> Result<Vec<T>, Error> {
         let response = client.response_to(request).await?;
+        self.record_filtering(client, &response);
         if response.status == StatusCode::NOT_FOUND && response.body.is_empty() {
-            self.record_filtering(client, &response);
             return Ok(Vec::new());
         }
-        self.parse(client, request, &response.success()?)
+        client.decode(&request.path, &response.success()?)
     }
 
     /// Reads a list or a map, and records whether ACLs have filtered it.
@@ -90,19 +90,8 @@ impl Omissions {
         request: &Request<T>,
     ) -> Result<T, Error> {
         let response = client.execute(request).await?;
-        self.parse(client, request, &response)
-    }
-
-    fn parse<T: DeserializeOwned>(
-        &mut self,
-        client: &Client,
-        request: &Request<T>,
-        response: &Response,
-    ) -> Result<T, Error> {
-        self.record_filtering(client, response);
-        let url = request.path.clone();
-        let parsed = request.parse(&response.body);
-        parsed.map_err(|source| Error::Decode { url, source })
+        self.record_filtering(client, &response);
+        client.decode(&request.path, &response)
     }
 
     fn record_filtering(&mut self, client: &Client, response: &Response) {

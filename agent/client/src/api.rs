@@ -96,11 +96,11 @@ impl Client {
         self.decode(path, &response)
     }
 
-    pub(super) fn decode<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        response: &Response,
-    ) -> Result<T, Error> {
+    /// Decodes the JSON body of the response to a request for `path`.
+    ///
+    /// # Errors
+    /// [`Error::Decode`], with the whole URL.
+    pub fn decode<T: DeserializeOwned>(&self, path: &str, response: &Response) -> Result<T, Error> {
         serde_json::from_slice(&response.body).map_err(|source| Error::Decode {
             url: self.inner.endpoint.url(path),
             source,
