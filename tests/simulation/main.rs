@@ -107,6 +107,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         "connections_go_silent",
         silent_servers::connections_go_silent,
     ),
+    ("two_leaders_crash", silent_servers::two_leaders_crash),
     ("leader_pauses", silent_servers::leader_pauses),
     ("client_is_idle", silent_servers::client_is_idle),
     ("server_is_busy", silent_servers::server_is_busy),

@@ -49,6 +49,34 @@ pub(crate) fn server_loses_power(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
+/// Two leaders crash, further apart than `rpc_hold_timeout`. The blocking queries of a client and of a server outlast both.
+pub(crate) fn two_leaders_crash(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, CLIENT);
+    cluster.wait_for_writes(CLIENT);
+    let at_client = Pending::default();
+    watch(&cluster, "key", "", &at_client);
+    let mut at_servers = SERVERS.map(|server| {
+        let pending = Pending::default();
+        watch_at(&cluster, server, "key", "", &pending);
+        Some(pending)
+    });
+
+    for _ in 0..2 {
+        cluster.run(seconds(10));
+        let (leader, _) = roles(&cluster);
+        cluster.crash(leader, Keep::Everything);
+        at_servers[usize::from(leader) - 1] = None;
+        cluster.run(seconds(3));
+        cluster.restart(leader);
+    }
+    cluster.wait_for_writes(CLIENT);
+    change(&cluster, CLIENT, "key", &at_client);
+    for pending in at_servers.iter().flatten().chain([&at_client]) {
+        wait_for_all(&mut cluster, seconds(5), pending);
+    }
+    cluster.finish(&SERVERS)
+}
+
 /// The leader's process is frozen for 4 s. Watchers and new writes move to another server within 3 s, and the writes in flight
 /// succeed.
 pub(crate) fn leader_pauses(seed: u64) -> u64 {

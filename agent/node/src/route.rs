@@ -57,10 +57,6 @@ pub(super) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a request that does not wait for a change.
 const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Without a leader, a retry fails within this time, because a dead server is detected in 3 s. A retry that lasts longer has been
-/// waiting at a leader, so its failure starts a new outage.
-const FAILED_RETRY_TIME_MAX: Duration = Duration::from_secs(4);
-
 /// Retry interval while there is no leader. On clients it grows with the number of agents, so that all of them together
 /// retry at most 10,000 times a second.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -134,8 +130,8 @@ impl Router {
 
     /// Repeats `attempt` while there is no leader, until `rpc_hold_timeout` or the request's deadline.
     ///
-    /// The hold timeout starts at the first failure of each outage, because a blocking query may wait long enough to meet
-    /// several outages.
+    /// The hold timeout starts at the first failure, and again at the first failure under each new leader. A blocking query may
+    /// wait long enough to outlast several leaders.
     pub(super) async fn retry_while_leaderless<T, F>(
         &self,
         deadline: Instant,
@@ -145,14 +141,13 @@ impl Router {
         F: Future<Output: Into<Result<T, Error>>>,
     {
         let mut hold_end = deadline;
-        let mut last_retry: Option<Instant> = None;
+        let mut held_under = None;
         loop {
             match attempt().await.into() {
                 Err(error @ (Error::NoLeader | Error::NoServers | Error::NoRoom(_))) => {
                     let now = Instant::now();
-                    let is_new_outage =
-                        last_retry.is_none_or(|at| now - at > FAILED_RETRY_TIME_MAX);
-                    if is_new_outage {
+                    let leader = self.leader_hint.leaders_seen();
+                    if held_under.replace(leader) != Some(leader) {
                         hold_end = deadline.min(now + self.config.rpc_hold_timeout);
                     }
                     if now >= hold_end {
@@ -162,7 +157,6 @@ impl Router {
                 result => return result.map_err(|error| self.count_failure(error)),
             }
             Box::pin(self.wait_for_leader(hold_end)).await;
-            last_retry = Some(Instant::now());
         }
     }
 
@@ -194,6 +188,9 @@ impl Router {
                 tokio::select! {
                     () = pause => {}
                     () = server.consensus.wait_until(new_leader) => {}
+                }
+                if let Some(leader) = server.leader_address() {
+                    self.leader_hint.count_leader(leader);
                 }
             }
             None => {

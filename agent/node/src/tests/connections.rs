@@ -175,33 +175,26 @@ async fn no_plain_text_connection_remains_after_tls_is_enabled_by_reloads() {
 }
 
 #[tokio::test]
-async fn rpc_hold_timeout_starts_anew_with_each_outage() {
+async fn blocking_query_is_retried_even_if_it_fails_after_the_rpc_hold_timeout() {
     let fixture = Fixture::new();
-    let client = fixture.start(9, "").await;
-    tokio::time::pause();
-    // Four attempts fail, each after `seconds`. The fifth succeeds.
-    let retry = async |seconds: u64| {
-        let attempts = &AtomicUsize::new(0);
-        let attempt = || async move {
-            if attempts.fetch_add(1, Ordering::Relaxed) == 4 {
-                return Response(Ok(RpcAnswer::Done));
-            }
-            tokio::time::sleep(Duration::from_secs(seconds)).await;
-            Response(Err(Error::NoLeader))
-        };
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(300);
-        let router = &client.inner.router;
-        router.retry_while_leaderless(deadline, attempt).await
+    let quick = r#", "performance": {"rpc_hold_timeout": "50ms"}"#;
+    let client = fixture.start(9, quick).await;
+    let attempts = &AtomicUsize::new(0);
+    let attempt = || async move {
+        if attempts.fetch_add(1, Ordering::Relaxed) > 0 {
+            return Response(Ok(RpcAnswer::Done));
+        }
+        // Simulate a blocking query that waits longer than `rpc_hold_timeout`.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        Response(Err(Error::NoLeader))
     };
-
-    // A blocking query waits at a new leader between the failures.
-    let answer = retry(10).await;
+    let deadline = tokio::time::Instant::now() + HANG;
+    let answer = client
+        .inner
+        .router
+        .retry_while_leaderless(deadline, attempt)
+        .await;
     assert!(matches!(answer, Ok(RpcAnswer::Done)), "{answer:?}");
-    // Attempts at dead servers belong to one outage.
-    let answer = retry(3).await;
-    assert!(matches!(answer, Err(Error::NoLeader)), "{answer:?}");
-
-    tokio::time::resume();
     client.shutdown().await;
 }
 
