@@ -35,6 +35,32 @@ fn wait_until_deleted(env: &TestEnv, name: &str) {
 
 #[test]
 #[ignore = "make test-all"]
+fn ephemeral_server_becomes_ready_in_its_first_pod_and_can_be_created_again() {
+    let env = TestEnv::new("ephemeral");
+    let spec = json!({"servers": 1, "ephemeral": true, "clients": 1});
+    env.apply("c", spec.clone());
+    let cluster = env.wait_ready("c");
+    let first_pod = &cluster["status"]["bootstrapServer"]["podUID"];
+    assert_eq!(env.servers("c")[0]["metadata"]["uid"], *first_pod);
+    crate::backup::put(&env, "c-client-0", "key");
+
+    env.kill_pod("c-server-0");
+    let stalled = env.wait_condition("c", "Stalled", "True");
+    assert_eq!(
+        find_condition(&stalled, "Stalled")["reason"],
+        "BootstrapDataLost"
+    );
+
+    env.kube
+        .delete(&Resource::CLUSTERS.one(&env.namespace, "c"))
+        .expect("deleted");
+    wait_until_deleted(&env, "c");
+    env.apply("c", spec);
+    env.wait_ready("c");
+}
+
+#[test]
+#[ignore = "make test-all"]
 fn a_recreated_cluster_adopts_its_volumes() {
     let env = TestEnv::new("adopted");
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");

@@ -294,6 +294,12 @@ impl Kube {
     /// never joined would count against the disruption budget forever. The pod is also deleted if another pod is not ready, for
     /// example because of a sidecar.
     async fn restart_first(&mut self, server: &str, leave: bool) -> Result<(), Error> {
+        if self.cluster.spec.ephemeral {
+            // Restart only the container, which keeps the data. Without the permit, the agent ignores `-bootstrap`.
+            self.withdraw_permit().await?;
+            return self.tell(server, api::agent::leave()).await;
+        }
+
         let own = self.number(server)?;
         if self.objects.has_bootstrap_template() || (leave && !self.is_budget_spent(own)) {
             return Box::pin(self.replace(server)).await;

@@ -28,8 +28,8 @@ use check::Checks;
 use external_access::Balancers;
 use operator_api::crd::{ConsulCluster, ConsulClusterSpec, Copied};
 use operator_plan::observe::{
-    Addresses, Agent, BootstrapState, Crash, Observed, Process, RaftData, RolloutInput, Running,
-    Start,
+    Addresses, Agent, Answers, BootstrapState, Crash, Observed, Process, RaftData, RolloutInput,
+    Running, Start,
 };
 use operator_plan::plan::{Desired, Mode};
 
@@ -201,7 +201,11 @@ fn servers(
     for (number, slot) in desired.server_slots.iter().enumerate() {
         let pod = objects.pod(&set, number);
         let mut process = objects.process(objects.servers.as_ref(), pod, number, *now);
+        let answers = snapshot.answers.get(&slot.name);
         if let Process::Running(running) = &mut process {
+            if cluster.spec.ephemeral {
+                running.bootstrap = is_bootstrap_in_effect(&bootstrap, &slot.name, answers);
+            }
             if let Some(pod) = pod {
                 resize::observe(running, pod, &desired.revision, &facts.resizable, *now);
                 lost_nodes::explain_refusal(snapshot, pod, running);
@@ -227,13 +231,23 @@ fn servers(
             process,
             raft_data: objects.raft_data(cluster, &bootstrap, &slot.name, number, is_formed),
             moved_aside: objects.moved_aside(own, number),
-            answers: snapshot.answers.get(&slot.name).cloned(),
+            answers: answers.cloned(),
         };
         if agent != Agent::default() {
             servers.insert(slot.name.clone(), agent);
         }
     }
     servers
+}
+
+/// Whether an ephemeral server obeys its `-bootstrap` argument. Once the cluster ID is recorded, only the server's gossip tag
+/// shows whether its container has restarted without the permit.
+fn is_bootstrap_in_effect(state: &BootstrapState, node: &str, answers: Option<&Answers>) -> bool {
+    let has_restarted = |answers: &Answers| {
+        let mut members = answers.members.iter();
+        members.any(|member| member.name == node && !member.bootstrap)
+    };
+    !matches!(state, BootstrapState::Done(_)) || !answers.is_none_or(has_restarted)
 }
 
 /// The clients of the StatefulSet by node name, and the node agents that are to be stopped by pod name.
@@ -400,6 +414,16 @@ impl KubeObjects {
         is_formed: bool,
     ) -> RaftData {
         let own = name(&cluster.metadata.name);
+        if cluster.spec.ephemeral {
+            // The data lives as long as the pod that formed the cluster.
+            let status = cluster.status.as_ref();
+            let formed_by =
+                status.and_then(|status| status.bootstrap_server.as_ref()?.pod_uid.as_ref());
+            let pod = self.pod(&names::server(own), number);
+            if formed_by.is_some() && pod.and_then(|pod| pod.metadata.uid.as_ref()) == formed_by {
+                return RaftData::Present;
+            }
+        }
         let Some(claim) = self.claim(own, number) else {
             return RaftData::Absent;
         };

@@ -79,10 +79,12 @@ pub(super) fn template_image(set: &StatefulSet) -> Option<&str> {
     agent_image(template_pod(set))
 }
 
-/// Whether the pod runs with `-bootstrap`.
+/// Whether the pod has `-bootstrap`, and must be replaced to remove it. False for an ephemeral server, which keeps its pod.
 pub(super) fn has_bootstrap_flag(pod: Option<&PodSpec>) -> bool {
+    let mut volumes = pod.into_iter().flat_map(|pod| pod.volumes.iter().flatten());
+    let is_ephemeral = volumes.any(|volume| volume.name == "data" && volume.empty_dir.is_some());
     let args = agent_spec(pod).and_then(|agent| agent.args.as_ref());
-    args.is_some_and(|args| args.iter().any(|arg| arg == "-bootstrap"))
+    !is_ephemeral && args.is_some_and(|args| args.iter().any(|arg| arg == "-bootstrap"))
 }
 
 /// Whether the template of the StatefulSet has `-bootstrap`.

@@ -450,8 +450,10 @@ impl World {
             self.store(plural, name, body.clone());
             return ok(self.get(plural, name).unwrap());
         }
+        // An ephemeral server keeps the flag, which has no effect without the permit.
+        let template = &body["spec"]["template"];
         assert!(
-            !apply || !controllers::has_flag(&body["spec"]["template"]),
+            !apply || !controllers::has_flag(template) || controllers::is_ephemeral(template),
             "a template with -bootstrap is applied"
         );
 

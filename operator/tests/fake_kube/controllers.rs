@@ -7,6 +7,7 @@ use k8s_openapi::jiff::SignedDuration;
 use operator::observe::{Answers, RaftRole};
 use serde_json::{Value, json};
 
+use super::config::items;
 use super::{PLACE, World};
 
 /// The initial time of every simulated cluster.
@@ -16,6 +17,12 @@ pub(super) const START: &str = "2026-11-23T12:00:00Z";
 pub(super) fn has_flag(pod: &Value) -> bool {
     let args = pod["spec"]["containers"][0]["args"].as_array();
     args.is_some_and(|args| args.iter().any(|arg| arg == "-bootstrap"))
+}
+
+/// Whether a pod or template keeps its data in an emptyDir volume.
+pub(super) fn is_ephemeral(pod: &Value) -> bool {
+    items(&pod["spec"]["volumes"])
+        .any(|volume| volume["name"] == "data" && volume["emptyDir"].is_object())
 }
 
 /// Whether the permit is valid for the pod, so that `-bootstrap` has an effect.
@@ -136,6 +143,9 @@ impl World {
                     !has_flag(&object) || has_flag(&set["spec"]["template"]),
                     "a pod has -bootstrap although the template no longer does"
                 );
+                if set_name == "demo-server" && is_ephemeral(&object) {
+                    self.agents.lose(&pod);
+                }
                 self.create_pod(&set, object);
             }
         }

@@ -272,9 +272,15 @@ fn probes(container: &mut Container, cluster: &ConsulCluster, what: PodRole) {
     }
 }
 
+/// Whether the pod has `-bootstrap`, which only has an effect while the permit exists. An ephemeral server keeps the flag in its
+/// template, because a new pod would lose the data.
+fn has_bootstrap_argument(cluster: &ConsulCluster, what: PodRole) -> bool {
+    what == PodRole::FirstServer || (what == PodRole::Servers && cluster.spec.ephemeral)
+}
+
 /// Passes the bootstrap permit as an environment variable. Unlike the arguments, it is read again at every container start.
 fn permit(cluster: &ConsulCluster, what: PodRole) -> Vec<EnvFromSource> {
-    if what != PodRole::FirstServer {
+    if !has_bootstrap_argument(cluster, what) {
         // Set an explicit empty list, because a server-side apply only removes fields that an earlier apply has set.
         return Vec::new();
     }
@@ -291,7 +297,7 @@ fn arguments(cluster: &ConsulCluster, what: PodRole) -> Vec<String> {
         args.push("-server".to_owned());
     }
 
-    if what == PodRole::FirstServer {
+    if has_bootstrap_argument(cluster, what) {
         let permit = permit_of(cluster, "$(POD_NUMBER)");
         args.push("-bootstrap".to_owned());
         // The permit contains the ordinal. If this StatefulSet is scaled up, the new pods get the same arguments, and each would

@@ -45,7 +45,13 @@ impl Workload for DaemonSet {
 /// The StatefulSet that forms the cluster: one server with `-bootstrap`. Only created, never
 /// applied.
 pub(crate) fn first_server(cluster: &ConsulCluster, image: &str) -> Manifest<StatefulSet> {
-    let mut set = stateful_set(cluster, image, PodRole::FirstServer, 1, None);
+    // An ephemeral server starts with its final template, because its pod must not be replaced.
+    let role = if cluster.spec.ephemeral {
+        PodRole::Servers
+    } else {
+        PodRole::FirstServer
+    };
+    let mut set = stateful_set(cluster, image, role, 1, None);
     let spec = set.typed.spec.get_or_insert_default();
     spec.volume_claim_templates = server_claims(cluster);
     set_retention(spec, Retention::Retain, Retention::Retain);
