@@ -1659,6 +1659,7 @@ spec:
               ephemeral:
                 description: |-
                   Store the data of a single server in an emptyDir volume, which is deleted with the pod.
+                  Any change that replaces the pod ends the cluster, and you must create the resource again.
                   Default: false. Only allowed with `servers: 1`. Cannot change.
                 type: boolean
               expandExtraArgs:
