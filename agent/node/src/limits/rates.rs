@@ -234,7 +234,6 @@ impl Rates {
     }
 
     fn change_settings(&self, change: impl FnOnce(&mut RequestSettings)) {
-        // A panic cannot leave the settings inconsistent.
         let mut settings = self.settings.lock();
         change(&mut settings);
         match (settings.in_force(), &*self.requests.load()) {
@@ -343,7 +342,9 @@ impl Rates {
             ("mode", mode.name()),
         ];
         self.metrics.count("rpc.rate_limit.exceeded", &labels);
-        self.log(exceeded, now);
+        if tracing::enabled!(target: "rpc", tracing::Level::DEBUG) {
+            self.log(exceeded, now);
+        }
         match (mode, operation.rules().rate) {
             (RequestMode::Disabled | RequestMode::Permissive, _) => Ok(()),
             // Use a distinct error, because retrying a write on another server cannot help.
@@ -355,9 +356,6 @@ impl Rates {
     }
 
     fn log(&self, exceeded: Exceeded, now: Instant) {
-        if !tracing::enabled!(target: "rpc", tracing::Level::DEBUG) {
-            return;
-        }
         if take(&self.log_lines, now) {
             let from = exceeded.from;
             let source_addr = from.map_or_else(|| "own".to_owned(), |from| from.to_string());
@@ -370,9 +368,7 @@ impl Rates {
 }
 
 fn take(bucket: &Mutex<Bucket>, now: Instant) -> bool {
-    // A panic cannot leave the bucket inconsistent.
-    let mut bucket = bucket.lock();
-    bucket.take(now)
+    bucket.lock().take(now)
 }
 
 #[cfg(test)]

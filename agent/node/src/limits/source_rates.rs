@@ -47,7 +47,6 @@ impl SourceRates {
     ) -> Option<bool> {
         let is_read = operation.rules().rate? == ServerRate::Read;
         let category = operation.name.split('.').next().unwrap_or_default();
-        // A panic cannot leave the buckets inconsistent.
         let mut buckets = self.buckets.lock();
         let mut exceeded = None;
         for (place, limit) in self.limits.iter().enumerate() {

@@ -114,11 +114,9 @@ fn log_lines_over_the_log_rate_limit_are_counted_as_dropped() {
         from: None,
     };
     let now = Instant::now();
-    tracing::subscriber::with_default(tracing_subscriber::registry(), || {
-        for _ in 0..105 {
-            rates.log(exceeded, now);
-        }
-    });
+    for _ in 0..105 {
+        rates.log(exceeded, now);
+    }
     let shown = serde_json::to_value(rates.metrics.summary()).unwrap();
     let counters = shown["Counters"].as_array().unwrap();
     assert_eq!(counters[0]["Name"], "consul.rpc.rate_limit.log_dropped");
