@@ -312,11 +312,7 @@ fn raw_env_volumes_and_sidecars_are_passed_to_pods_and_hashes_unchanged() {
 
 #[test]
 fn only_the_initial_stateful_set_has_the_bootstrap_and_bootstrap_permit_flags() {
-    for cluster in [
-        cluster("{servers: 3}"),
-        full(),
-        cluster("{servers: 1, ephemeral: true}"),
-    ] {
+    for cluster in [cluster("{servers: 3}"), full(), cluster("{servers: 1}")] {
         for object in all(&cluster) {
             let text = object.to_string();
             let image = cluster.spec.image.as_deref().unwrap_or(IMAGE);
@@ -339,6 +335,16 @@ fn only_the_initial_stateful_set_has_the_bootstrap_and_bootstrap_permit_flags() 
         "a failed liveness probe would make the server leave and restart with -bootstrap"
     );
     assert_eq!(container["envFrom"][0]["configMapRef"]["optional"], true);
+}
+
+#[test]
+fn ephemeral_server_starts_with_its_final_template_and_needs_the_permit_to_bootstrap() {
+    let cluster = cluster("{servers: 1, ephemeral: true}");
+    let first = first_server(&cluster, IMAGE).to_json();
+    let later = servers(&cluster, IMAGE, 1, None).to_json();
+    let template = &first["spec"]["template"];
+    assert_eq!(*template, later["spec"]["template"]);
+    assert!(template.to_string().contains("-bootstrap-permit="));
 }
 
 #[test]
