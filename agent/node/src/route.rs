@@ -74,6 +74,24 @@ const LARGE_DATACENTER: usize = 1024;
 /// A connection is closed after it has been idle for one to two times this duration.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 
+/// How often a request gets the hold timeout.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hold {
+    Once,
+    /// Not for requests to another datacenter, whose servers hold each attempt themselves while they have no leader.
+    EachOutage,
+}
+
+impl Hold {
+    /// A dead server is detected in 3 s, so a retry that lasts longer than this has been waiting at a leader.
+    const FAILED_RETRY_TIME_MAX: Duration = Duration::from_secs(4);
+
+    /// Whether the hold timeout starts again after a retry that has failed after `time`.
+    fn restarts_after(self, time: Duration) -> bool {
+        self == Self::EachOutage && time > Self::FAILED_RETRY_TIME_MAX
+    }
+}
+
 /// Chooses servers for requests, and owns the connections, the known leader and the agent cache.
 pub(crate) struct Router {
     pub(crate) env: Env,
@@ -130,10 +148,34 @@ impl Router {
 
     /// Repeats `attempt` while there is no leader, until `rpc_hold_timeout` or the request's deadline.
     ///
-    /// The hold timeout starts at the first failure, and again at the first failure under each new leader. A blocking query may
-    /// wait long enough to outlast several leaders.
-    pub(super) async fn retry_while_leaderless<T, F>(
+    /// The hold timeout starts at the first failure rather than at the call, because a blocking query may wait a long time before
+    /// it fails.
+    pub(super) fn retry_while_leaderless<T, F>(
         &self,
+        deadline: Instant,
+        attempt: impl Fn() -> F,
+    ) -> impl Future<Output = Result<T, Error>>
+    where
+        F: Future<Output: Into<Result<T, Error>>>,
+    {
+        self.retry(Hold::Once, deadline, attempt)
+    }
+
+    /// As [`Self::retry_while_leaderless`], for a read in this datacenter. A blocking query may outlast several leaders.
+    fn retry_local_read<T, F>(
+        &self,
+        deadline: Instant,
+        attempt: impl Fn() -> F,
+    ) -> impl Future<Output = Result<T, Error>>
+    where
+        F: Future<Output: Into<Result<T, Error>>>,
+    {
+        self.retry(Hold::EachOutage, deadline, attempt)
+    }
+
+    async fn retry<T, F>(
+        &self,
+        hold: Hold,
         deadline: Instant,
         attempt: impl Fn() -> F,
     ) -> Result<T, Error>
@@ -141,13 +183,12 @@ impl Router {
         F: Future<Output: Into<Result<T, Error>>>,
     {
         let mut hold_end = deadline;
-        let mut held_under = None;
+        let mut last_retry: Option<Instant> = None;
         loop {
             match attempt().await.into() {
                 Err(error @ (Error::NoLeader | Error::NoServers | Error::NoRoom(_))) => {
                     let now = Instant::now();
-                    let leader = self.leader_hint.leaders_seen();
-                    if held_under.replace(leader) != Some(leader) {
+                    if last_retry.is_none_or(|at| hold.restarts_after(now - at)) {
                         hold_end = deadline.min(now + self.config.rpc_hold_timeout);
                     }
                     if now >= hold_end {
@@ -157,6 +198,7 @@ impl Router {
                 result => return result.map_err(|error| self.count_failure(error)),
             }
             Box::pin(self.wait_for_leader(hold_end)).await;
+            last_retry = Some(Instant::now());
         }
     }
 
@@ -188,9 +230,6 @@ impl Router {
                 tokio::select! {
                     () = pause => {}
                     () = server.consensus.wait_until(new_leader) => {}
-                }
-                if let Some(leader) = server.leader_address() {
-                    self.leader_hint.count_leader(leader);
                 }
             }
             None => {

@@ -119,7 +119,7 @@ impl Route<'_> {
             None => {
                 let attempt = || self.forward_read(query, options, until);
                 self.router
-                    .retry_while_leaderless(until + CALL_TIMEOUT, attempt)
+                    .retry_local_read(until + CALL_TIMEOUT, attempt)
                     .await
             }
         };

@@ -43,9 +43,6 @@ struct HintState {
     /// When another server was last asked for a new leader.
     searched_at: Option<Instant>,
     failures: Option<Failures>,
-    /// The last leader that was counted. Unlike `address`, it is kept when that leader fails.
-    last_counted: Option<SocketAddr>,
-    leaders_seen: u32,
 }
 
 /// Consecutive failed attempts to reach one leader.
@@ -69,19 +66,6 @@ impl LeaderHint {
 
     pub(super) fn set(&self, address: SocketAddr) {
         self.state.lock().address = Some(address);
-    }
-
-    /// Records that a request is about to be sent to `leader`. Servers call this too.
-    pub(super) fn count_leader(&self, leader: SocketAddr) {
-        let mut state = self.state.lock();
-        if state.last_counted.replace(leader) != Some(leader) {
-            state.leaders_seen = state.leaders_seen.wrapping_add(1);
-        }
-    }
-
-    /// A number that changes whenever requests are sent to another leader than before.
-    pub(super) fn leaders_seen(&self) -> u32 {
-        self.state.lock().leaders_seen
     }
 
     /// Records the leader that another server has named.
@@ -168,7 +152,6 @@ impl Route<'_> {
                 return Response(Err(self.router.no_server_error()));
             };
             hint.state.lock().address.get_or_insert(leader);
-            hint.count_leader(leader);
             let mut asked = pin!(self.ask_or_relay(leader, request, deadline));
             let answered = tokio::select! {
                 biased;

@@ -119,7 +119,7 @@ impl<'a> Route<'a> {
             }
 
             self.router
-                .retry_while_leaderless(until + CALL_TIMEOUT, || async move {
+                .retry_local_read(until + CALL_TIMEOUT, || async move {
                     if server.leads() {
                         server.read(&self.scope.caller, query, options, until).await
                     } else if read_index::is_worthwhile(query, options) {
