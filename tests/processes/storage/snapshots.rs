@@ -244,9 +244,9 @@ fn large_state_is_restored_on_restart_by_reading_only_the_snapshot_and_the_log()
     cluster["B"].start(&flags);
     cluster.wait_until_equal(&SERVERS);
     let read = bytes_read(&cluster["B"]);
-    // Log entries that are not in the cache are read a second time to be applied. The last MiB is for the node id, the
-    // gossip snapshot and the program's libraries.
-    let most = snapshots + 2 * log + (1 << 20);
+    // The snapshot and the log are read twice: first to find damage before Raft starts, and then to be applied. The last MiB is
+    // for the node id, the gossip snapshot and the program's libraries.
+    let most = 2 * snapshots + 2 * log + (1 << 20);
     assert!(
         read <= most,
         "{read} bytes read, with {snapshots} in snapshots and {log} in the log"
