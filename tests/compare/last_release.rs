@@ -89,7 +89,9 @@ fn lost(request: &Request, old: &Answer, new: &Answer) -> Vec<String> {
     if is_promised && old.status != new.status {
         return vec![format!("status {}, now {}", old.status, new.status)];
     }
-    if !has_succeeded(old) {
+    // A help page is prose for people, and its lines may be wrapped differently.
+    let is_help = is_command && request.path.ends_with(" -help");
+    if !has_succeeded(old) || is_help {
         return Vec::new();
     }
     let fields = |answer: &Answer| {
