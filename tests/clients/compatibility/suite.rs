@@ -10,6 +10,8 @@ pub(crate) struct GoSuite {
     /// Path of the module.
     pub(crate) module: &'static str,
     pub(crate) version: &'static str,
+    /// Tests that fail only with this version, with the reason.
+    failing: &'static [(&'static str, &'static str)],
 }
 
 /// The two major versions of the module that are in use.
@@ -17,10 +19,15 @@ pub(crate) const GO_SUITES: &[GoSuite] = &[
     GoSuite {
         module: "github.com/hashicorp/consul/api",
         version: "1.35.0",
+        failing: &[(
+            "TestAPI_OperatorUsage",
+            "1.35.0 expects a count of inference gateways, and 2.0.0 expects none",
+        )],
     },
     GoSuite {
         module: "github.com/hashicorp/consul/api/v2",
         version: "2.0.0",
+        failing: &[],
     },
 ];
 
@@ -53,7 +60,11 @@ const FAILING_PYTHON: &str = include_str!("../python-suite/failing.tsv");
 impl GoSuite {
     /// Whether the page names a test as failing.
     pub(crate) fn expects_failure(&self, test: &str) -> bool {
-        FAILING.iter().any(|(name, _)| *name == test)
+        self.expected_failures().any(|name| name == test)
+    }
+
+    fn expected_failures(&self) -> impl Iterator<Item = &'static str> {
+        FAILING.iter().chain(self.failing).map(|(name, _)| *name)
     }
 
     /// Compares the tests that failed with those on the page.
@@ -73,7 +84,7 @@ impl GoSuite {
             unexpected.is_empty(),
             "these tests of Consul's Go client {version} fail:\n{unexpected}"
         );
-        let names = FAILING.iter().map(|(name, _)| *name);
+        let names = self.expected_failures();
         let passed: Vec<_> = names.filter(|name| !failed.contains_key(*name)).collect();
         assert!(
             passed.is_empty(),
@@ -91,7 +102,9 @@ pub(super) fn page() -> String {
     );
     let versions: Vec<_> = GO_SUITES.iter().map(|suite| suite.version).collect();
     let _ = writeln!(page, "\nConsul's Go modules {}:\n", versions.join(" and "));
-    failing_table(&mut page, FAILING);
+    let of_one_version = GO_SUITES.iter().flat_map(|suite| suite.failing);
+    let failing: Vec<_> = FAILING.iter().chain(of_one_version).copied().collect();
+    failing_table(&mut page, &failing);
     page.push_str(
         "\n`py-consul` 1.8.0, without two tests that need a container (`test_agent_checks` and \
          `test_service_multi_check`):\n\n",
