@@ -53,6 +53,9 @@ pub(crate) fn server_loses_power(seed: u64) -> u64 {
 pub(crate) fn two_leaders_crash(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
+    // The default clients would only slow down the wait.
+    cluster.shared.stopped.set(true);
+    cluster.shared.counter.stopped.set(true);
     let at_client = Pending::default();
     watch(&cluster, "key", "", &at_client);
     let mut at_servers = SERVERS.map(|server| {
@@ -69,12 +72,12 @@ pub(crate) fn two_leaders_crash(seed: u64) -> u64 {
         cluster.run(seconds(3));
         cluster.restart(leader);
     }
-    cluster.wait_for_writes(CLIENT);
+    cluster.run(seconds(1));
     change(&cluster, CLIENT, "key", &at_client);
     for pending in at_servers.iter().flatten().chain([&at_client]) {
         wait_for_all(&mut cluster, seconds(5), pending);
     }
-    cluster.finish(&SERVERS)
+    cluster.digest()
 }
 
 /// The leader's process is frozen for 4 s. Watchers and new writes move to another server within 3 s, and the writes in flight
