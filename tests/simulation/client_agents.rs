@@ -1,13 +1,17 @@
-//! Scenarios for client agents: the leader is partitioned, or the client's node is removed from the catalog.
+//! Scenarios for client agents: the leader is partitioned, the client's node is removed from the catalog, or a token loses a
+//! permission.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use agent_gossip::Status;
+use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, lan_members};
+use crate::cluster::{Cluster, ip, lan_members};
 use crate::scenarios::{CLIENT, SERVERS, form, formed_with_client, seconds};
+
+const ROOT: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
 
 /// The leader is partitioned without its connections being closed. A client switches to the new leader before gossip has declared
 /// the old leader failed.
@@ -50,6 +54,68 @@ pub(crate) fn removed_client_returns(seed: u64) -> u64 {
     cluster.set_frozen(4, false);
     wait_until_registered(&mut cluster, true);
     cluster.finish(&SERVERS)
+}
+
+/// A token loses a permission between two blocking queries of a cache entry, so no server sees the change during a query. The
+/// cache still stops serving the hidden instances within a minute.
+pub(crate) fn permission_is_revoked_between_refreshes(seed: u64) -> u64 {
+    const CACHED: &str = "/v1/health/service/web?cached&token=5d2c8a34-1f0e-49f1-8d0f-6a7b9c3e4d21";
+    let acl =
+        format!(r#", "acl": {{"enabled": true, "tokens": {{"initial_management": "{ROOT}"}}}}"#);
+    let mut cluster = Cluster::new(seed, 4);
+    form(&mut cluster, &SERVERS, &acl);
+    cluster.start(4, CLIENT);
+    cluster.wait_for_writes(4);
+    // The default clients would only slow down the wait.
+    cluster.shared.stopped.set(true);
+    cluster.shared.counter.stopped.set(true);
+
+    let policy = |access: &str| json!({"Name": "team", "Rules": format!(r#"service "web" {{ policy = "{access}" }}"#)});
+    let instance =
+        |node: &str| json!({"Node": node, "Address": "10.9.0.1", "Service": {"Service": "web"}});
+    let created = put(&mut cluster, "/v1/acl/policy", &policy("read"));
+    let policy_path = format!("/v1/acl/policy/{}", created["ID"].as_str().expect("an ID"));
+    let (_, secret) = CACHED.rsplit_once('=').expect("a token");
+    let token = json!({"SecretID": secret, "Policies": [{"Name": "team"}]});
+    put(&mut cluster, "/v1/acl/token", &token);
+    put(&mut cluster, "/v1/catalog/register", &instance("first"));
+    wait_for_response(&mut cluster, 4, seconds(5), CACHED, |body| {
+        body.contains("first")
+    });
+    cluster.run(seconds(1));
+
+    // The reply with the second instance arrives, but the next query is delayed until the policy has changed.
+    for server in SERVERS {
+        cluster.net.cut_oneway(ip(4), ip(server));
+    }
+    put(&mut cluster, "/v1/catalog/register", &instance("second"));
+    wait_for_response(&mut cluster, 4, seconds(1), CACHED, |body| {
+        body.contains("second")
+    });
+    put(&mut cluster, &policy_path, &policy("deny"));
+    cluster.run(Duration::from_millis(100));
+    cluster.net.heal_all();
+
+    cluster.set_step_time(Duration::from_millis(10));
+    wait_for_response(&mut cluster, 4, seconds(60), CACHED, |body| {
+        !body.contains("web")
+    });
+    cluster.digest()
+}
+
+/// Sends a PUT with the management token to the first server, and returns the response.
+fn put(cluster: &mut Cluster, path: &str, body: &Value) -> Value {
+    let api = cluster.client(1).with_token(ROOT).expect("a valid token");
+    let path = path.to_owned();
+    let body = body.to_string().into();
+    let response = Rc::new(OnceCell::new());
+    let received = Rc::clone(&response);
+    cluster.spawn(1, async move {
+        let value: Value = api.put_json(&path, body).await.expect("a success");
+        received.set(value).expect("the only response");
+    });
+    cluster.run_until(seconds(5), |_| response.get().is_some());
+    response.get().expect("a response in time").clone()
 }
 
 /// Waits until the service `web` is in the catalog if `is_wanted` is true, or absent from it otherwise.

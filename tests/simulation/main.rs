@@ -94,6 +94,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         client_agents::removed_client_returns,
     ),
     (
+        "permission_is_revoked_between_refreshes",
+        client_agents::permission_is_revoked_between_refreshes,
+    ),
+    (
         "client_follows_new_leader",
         client_agents::client_follows_new_leader,
     ),

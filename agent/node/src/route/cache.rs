@@ -33,6 +33,10 @@ const UNUSED_TIME_MAX: Duration = Duration::from_secs(72 * 3600);
 /// Time limit of the blocking queries that refresh an entry. Consul's value.
 const REFRESH_WAIT: Duration = Duration::from_secs(600);
 
+/// How long a refresh waits before it checks once that the result is still current. A server only notices a change of the token's
+/// permissions while a query is waiting there, so a change between two refreshes would otherwise be missed for [`REFRESH_WAIT`].
+const RECHECK_DELAY: Duration = Duration::from_secs(30);
+
 /// Refresh interval while no server has a leader. A server may still have newer data than the entry.
 const OUTAGE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -213,7 +217,11 @@ impl Route<'_> {
         unlimited.limited_by = LimitedBy::Nobody;
         loop {
             let route = known.as_ref().map_or(self, |_| self.with(&unlimited));
-            let read = route.read_for_entry(query, known.as_ref()).await;
+            let read = tokio::select! {
+                biased;
+                read = route.read_for_entry(query, known.as_ref(), REFRESH_WAIT) => read,
+                reply = route.recheck(query, known.as_ref()) => Ok(reply),
+            };
             let now = Instant::now();
             let next = match (read, &known) {
                 (Ok(reply), known) => Known::after_reply(known.as_ref(), reply, now),
@@ -247,16 +255,32 @@ impl Route<'_> {
         }
     }
 
+    /// Reads the result once more after [`RECHECK_DELAY`]. Returns only if ACLs now filter it differently.
+    async fn recheck(&self, query: &Query, known: Option<&Known>) -> Arc<Reply> {
+        if let Some(known) = known {
+            sleep(RECHECK_DELAY).await;
+            // A short blocking query transfers only the changes of a list. Boxed, to keep the task of every entry small.
+            let read = self.read_for_entry(query, Some(known), Duration::from_millis(1));
+            if let Ok(reply) = Box::pin(read).await
+                && known.is_refiltered_by(&reply)
+            {
+                return reply;
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Fetches the next result of an entry. If the entry is up to date, sends a blocking query to a server that has a leader.
     async fn read_for_entry(
         &self,
         query: &Query,
         known: Option<&Known>,
+        wait: Duration,
     ) -> Result<Arc<Reply>, Error> {
         let min_index = known.filter(|known| known.is_current());
         let min_index = min_index.map_or(0, |known| known.reply.index);
         // Use a stale read, as Consul does, because the result is cached for a while anyway.
-        let options = ReadOptions::stale_after(min_index, REFRESH_WAIT);
+        let options = ReadOptions::stale_after(min_index, wait);
         let reply = match (min_index, &self.scope.remote_datacenter) {
             (0, None) => self.read_from_servers(query, &options).await?,
             (0, Some(_)) if known.is_none() => self.read_from_servers(query, &options).await?,

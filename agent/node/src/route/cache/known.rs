@@ -25,9 +25,7 @@ impl Known {
     /// The cached result after a reply. A reply from a server without a leader never replaces a newer result.
     pub(super) fn after_reply(before: Option<&Self>, reply: Arc<Reply>, now: Instant) -> Self {
         let refilterings = before.map_or(0, |before| {
-            let is_refiltered =
-                reply.index == before.reply.index && reply.answer != before.reply.answer;
-            before.refilterings + u64::from(is_refiltered)
+            before.refilterings + u64::from(before.is_refiltered_by(&reply))
         });
         if is_current(&reply) {
             return Self {
@@ -48,6 +46,12 @@ impl Known {
                 }
             }
         }
+    }
+
+    /// Whether `reply` has another result at the same index, because the token's permissions have changed.
+    pub(super) fn is_refiltered_by(&self, reply: &Reply) -> bool {
+        reply.index == self.reply.index
+            && (reply.answer != self.reply.answer || reply.filtered != self.reply.filtered)
     }
 
     /// The cached result after a failed refresh. Its age is counted from `LEADERLESS_TIME_MAX` ago, because the server may have
