@@ -1659,7 +1659,7 @@ spec:
               ephemeral:
                 description: |-
                   Store the data of a single server in an emptyDir volume, which is deleted with the pod.
-                  Any change that replaces the pod ends the cluster, and you must create the resource again.
+                  Anything that replaces the pod, such as an update or a token rotation, ends the cluster.
                   Default: false. Only allowed with `servers: 1`. Cannot change.
                 type: boolean
               expandExtraArgs:

@@ -414,15 +414,11 @@ impl KubeObjects {
         is_formed: bool,
     ) -> RaftData {
         let own = name(&cluster.metadata.name);
-        if cluster.spec.ephemeral {
-            // The data lives as long as the pod that formed the cluster.
-            let status = cluster.status.as_ref();
-            let formed_by =
-                status.and_then(|status| status.bootstrap_server.as_ref()?.pod_uid.as_ref());
-            let pod = self.pod(&names::server(own), number);
-            if formed_by.is_some() && pod.and_then(|pod| pod.metadata.uid.as_ref()) == formed_by {
-                return RaftData::Present;
-            }
+        // An ephemeral server has its data in its pod. If that is a new pod, its agent reports that it has no data.
+        let is_recorded = matches!(bootstrap_state, BootstrapState::Done(_));
+        if cluster.spec.ephemeral && is_recorded && self.pod(&names::server(own), number).is_some()
+        {
+            return RaftData::Present;
         }
         let Some(claim) = self.claim(own, number) else {
             return RaftData::Absent;

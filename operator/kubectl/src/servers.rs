@@ -101,8 +101,12 @@ pub async fn replace_server(
         format!("there is no pod {name}: see kubectl consulcluster status {own}")
     })?;
 
-    let loses_data = args.delete_volume || servers.cluster.spec.ephemeral;
-    check_replaceable(&state, slot, loses_data)?;
+    if servers.cluster.spec.ephemeral {
+        bail!(
+            "{name} has the only copy of the data, which is ephemeral: to start anew, delete the ConsulCluster and create it again"
+        );
+    }
+    check_replaceable(&state, slot, args.delete_volume)?;
     let claim = if args.delete_volume {
         Some(servers.spare_claim(context, number).await?)
     } else {
@@ -132,7 +136,11 @@ pub async fn replace_server(
     deleted.with_context(|| {
         format!("{name} may not have been deleted: see kubectl consulcluster status {own}")
     })??;
-    let volume = if loses_data { "an empty" } else { "its" };
+    let volume = if args.delete_volume {
+        "an empty"
+    } else {
+        "its"
+    };
     Ok(format!(
         "{text}{name} restarts with {volume} volume; follow with `kubectl consulcluster status {own} --watch`\n"
     ))

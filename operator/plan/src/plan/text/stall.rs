@@ -200,7 +200,7 @@ impl Display for Cause<'_> {
             Stall::DataLost { cluster } => write!(
                 f,
                 "cluster {cluster} exists, but no server holds any of its data; the operator never bootstraps a second cluster: \
-                 restore the data, or delete the cluster and its volumes"
+                 restore the data, or delete the cluster with its volumes and create it again"
             ),
             Stall::DataBeyondSpec { servers, count } => write!(
                 f,
