@@ -66,8 +66,12 @@ fn copy_files(node: &str, source: &str, target: &str) {
     } else {
         [on_node.as_slice(), &copy].concat()
     };
-    let copied = Command::new(&words[0]).args(&words[1..]).status();
-    assert!(copied.expect("it starts").success());
+    // Retry, because a running server may rename a file while `cp` reads its directory.
+    wait_for("the files are copied", || {
+        let status = Command::new(&words[0]).args(&words[1..]).status();
+        let status = status.expect("it starts");
+        status.success().then_some(()).ok_or(status)
+    });
 }
 
 fn request(env: &TestEnv, method: &str, body: &str) -> String {
