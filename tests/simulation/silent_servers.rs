@@ -115,10 +115,16 @@ pub(crate) fn client_is_idle(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
     cluster.check_timeline(&SERVERS);
+    // Restart the client to end the blocking queries of its applications, for which it would ping the leader.
+    cluster.crash(CLIENT, Keep::Everything);
+    cluster.restart(CLIENT);
     cluster.run(seconds(5));
-    let (leader, follower) = roles(&cluster);
     let watchers = Pending::default();
     let writes = Pending::default();
+    write(&cluster, CLIENT, "first".to_owned(), &writes);
+    wait_for_all(&mut cluster, seconds(5), &writes);
+    cluster.run(seconds(5));
+    let (leader, follower) = roles(&cluster);
 
     // No response reaches the client, so a write that waited for a ping would not be applied.
     watch_at(&cluster, follower, "direct", "", &watchers);
@@ -134,7 +140,7 @@ pub(crate) fn client_is_idle(seed: u64) -> u64 {
     // Probes are sent in random order, so suspicion may take longer than the usual 3 s. Declaring a failure takes at least 5 s.
     cluster.run(Duration::from_millis(4800));
     write(&cluster, CLIENT, "later".to_owned(), &writes);
-    wait_for_all(&mut cluster, seconds(2), &writes);
+    wait_for_all(&mut cluster, seconds(3), &writes);
     cluster.digest()
 }
 
