@@ -424,7 +424,7 @@ async fn matching(flags: MatchFlags, io: &mut Io<'_>) -> CommandResult {
     let request = api::intention::matching(by, service, &flags.server.params());
     let found = client.send(&request).await;
     let found = found.map_err(Failure::because("Error matching the connection"))?;
-    for intention in found.values().flatten() {
+    for intention in found.values().flatten().flatten() {
         writeln!(io.out, "{}", summary(intention))?;
     }
     Ok(0)

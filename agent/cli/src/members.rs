@@ -47,15 +47,18 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let status =
         Regex::new(&flags.status).map_err(Failure::because("Failed to compile status regexp"))?;
     let client = flags.api.client(io)?;
-    let wan = flags::on(flags.wan).then_some(("wan", Some("1")));
+    let request = if flags::on(flags.wan) {
+        api::agent::members_wan()
+    } else {
+        api::agent::members().returning()
+    };
     let filter = flags.filter.as_deref().filter(|filter| !filter.is_empty());
-    let params = wan
-        .into_iter()
-        .chain(filter.map(|filter| ("filter", Some(filter))));
+    let request = request.params(filter.map(|filter| ("filter", Some(filter))));
     let mut members = client
-        .send(&api::agent::members().params(params))
+        .send(&request)
         .await
-        .map_err(Failure::because("Error retrieving members"))?;
+        .map_err(Failure::because("Error retrieving members"))?
+        .unwrap_or_default();
 
     // Every agent is a member of its own LAN pool, so an empty list is unexpected. Print the likely cause.
     if members.is_empty() && filter.is_none() {

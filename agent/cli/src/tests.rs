@@ -127,6 +127,16 @@ const MEMBERS: &str = r#"[
 ]"#;
 
 #[test]
+fn null_from_consul_is_an_empty_list() {
+    let null = ran("members -wan", &[(200, "null")]);
+    let empty = ran("members -wan", &[(200, "[]")]);
+    assert_eq!((null.code, null.err), (2, empty.err));
+
+    let (out, _) = good("intention match web", &[(200, r#"{"web":null}"#)]);
+    assert_eq!(out, "");
+}
+
+#[test]
 fn members_are_listed_servers_first_then_by_name() {
     let (out, sent) = good("members", &[(200, MEMBERS)]);
     assert_eq!(

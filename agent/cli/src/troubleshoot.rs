@@ -222,7 +222,7 @@ async fn decide(
 
     let matching = api::intention::matching("destination", to, &options).params(datacenter);
     let matching = client.send(&matching).await?;
-    let mut by_precedence = matching.into_values().flatten();
+    let mut by_precedence = matching.into_values().flatten().flatten();
     let deciding = by_precedence
         .find(|intention| intention.source_name == from || intention.source_name == "*");
     Ok(

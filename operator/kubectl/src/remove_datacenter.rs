@@ -1,7 +1,7 @@
 //! `kubectl consulcluster remove-datacenter`: removes what a deleted secondary datacenter has left in the primary.
 
+use agent_client::MemberStatus;
 use agent_client::api::{acl, agent};
-use agent_client::{AgentMember, MemberStatus};
 use anyhow::bail;
 use clap::Args as ClapArgs;
 use k8s_openapi::jiff::Timestamp;
@@ -40,7 +40,7 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
 
     let api = AclApi::new(context, &cluster).await?;
     // Consul responds with null if the WAN port is disabled.
-    let request = agent::members_wan().returning::<Option<Vec<AgentMember>>>();
+    let request = agent::members_wan();
     let members = request.parse(api.text(&request).await?.as_bytes())?;
     let mut members = members.unwrap_or_default();
     members.retain(|member| member.tags.get("dc").is_some_and(|dc| dc == removed));

@@ -141,9 +141,9 @@ pub fn members() -> Request<Vec<AgentMember>> {
     Request::get(MEMBERS_PATH)
 }
 
-/// Lists the members of the WAN pool.
-pub fn members_wan() -> Request<Vec<AgentMember>> {
-    members().param("wan", "1")
+/// Lists the members of the WAN pool. Consul's clients respond with `null`.
+pub fn members_wan() -> Request<Option<Vec<AgentMember>>> {
+    members().param("wan", "1").returning()
 }
 
 /// Joins the LAN pool at `address`.
@@ -227,7 +227,7 @@ impl Client {
     /// # Errors
     /// Any [`Error`].
     pub async fn members_wan(&self) -> Result<Vec<AgentMember>, Error> {
-        self.send(&members_wan()).await
+        Ok(self.send(&members_wan()).await?.unwrap_or_default())
     }
 
     /// Makes the agent join the LAN pool at `address`.

@@ -113,11 +113,12 @@ pub fn check(source: &str, destination: &str, options: &[Param<'_>]) -> Request<
 }
 
 /// Lists the intentions that match a service, in order of precedence. `by` is `source` or `destination`.
+/// Consul responds with `null` for a service without intentions.
 pub fn matching(
     by: &str,
     service: &str,
     options: &[Param<'_>],
-) -> Request<BTreeMap<String, Vec<Intention>>> {
+) -> Request<BTreeMap<String, Option<Vec<Intention>>>> {
     Request::get(format!("{PATH}/match"))
         .params(options.iter().copied())
         .param("by", by)
