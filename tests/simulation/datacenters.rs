@@ -1,5 +1,8 @@
 //! Two federated datacenters.
 
+use std::cell::OnceCell;
+use std::rc::Rc;
+
 use agent_env::{Keep, Random as _};
 
 use crate::cluster::{Cluster, ip};
@@ -11,25 +14,7 @@ const DATACENTERS: [(&str, [u8; 3]); 2] = [("dc1", [1, 2, 3]), ("dc2", [4, 5, 6]
 /// lose servers and reconnect. Each datacenter keeps its own leader and voters, and no server joins the other cluster,
 /// which Raft's rules check in each step.
 pub(crate) fn datacenters(seed: u64) -> u64 {
-    let mut cluster = Cluster::new(seed, 6);
-    cluster.allow_clusters(2);
-    // Stop the clients, because their results would depend on which datacenter they query.
-    cluster.shared.stopped.set(true);
-    for (name, servers) in DATACENTERS {
-        let first = servers[0];
-        let settings = format!(
-            r#""server": true, "datacenter": "{name}", "bootstrap_expect": 3, "retry_interval": "1s",
-                "retry_join": ["10.0.0.{first}"], "retry_interval_wan": "1s",
-                "retry_join_wan": ["10.0.0.1", "10.0.0.4"], "ports": {{"serf_wan": 8302}}"#
-        );
-        for server in servers {
-            cluster.start(server, &settings);
-            let time = cluster.time_up_to(seconds(1));
-            cluster.run(time);
-        }
-    }
-
-    wait_until_connected(&mut cluster);
+    let mut cluster = federate(seed);
     assert_eq!(cluster.clusters(), 2);
 
     for _ in 0..2 {
@@ -57,6 +42,49 @@ pub(crate) fn datacenters(seed: u64) -> u64 {
     }
     assert_eq!(cluster.clusters(), 2);
     cluster.digest()
+}
+
+/// A read in a datacenter that has lost its quorum fails with "No cluster leader", and not with a timeout.
+pub(crate) fn remote_datacenter_has_no_leader(seed: u64) -> u64 {
+    let mut cluster = federate(seed);
+    cluster.crash(5, Keep::Everything);
+    cluster.crash(6, Keep::Everything);
+    cluster.run(seconds(5));
+
+    let api = cluster.client(1);
+    let body = Rc::new(OnceCell::new());
+    let received = Rc::clone(&body);
+    cluster.spawn(1, async move {
+        let response = api.get("/v1/kv/key?dc=dc2").await.expect("a response");
+        received.set(response.body).expect("the only response");
+    });
+    cluster.run_until(seconds(30), |_| body.get().is_some());
+    assert_eq!(body.get().expect("a response in time"), "No cluster leader");
+    cluster.digest()
+}
+
+/// Starts both datacenters, and waits until they are connected.
+fn federate(seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(seed, 6);
+    cluster.allow_clusters(2);
+    // Stop the clients, because their results would depend on which datacenter they query.
+    cluster.shared.stopped.set(true);
+    for (name, servers) in DATACENTERS {
+        let first = servers[0];
+        let settings = format!(
+            r#""server": true, "datacenter": "{name}", "bootstrap_expect": 3, "retry_interval": "1s",
+                "retry_join": ["10.0.0.{first}"], "retry_interval_wan": "1s",
+                "retry_join_wan": ["10.0.0.1", "10.0.0.4"], "ports": {{"serf_wan": 8302}}"#
+        );
+        for server in servers {
+            cluster.start(server, &settings);
+            let time = cluster.time_up_to(seconds(1));
+            cluster.run(time);
+        }
+    }
+
+    wait_until_connected(&mut cluster);
+    cluster
 }
 
 /// Waits until each datacenter has its three voters, and every server sees all six in the WAN pool.

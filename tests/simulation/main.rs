@@ -123,6 +123,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ),
     ("clock_drift", clocks::clock_drift),
     ("datacenters", datacenters::datacenters),
+    (
+        "remote_datacenter_has_no_leader",
+        datacenters::remote_datacenter_has_no_leader,
+    ),
     ("copy_beside_original", copies::copy_beside_original),
     ("copy_cut_off", copies::copy_cut_off),
     ("second_process", copies::second_process),

@@ -168,8 +168,15 @@ impl Route<'_> {
                 }
             }
         }
-        let answer = self
-            .ask_datacenter(datacenter, || request(options), deadline)
+
+        // The other datacenter waits for a leader too. An attempt that starts after that wait would run into the deadline, and
+        // report a timeout instead of the missing leader.
+        let last_start = deadline.min(until + self.router.config.rpc_hold_timeout);
+        let request = &|| request(options);
+        let attempt = || self.try_ask_datacenter(datacenter, request, deadline);
+        let answer: Result<Answer, Error> = self
+            .router
+            .retry_while_leaderless(last_start, attempt)
             .await;
         call::Read::result(answer)
     }
