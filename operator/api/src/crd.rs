@@ -327,7 +327,7 @@ pub struct ConsulClusterSpec {
     pub storage: Option<Storage>,
 
     /// Store the data of a single server in an emptyDir volume, which is deleted with the pod.
-    /// Anything that replaces the pod, such as an update or a token rotation, ends the cluster.
+    /// A change that needs a new pod, such as an update or a token rotation, is not applied.
     /// Default: false. Only allowed with `servers: 1`. Cannot change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
