@@ -378,15 +378,6 @@ impl Kube {
             return Ok(());
         }
 
-        let is_formed = matches!(
-            observe::bootstrap_state(&self.cluster),
-            BootstrapState::Done(_)
-        );
-        if self.cluster.spec.ephemeral && is_formed {
-            let problem = Problem::ephemeral_pod(&pod.name_any());
-            return Err(Error::Impossible(Box::new(problem)));
-        }
-
         let has_expired = self.facts.has_expired(server);
         // An unreachable server is deleted, because its eviction could block forever: the disruption budget waits for the other
         // pods, and they only become ready once they can reach this server.

@@ -34,7 +34,7 @@ pub enum ProblemKind {
     VolumeCannotShrink,
     /// The name of an object that the cluster needs is taken by an object with another owner.
     ForeignObject,
-    /// The API server refuses an object, or the operator refuses a change that would lose data.
+    /// The API server refuses an object.
     Refused,
     /// The load balancer of a server has no IP address.
     NoAddress,
@@ -288,18 +288,6 @@ impl Problem {
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!("the size of its volume is still {size}: {}", one_line(why)),
             remedy: remedy.to_owned(),
-            blocks: Blocks::Nothing,
-        }
-    }
-
-    /// The problem of an ephemeral server that needs a new pod.
-    pub fn ephemeral_pod(pod: &str) -> Self {
-        Problem {
-            kind: ProblemKind::Refused,
-            is_permanent: true,
-            object: format!("Pod {pod}"),
-            message: "it would have to be replaced, but its emptyDir volume has the only copy of the data".to_owned(),
-            remedy: "revert the change, or delete the ConsulCluster and create it again".to_owned(),
             blocks: Blocks::Nothing,
         }
     }

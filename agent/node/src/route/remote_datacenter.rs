@@ -171,7 +171,7 @@ impl Route<'_> {
 
         // The other datacenter waits for a leader too. An attempt that starts after that wait would run into the deadline, and
         // report a timeout instead of the missing leader.
-        let last_start = deadline.min(until + self.router.config.rpc_hold_timeout);
+        let last_start = until + self.router.config.rpc_hold_timeout.min(CALL_TIMEOUT);
         let request = &|| request(options);
         let attempt = || self.try_ask_datacenter(datacenter, request, deadline);
         let answer: Result<Answer, Error> = self
