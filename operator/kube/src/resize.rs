@@ -27,6 +27,9 @@ const RESIZE_SECONDS_MAX: f64 = 180.0;
 /// pod, too, so the server must not stop.
 const LIMIT_REFUSALS: [&str; 3] = ["quota: ", " usage per ", " ratio per "];
 
+/// The refusal of a resize by Kubernetes before 1.33.
+const UNSUPPORTED: &str = "this version of Kubernetes cannot resize a pod";
+
 /// The action that gives a server the resources in the spec.
 #[derive(Debug, Clone, PartialEq)]
 enum Need {
@@ -140,11 +143,13 @@ impl Kube {
     pub(super) async fn resize(&mut self, server: &str) -> Result<(), Error> {
         let set = names::server(&self.name);
         let number = self.number(server)?;
-        let Some(pod) = self.objects.pod(&set, number).map(Pod::name_any) else {
+        let Some(pod) = self.objects.pod(&set, number) else {
             return Ok(());
         };
-
         let wanted = self.desired.revision.clone();
+        let is_reverted = pod_status::revision(&pod.metadata) == wanted;
+        let pod = pod.name_any();
+
         let note = |text: &str| json!({"metadata": {"annotations": {names::RESIZING: text}}});
         self.patch_pod(&pod, None, note(&wanted)).await?;
 
@@ -154,6 +159,14 @@ impl Kube {
         let agent = json!({"name": names::CONTAINER, "resources": resources});
         let patch = json!({"spec": {"containers": [agent]}});
         let resized = self.patch_pod(&pod, Some("resize"), patch).await;
+        if is_reverted
+            && let Err(Error::Impossible(problem)) = &resized
+            && problem.message.contains(UNSUPPORTED)
+        {
+            // The earlier request was refused too, so the pod still has the resources of its revision and needs no restart.
+            let patch = json!({"metadata": {"annotations": {names::RESIZING: Value::Null}}});
+            return self.patch_pod(&pod, None, patch).await;
+        }
         resized.map_err(|mut error| {
             if let Error::Impossible(problem) = &mut error
                 && LIMIT_REFUSALS
@@ -240,7 +253,7 @@ impl Kube {
             // The pod exists, but Kubernetes before 1.33 has no such subresource.
             Err(kube::Error::Api(status)) if status.code == 404 && subresource.is_some() => {
                 let object = format!("Pod {name}");
-                let problem = Problem::refused(object, &status.message, Blocks::Nothing);
+                let problem = Problem::refused(object, UNSUPPORTED, Blocks::Nothing);
                 Err(Error::Impossible(Box::new(problem)))
             }
             Err(error) => Err(self.about(Kind::Pod, name, error)),
