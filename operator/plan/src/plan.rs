@@ -12,6 +12,7 @@ mod clients;
 mod cluster_state;
 mod data_copy;
 mod desired;
+mod ephemeral;
 mod evidence;
 mod external_access;
 mod federation;
@@ -119,6 +120,7 @@ fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> S
                 .unwrap_or(Step::Steady),
             Err(waiting) => Step::Wait(waiting),
         });
+    let step = ephemeral::keep_pod(&state, &step).unwrap_or(step);
     let step = external_access::wait_for_address(&step, observed).unwrap_or(step);
     let step = reload::instead_of_waiting(&state, step);
     evidence::wait_without_evidence(step, observed)

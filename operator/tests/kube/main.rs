@@ -18,6 +18,7 @@ mod consul_objects;
 mod data_copy;
 mod deadlines;
 mod defaults;
+mod ephemeral;
 mod foreign_volumes;
 mod hibernation;
 mod image_check;
@@ -107,25 +108,6 @@ async fn clusters_of_every_size_form_by_the_manual_bootstrap_sequence() {
             .collect();
         assert_eq!(made.len(), 1, "-bootstrap must be used only once");
     }
-}
-
-#[tokio::test]
-async fn ephemeral_server_keeps_its_first_pod_and_never_forms_a_second_cluster() {
-    let platform = FakeKube::new(json!({"servers": 1, "ephemeral": true, "clients": 1}));
-    let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
-    ended(&platform, 1, "the first pod");
-
-    platform.world().crash("demo-server-0");
-    assert!(platform.settle(&operator).await, "{}", platform.why());
-    ended(&platform, 1, "a restart of the container");
-
-    platform.world().terminate("demo-server-0", false);
-    assert!(!platform.settle(&operator).await);
-    let world = platform.world();
-    assert_eq!(world.agents.formed, 1);
-    let stalled = world.condition("Stalled");
-    assert!(stalled.starts_with("True BootstrapDataLost"), "{stalled}");
 }
 
 #[tokio::test]

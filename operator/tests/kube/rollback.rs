@@ -785,31 +785,6 @@ async fn a_single_ephemeral_server_keeps_its_pod_when_a_resize_fails() {
 }
 
 #[tokio::test]
-async fn no_change_replaces_the_pod_of_an_ephemeral_server() {
-    let start = settled(json!({"servers": 1, "ephemeral": true})).await;
-    let before = server_uids(&start.world());
-    let keeps_pod = |world: &World| server_uids(world) == before;
-
-    let platform = start.fork();
-    let mut timeline = Timeline::new(&platform);
-    annotate(&platform, "consulcluster.dev/rotate-token", "1");
-    timeline.during("the pod stays", 900, keeps_pod).await;
-    assert_stalled_with(&platform, &["True Refused", "create it again"]);
-
-    let platform = start.fork();
-    let mut timeline = Timeline::new(&platform);
-    let image = platform.world().cluster()["spec"]["image"].clone();
-    platform.world().change("image", json!("agent:2"));
-    timeline.during("the pod stays", 900, keeps_pod).await;
-    assert_stalled_with(&platform, &["True Refused", "revert the change"]);
-
-    platform.world().change("image", image);
-    let is_ready = |world: &World| world.condition("Ready").starts_with("True");
-    timeline.until("the revert", 120, is_ready).await;
-    assert!(keeps_pod(&platform.world()));
-}
-
-#[tokio::test]
 async fn single_server_goes_back_to_the_new_revision_if_the_old_one_cannot_start() {
     let platform = settled(unprotected(1)).await;
     platform.world().admission = Admission::FullQuota;

@@ -44,6 +44,8 @@ pub struct Desired {
     pub paused: bool,
     /// Whether all agents should be stopped, with their data kept.
     pub hibernate: bool,
+    /// Whether the only server stores its data in its pod.
+    pub is_ephemeral: bool,
     /// URL of the cluster whose data a new cluster starts with.
     pub copies_from: Option<String>,
     /// `spec.recovery`.
@@ -105,6 +107,7 @@ impl Desired {
                 .unwrap_or_default(),
             paused: spec.paused,
             hibernate: spec.hibernate,
+            is_ephemeral: spec.ephemeral,
             copies_from: spec.copies_from().map(|from| from.address.clone()),
             recovery: spec.recovery.clone(),
             lacks_token: false,

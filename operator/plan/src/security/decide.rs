@@ -146,7 +146,9 @@ pub fn decide(
         };
     }
 
-    if let Some(stages) = next(&cluster.spec, stages) {
+    if !cluster.spec.ephemeral
+        && let Some(stages) = next(&cluster.spec, stages)
+    {
         return advance_stages(cluster, secrets, stages, evidence);
     }
     certificate_rotation::start(cluster, secrets, user_secrets, evidence.now, issuer)
@@ -242,6 +244,11 @@ pub fn unapplied(
         && secrets.stages.gossip > Stage::Disabled
     {
         Some("spec.gossip.enabled: gossip encryption cannot be disabled, because the servers' data contains the key".to_owned())
+    } else if cluster.spec.ephemeral
+        && (next(&cluster.spec, secrets.stages).is_some()
+            || token_rotation::is_requested(cluster, secrets, user_secrets))
+    {
+        Some("an ephemeral server cannot rotate its management token, or turn gossip encryption, TLS or ACLs on or off, because a new pod would have none of the data: revert the change, or delete the ConsulCluster and create it again".to_owned())
     } else if token_rotation::is_reference_unused(secrets, user_secrets)
         && !token_rotation::is_pending(cluster, secrets, user_secrets)
     {

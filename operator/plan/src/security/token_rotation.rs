@@ -162,8 +162,17 @@ fn given(user_secrets: &UserSecrets) -> Option<&String> {
     user_secrets.management.as_ref()?.as_ref().ok()
 }
 
-/// Whether a rotation was requested, and has not restarted the servers yet.
+/// Whether a requested rotation will be carried out. An ephemeral server would lose its data in the restart.
 pub fn is_pending(
+    cluster: &ConsulCluster,
+    secrets: &ClusterSecrets,
+    user_secrets: &UserSecrets,
+) -> bool {
+    !cluster.spec.ephemeral && is_requested(cluster, secrets, user_secrets)
+}
+
+/// Whether a rotation was requested, and has not restarted the servers yet.
+pub(super) fn is_requested(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
     user_secrets: &UserSecrets,
