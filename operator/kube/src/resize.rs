@@ -147,7 +147,10 @@ impl Kube {
             return Ok(());
         };
         let wanted = self.desired.revision.clone();
-        let is_reverted = pod_status::revision(&pod.metadata) == wanted;
+        // Only the annotation of an accepted request has a time after the revision.
+        let earlier = pod.annotations().get(names::RESIZING);
+        let is_unchanged = pod_status::revision(&pod.metadata) == wanted
+            && earlier.is_some_and(|note| !note.contains(' '));
         let pod = pod.name_any();
 
         let note = |text: &str| json!({"metadata": {"annotations": {names::RESIZING: text}}});
@@ -159,11 +162,11 @@ impl Kube {
         let agent = json!({"name": names::CONTAINER, "resources": resources});
         let patch = json!({"spec": {"containers": [agent]}});
         let resized = self.patch_pod(&pod, Some("resize"), patch).await;
-        if is_reverted
+        if is_unchanged
             && let Err(Error::Impossible(problem)) = &resized
             && problem.message.contains(UNSUPPORTED)
         {
-            // The earlier request was refused too, so the pod still has the resources of its revision and needs no restart.
+            // The spec was reverted after a refused request, so the pod needs no restart.
             let patch = json!({"metadata": {"annotations": {names::RESIZING: Value::Null}}});
             return self.patch_pod(&pod, None, patch).await;
         }
