@@ -2,7 +2,7 @@
 
 use super::{Kube, names, ownership};
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus, condition};
-use operator_plan::plan::Waiting;
+use operator_plan::plan::{Stall, Waiting};
 use operator_plan::security;
 
 /// Whether this status is `Ready` for the cluster's present generation.
@@ -23,7 +23,14 @@ impl Kube {
         let rotates = self.secrets.as_ref().is_some_and(|secrets| {
             security::token_rotation::is_pending(&self.cluster, secrets, &self.user_secrets)
         });
-        if security::next(&self.cluster.spec, stages).is_some() || rotates {
+        let changes_stages = security::next(&self.cluster.spec, stages).is_some();
+        if changes_stages && self.cluster.spec.ephemeral {
+            return Some(Waiting::Blocked(Box::new(Stall::Refused {
+                step: "change the security features".to_owned(),
+                error: security::refused_for_ephemeral(&self.cluster),
+            })));
+        }
+        if changes_stages || rotates {
             return Some(Waiting::Security);
         }
         let awaited = self.awaited.clone().map(Waiting::NodeAgents);

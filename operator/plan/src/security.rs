@@ -26,7 +26,9 @@ pub use certificate_rotation::{are_certificates_pending, is_renewing};
 pub use cluster_secrets::{
     ClusterSecrets, InvalidSecret, NextCertificates, RebuildState, STAGES, Tokens, is_temporary,
 };
-pub use decide::{Action, Evidence, decide, decide_at_rest, decide_renewal, unapplied};
+pub use decide::{
+    Action, Evidence, decide, decide_at_rest, decide_renewal, refused_for_ephemeral, unapplied,
+};
 pub use gossip_key::{KeyOp, is_key_pending, rotation_in_progress};
 pub use issue::{IssueError, Issuer, issue, issues_certificates, reissue};
 pub use operator_api::agent::api::keyring::Keyring;

@@ -10,6 +10,7 @@ use crate::security::{annotate, cluster_secret, security, unprotected};
 use crate::timeline::Timeline;
 
 const REMEDY: &str = "delete the ConsulCluster and create it again";
+const SECURITY_REMEDY: &str = "delete the ConsulCluster and Secret demo-security";
 
 async fn ephemeral(mut spec: Value) -> FakeKube {
     spec["ephemeral"] = json!(true);
@@ -21,7 +22,7 @@ async fn assert_pod_is_kept(platform: &FakeKube) {
     let before = server_uids(&platform.world());
     let keeps_pod = |world: &World| server_uids(world) == before;
     let mut timeline = Timeline::new(platform);
-    timeline.during("the pod stays", 900, keeps_pod).await;
+    timeline.during("the pod stays", 1200, keeps_pod).await;
 }
 
 fn security_message(platform: &FakeKube) -> String {
@@ -91,7 +92,7 @@ async fn token_rotation_is_not_started() {
     assert_pod_is_kept(&platform).await;
     assert_eq!(cluster_secret(&platform), before);
     let message = security_message(&platform);
-    assert!(message.contains(REMEDY), "{message}");
+    assert!(message.contains(SECURITY_REMEDY), "{message}");
 }
 
 #[tokio::test]
@@ -100,12 +101,13 @@ async fn acls_are_not_turned_on_later() {
     platform.world().change("acl", json!({"enabled": true}));
     assert_pod_is_kept(&platform).await;
     assert_eq!(security(&platform)[2], "Disabled");
-    let message = security_message(&platform);
-    assert!(message.contains(REMEDY), "{message}");
+    let stalled = platform.world().condition("Stalled");
+    assert!(stalled.starts_with("True Refused"), "{stalled}");
+    assert!(stalled.contains(SECURITY_REMEDY), "{stalled}");
 
     platform.world().change("acl", json!({"enabled": false}));
     assert_pod_is_kept(&platform).await;
     let ready = platform.world().condition("Ready");
     assert!(ready.starts_with("True"), "{ready}");
-    assert!(!security_message(&platform).contains(REMEDY));
+    assert!(!security_message(&platform).contains(SECURITY_REMEDY));
 }

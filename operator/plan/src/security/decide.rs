@@ -15,6 +15,7 @@ use super::{
 };
 use operator_api::agent::api::keyring::Keyring;
 use operator_api::crd::{ConsulCluster, Stage};
+use operator_api::names;
 
 /// Observed security state of the agents.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -248,7 +249,7 @@ pub fn unapplied(
         && (next(&cluster.spec, secrets.stages).is_some()
             || token_rotation::is_requested(cluster, secrets, user_secrets))
     {
-        Some("an ephemeral server cannot rotate its management token, or turn gossip encryption, TLS or ACLs on or off, because a new pod would have none of the data: revert the change, or delete the ConsulCluster and create it again".to_owned())
+        Some(refused_for_ephemeral(cluster))
     } else if token_rotation::is_reference_unused(secrets, user_secrets)
         && !token_rotation::is_pending(cluster, secrets, user_secrets)
     {
@@ -256,6 +257,16 @@ pub fn unapplied(
     } else {
         None
     }
+}
+
+/// The message about a security change that would restart an ephemeral server. A new cluster would reuse the retained Secret.
+pub fn refused_for_ephemeral(cluster: &ConsulCluster) -> String {
+    let secret = names::cluster_secrets(cluster.metadata.name.as_deref().unwrap_or_default());
+    format!(
+        "an ephemeral server cannot rotate its management token, or turn gossip encryption, TLS or ACLs on or off, \
+         because a new pod would have none of the data: revert the change, or delete the ConsulCluster and Secret {secret}, \
+         and create the cluster again"
+    )
 }
 
 /// Marks the rebuild of a lost Secret as complete.
