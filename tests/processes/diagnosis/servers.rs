@@ -49,6 +49,8 @@ fn status_reports_a_graceful_stop_as_a_restart_and_a_crash_as_one_warning() {
         "critical-services",
     ];
 
+    // The leader only records a state that it has seen, so each state must last until it is in the timeline.
+    wait_for_runs(&cluster, &["running"]);
     cluster["C"].signal(Signal::TERM);
     cluster["C"].wait_for_exit();
     wait_for_kinds(
@@ -57,6 +59,7 @@ fn status_reports_a_graceful_stop_as_a_restart_and_a_crash_as_one_warning() {
         &[&["server-restarting"], &consequences[..]].concat(),
     );
     wait_for_only_message(&cluster, "RESTARTING: Server C");
+    wait_for_runs(&cluster, &["running", "stopped"]);
 
     cluster["C"].start(&["-server"]);
     wait_for_kinds(&cluster, "A", &[]);
