@@ -81,9 +81,9 @@ pub(crate) enum Command {
     /// Compares the state with that of a member.
     #[cfg(feature = "hollow")]
     Compare { with: Identity },
-    /// Replaces the tags of this node.
-    SetTags {
-        tags: Tags,
+    /// Changes the tags of this node.
+    UpdateTags {
+        change: Box<dyn FnOnce(&mut Tags) + Send>,
         reply: oneshot::Sender<()>,
     },
     /// Adds a tag, and waits until some members have confirmed it.
@@ -427,8 +427,8 @@ impl Driver {
             }
             #[cfg(feature = "hollow")]
             Command::Compare { with } => self.compare(with),
-            Command::SetTags { tags, reply } => {
-                self.set_tags(tags);
+            Command::UpdateTags { change, reply } => {
+                self.update_tags(change);
                 self.reply_when_visible(reply, ());
             }
             Command::AnnounceTag { name, value, reply } => self.announce_tag(name, value, reply),

@@ -552,13 +552,12 @@ impl Gossip {
             .await
     }
 
-    /// Replaces the tags of this node and sends them to all members.
-    pub async fn set_tags(&self, tags: Tags) {
-        if !codec::tags_fit(&tags) {
-            tracing::error!(target: "serf", "the tags are too large and were not updated");
-            return;
-        }
-        self.ask(|reply| Command::SetTags { tags, reply }).await;
+    /// Changes the tags of this node and sends them to all members. `change` gets the latest tags, so that concurrent changes
+    /// do not undo each other.
+    pub async fn update_tags(&self, change: impl FnOnce(&mut Tags) + Send + 'static) {
+        let change = Box::new(change);
+        self.ask(|reply| Command::UpdateTags { change, reply })
+            .await;
     }
 
     /// Adds a tag that other members must know even after this process has exited. Returns when some members have confirmed it,

@@ -154,3 +154,10 @@ fn event_texts(events: &mut broadcast::Receiver<Event>) -> Vec<String> {
     }
     texts
 }
+
+impl Gossip {
+    /// Replaces all tags of this node.
+    async fn set_tags(&self, new: Tags) {
+        self.update_tags(|tags| *tags = new).await;
+    }
+}

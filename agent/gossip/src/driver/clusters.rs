@@ -188,9 +188,7 @@ impl Driver {
     }
 
     fn belong_to(&mut self, cluster: Uuid) {
-        let mut tags = self.own_tags();
-        tags.insert(MEMBER_OF, cluster.to_string());
-        self.set_tags(tags);
+        self.update_tags(|tags| tags.insert(MEMBER_OF, cluster.to_string()));
     }
 
     /// Calls `describe` with the conflict between the clusters of this pool and the pool of `theirs`, if there is one.

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::super::affiliation::cluster_of;
-use super::super::codec::{FrameKind, Item, tags_fit};
+use super::super::codec::{FrameKind, Item};
 use super::super::record::Intent;
 use super::super::snapshot::Snapshot;
 use super::super::swim::Due;
@@ -39,11 +39,7 @@ impl Driver {
     }
 
     pub(super) fn announce_tag(&mut self, name: &str, value: String, reply: oneshot::Sender<()>) {
-        let mut tags = self.own_tags();
-        tags.insert(name, value);
-        if tags_fit(&tags) {
-            self.set_tags(tags);
-        }
+        self.update_tags(|tags| tags.insert(name, value));
         self.reply_when_notified(reply);
     }
 

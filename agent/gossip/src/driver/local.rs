@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::super::Tags;
 use super::super::affiliation::{MEMBER_OF, cluster_of};
-use super::super::codec::{ITEM_MAX, Item};
+use super::super::codec::{ITEM_MAX, Item, tags_fit};
 use super::super::identity::Identity;
 use super::super::record::{Intent, Record};
 use super::super::swim::Due;
@@ -73,8 +73,15 @@ impl Driver {
         self.set_timer(Duration::ZERO, Due::Sync);
     }
 
-    pub(super) fn set_tags(&mut self, mut tags: Tags) {
+    pub(super) fn update_tags(&mut self, change: impl FnOnce(&mut Tags)) {
         let before = self.own_tags();
+        let mut tags = before.clone();
+        change(&mut tags);
+        if !tags_fit(&tags) {
+            tracing::error!(target: "serf", "the tags are too large and were not updated");
+            return;
+        }
+
         let cluster = cluster_of(&before);
         if let Some(cluster) = cluster
             && cluster_of(&tags).is_none()

@@ -67,6 +67,17 @@ async fn new_tags_reach_all_members() {
 }
 
 #[tokio::test]
+async fn an_update_keeps_a_tag_that_was_announced_after_the_call() {
+    let a = Peer::new("A").await;
+    let update = a.gossip.update_tags(|tags| tags.insert("restore", "7"));
+    a.gossip.announce_tag("stopped", "1".to_owned()).await;
+    update.await;
+    let tags = a.gossip.local().tags.clone();
+    assert_eq!(tags.get("stopped"), Some("1"));
+    assert_eq!(tags.get("restore"), Some("7"));
+}
+
+#[tokio::test]
 async fn tags_too_large_for_a_datagram_reach_all_members() {
     let peers = pool(&["A", "B", "C"]).await;
     let tags = Tags::from([("long".to_owned(), "x".repeat(20_000))]);

@@ -56,33 +56,33 @@ pub(crate) async fn publish_cluster(server: Arc<Server>) {
         let own = *cluster.borrow_and_update();
         let last_restore = *restores.borrow_and_update();
         if let Some(own) = own {
-            let lan = &server.membership.lan;
-            let tags = lan.local().tags.clone();
-            let mut tags: agent_gossip::Tags =
-                tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect();
-            tags.insert(CLUSTER, own.to_string());
-            if last_restore > 0 {
-                tags.insert(LAST_RESTORE, last_restore.to_string());
-            }
-            if let Some(repair) = repair {
-                tags.insert(REPAIR_TAG, repair);
-            }
-
             let source = consensus.restored_from();
-            let announce_restore = |tags: &mut agent_gossip::Tags| {
+            let announce_restore = move |tags: &mut agent_gossip::Tags| {
                 if let Some(source) = source {
                     tags.insert(RESTORED_FROM, source.to_string());
                 }
             };
-            announce_restore(&mut tags);
             // Update the WAN tags first, because servers that see the new LAN tags then join this server in the WAN pool.
             if let Some(wan) = &server.membership.wan {
-                let mut tags = wan.gossip.local().tags.clone();
-                tags.insert(MEMBER_OF, own.to_string());
-                announce_restore(&mut tags);
-                wan.gossip.set_tags(tags).await;
+                let change = move |tags: &mut agent_gossip::Tags| {
+                    tags.insert(MEMBER_OF, own.to_string());
+                    announce_restore(tags);
+                };
+                wan.gossip.update_tags(change).await;
             }
-            lan.set_tags(tags).await;
+
+            let change = move |tags: &mut agent_gossip::Tags| {
+                *tags = tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect();
+                tags.insert(CLUSTER, own.to_string());
+                if last_restore > 0 {
+                    tags.insert(LAST_RESTORE, last_restore.to_string());
+                }
+                if let Some(repair) = repair {
+                    tags.insert(REPAIR_TAG, repair);
+                }
+                announce_restore(tags);
+            };
+            server.membership.lan.update_tags(change).await;
         }
 
         tokio::select! {
