@@ -12,7 +12,12 @@ const PAGE: &str = concat!(
 /// Returns the sentence below a table. `programs` are names with versions.
 pub(crate) fn caption(programs: &[String]) -> String {
     let date = jiff::Timestamp::now().strftime("%Y-%m-%d");
-    format!("Measured on {date} with {}.", programs.join(", "))
+    let kernel = rustix::system::uname();
+    let kernel = kernel.release().to_string_lossy();
+    format!(
+        "Measured on {date} with {}, on Linux {kernel}.",
+        programs.join(", ")
+    )
 }
 
 /// Describes this machine.
@@ -28,11 +33,10 @@ pub(crate) fn machine() -> String {
     let memory = field(&read("/proc/meminfo"), "MemTotal");
     let kilobytes = memory.and_then(|text| text.split(' ').next()?.parse::<u64>().ok());
     format!(
-        "Machine: {processor}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
+        "Machine: {processor}, {} cores, {use_of_cores}; {} GB of memory.",
         cores::count(),
         // Round up to the nominal size, because `MemTotal` excludes the memory that the kernel reserves.
         kilobytes.unwrap_or(0).div_ceil(1 << 20),
-        rustix::system::uname().release().to_string_lossy(),
     )
 }
 
