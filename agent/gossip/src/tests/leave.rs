@@ -67,11 +67,13 @@ async fn new_tags_reach_all_members() {
 }
 
 #[tokio::test]
-async fn an_update_keeps_a_tag_that_was_announced_after_the_call() {
+async fn an_update_keeps_a_tag_that_is_announced_at_the_same_time() {
     let a = Peer::new("A").await;
-    let update = a.gossip.update_tags(|tags| tags.insert("restore", "7"));
-    a.gossip.announce_tag("stopped", "1".to_owned()).await;
-    update.await;
+    // The runtime has one thread, so both commands are queued before the driver handles the first.
+    tokio::join!(
+        a.gossip.announce_tag("stopped", "1".to_owned()),
+        a.gossip.update_tags(|tags| tags.insert("restore", "7")),
+    );
     let tags = a.gossip.local().tags.clone();
     assert_eq!(tags.get("stopped"), Some("1"));
     assert_eq!(tags.get("restore"), Some("7"));
