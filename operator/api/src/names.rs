@@ -27,7 +27,7 @@ pub const FORMER_REVISION: &str = "consulcluster.dev/former-revision";
 /// the revision labels that differ only in those resources.
 pub const RESIZABLE: &str = "consulcluster.dev/resizable-revisions";
 /// Annotation of a server pod during an in-place resize: the revision label that it gets afterwards, and the time when Kubernetes
-/// accepted the resize.
+/// accepted the resize. The time is `pending` if Kubernetes has only accepted an earlier resize, and absent if it has accepted none.
 pub const RESIZING: &str = "consulcluster.dev/resizing";
 /// Annotation of volume claims: ID of the cluster whose data is on the volume.
 pub const CLUSTER_ID: &str = "consulcluster.dev/cluster-id";

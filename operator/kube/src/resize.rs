@@ -27,9 +27,6 @@ const RESIZE_SECONDS_MAX: f64 = 180.0;
 /// pod, too, so the server must not stop.
 const LIMIT_REFUSALS: [&str; 3] = ["quota: ", " usage per ", " ratio per "];
 
-/// The refusal of a resize by Kubernetes before 1.33.
-const UNSUPPORTED: &str = "this version of Kubernetes cannot resize a pod";
-
 /// The action that gives a server the resources in the spec.
 #[derive(Debug, Clone, PartialEq)]
 enum Need {
@@ -43,25 +40,61 @@ enum Need {
     Restart,
 }
 
+/// The last resize request for a pod, as recorded in the annotation [`names::RESIZING`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Request {
+    /// Kubernetes has accepted no request so far, so the pod still has the resources of its revision label.
+    First,
+    /// Kubernetes has accepted an earlier request, but not this one.
+    AfterAccepted,
+    /// Kubernetes accepted the request at this time.
+    Accepted(Timestamp),
+}
+
+impl Request {
+    /// The pod's last request, and the revision that it asked for.
+    fn of(pod: &Pod) -> Option<(Self, &str)> {
+        let annotation = pod.annotations().get(names::RESIZING)?;
+        let Some((revision, time)) = annotation.split_once(' ') else {
+            return Some((Self::First, annotation));
+        };
+        let request = time.parse().map_or(Self::AfterAccepted, Self::Accepted);
+        Some((request, revision))
+    }
+
+    fn annotation(self, revision: &str) -> String {
+        match self {
+            Self::First => revision.to_owned(),
+            Self::AfterAccepted => format!("{revision} pending"),
+            Self::Accepted(time) => format!("{revision} {time}"),
+        }
+    }
+}
+
+/// The outcome of a request to patch a pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Patched {
+    Stored,
+    /// The API server does not know the subresource. `resize` exists since Kubernetes 1.33.
+    UnknownSubresource,
+}
+
 /// The action that a server pod needs. `wanted` is the spec's revision label. Pods with a label in `resizable` differ from it
 /// only in the agent's resources.
 fn need(pod: &Pod, wanted: &str, resizable: &[String], now: Timestamp) -> Need {
     let label = pod_status::revision(&pod.metadata);
-    let note = pod.annotations().get(names::RESIZING);
+    let request = Request::of(pod);
     let is_resizable = resizable.contains(&label);
-    if note.is_none() && (label == wanted || !is_resizable) {
+    if request.is_none() && (label == wanted || !is_resizable) {
         return Need::Nothing;
     }
     if !is_resizable {
         return Need::Restart;
     }
 
-    let accepted = note
-        .and_then(|note| note.split_once(' '))
-        .filter(|(asked, _)| *asked == wanted)
-        .and_then(|(_, since)| since.parse::<Timestamp>().ok());
-    let Some(since) = accepted else {
-        return Need::Resize(Resize::Due);
+    let since = match request {
+        Some((Request::Accepted(since), revision)) if revision == wanted => since,
+        _ => return Need::Resize(Resize::Due),
     };
 
     let is_late = pod_status::age_seconds(&Time(since), now) > RESIZE_SECONDS_MAX;
@@ -110,6 +143,18 @@ fn has_resources(pod: &Pod) -> bool {
     holds(&json!(used), &json!(given))
 }
 
+/// Makes a refusal by a quota or a LimitRange block the restart of servers.
+fn block_servers_if_over_limit(mut error: Error) -> Error {
+    if let Error::Impossible(problem) = &mut error
+        && LIMIT_REFUSALS
+            .iter()
+            .any(|part| problem.message.contains(part))
+    {
+        problem.blocks = Blocks::Servers;
+    }
+    error
+}
+
 /// Records the pod's resize state in `running`.
 pub(super) fn observe(
     running: &mut Running,
@@ -146,43 +191,41 @@ impl Kube {
         let Some(pod) = self.objects.pod(&set, number) else {
             return Ok(());
         };
-        let wanted = self.desired.revision.clone();
-        // Only the annotation of an accepted request has a time after the revision.
-        let earlier = pod.annotations().get(names::RESIZING);
-        let is_unchanged = pod_status::revision(&pod.metadata) == wanted
-            && earlier.is_some_and(|note| !note.contains(' '));
+        let request = match Request::of(pod) {
+            None | Some((Request::First, _)) => Request::First,
+            Some(_) => Request::AfterAccepted,
+        };
+        let is_unchanged = request == Request::First
+            && pod_status::revision(&pod.metadata) == self.desired.revision;
         let pod = pod.name_any();
-
-        let note = |text: &str| json!({"metadata": {"annotations": {names::RESIZING: text}}});
-        self.patch_pod(&pod, None, note(&wanted)).await?;
+        self.annotate_resize(&pod, Some(request)).await?;
 
         let mut resources = json!(self.cluster.spec.resources);
         // Replace the resources, so that entries removed from the spec disappear. Kubernetes may refuse such a removal.
         resources["$patch"] = json!("replace");
         let agent = json!({"name": names::CONTAINER, "resources": resources});
         let patch = json!({"spec": {"containers": [agent]}});
-        let resized = self.patch_pod(&pod, Some("resize"), patch).await;
-        if is_unchanged
-            && let Err(Error::Impossible(problem)) = &resized
-            && problem.message.contains(UNSUPPORTED)
-        {
-            // The spec was reverted after a refused request, so the pod needs no restart.
-            let patch = json!({"metadata": {"annotations": {names::RESIZING: Value::Null}}});
-            return self.patch_pod(&pod, None, patch).await;
-        }
-        resized.map_err(|mut error| {
-            if let Error::Impossible(problem) = &mut error
-                && LIMIT_REFUSALS
-                    .iter()
-                    .any(|part| problem.message.contains(part))
-            {
-                problem.blocks = Blocks::Servers;
+        let patched = self.patch_pod(&pod, Some("resize"), patch).await;
+        match patched.map_err(block_servers_if_over_limit)? {
+            Patched::Stored => {
+                let accepted = Request::Accepted(self.now());
+                self.annotate_resize(&pod, Some(accepted)).await
             }
-            error
-        })?;
+            // The spec was reverted after a refused request, so the pod needs no restart.
+            Patched::UnknownSubresource if is_unchanged => self.annotate_resize(&pod, None).await,
+            Patched::UnknownSubresource => {
+                let error = "this version of Kubernetes cannot resize a pod";
+                let problem = Problem::refused(format!("Pod {pod}"), error, Blocks::Nothing);
+                Err(Error::Impossible(Box::new(problem)))
+            }
+        }
+    }
 
-        let accepted = format!("{wanted} {}", self.now());
-        self.patch_pod(&pod, None, note(&accepted)).await
+    /// Records a request for the spec's revision on the pod. None removes the annotation.
+    async fn annotate_resize(&mut self, pod: &str, request: Option<Request>) -> Result<(), Error> {
+        let value = request.map(|request| request.annotation(&self.desired.revision));
+        let patch = json!({"metadata": {"annotations": {names::RESIZING: value}}});
+        self.patch_pod(pod, None, patch).await.map(drop)
     }
 
     /// Updates the revision label of servers whose resize is complete. Returns problems for the pods that cannot be patched.
@@ -219,7 +262,7 @@ impl Kube {
                 "labels": labels,
                 "annotations": {names::RESIZING: Value::Null},
             }});
-            attempts.note(self.patch_pod(&pod, None, patch).await)?;
+            attempts.note(self.patch_pod(&pod, None, patch).await.map(drop))?;
         }
         attempts.finish()
     }
@@ -230,7 +273,7 @@ impl Kube {
         name: &str,
         subresource: Option<&str>,
         mut patch: Value,
-    ) -> Result<(), Error> {
+    ) -> Result<Patched, Error> {
         self.check_leadership()?;
         let api = self.api::<Pod>();
         let params = patch_params();
@@ -251,13 +294,10 @@ impl Kube {
             Ok(stored) => {
                 // Keep the result, because the next patch or a restart needs the new resource version.
                 *pod = stored;
-                Ok(())
+                Ok(Patched::Stored)
             }
-            // The pod exists, but Kubernetes before 1.33 has no such subresource.
             Err(kube::Error::Api(status)) if status.code == 404 && subresource.is_some() => {
-                let object = format!("Pod {name}");
-                let problem = Problem::refused(object, UNSUPPORTED, Blocks::Nothing);
-                Err(Error::Impossible(Box::new(problem)))
+                Ok(Patched::UnknownSubresource)
             }
             Err(error) => Err(self.about(Kind::Pod, name, error)),
         }

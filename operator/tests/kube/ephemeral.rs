@@ -71,6 +71,31 @@ async fn change_that_needs_a_new_pod_is_refused_until_it_is_reverted() {
     }
 }
 
+/// During an upgrade of Kubernetes to 1.33, one API server accepts a resize, and an older one refuses to revert it.
+#[tokio::test]
+async fn pod_with_resized_resources_is_not_reported_as_reverted() {
+    let spec = json!({"servers": 1, "resources": resources("500m", 1024)});
+    let platform = ephemeral(spec.clone()).await;
+    platform.world().resizing = Resizing::Pending("Deferred");
+    platform
+        .world()
+        .change("resources", resources("500m", 2048));
+    assert_pod_is_kept(&platform).await;
+
+    platform.world().resizing = Resizing::Unknown;
+    platform
+        .world()
+        .change("resources", spec["resources"].clone());
+    assert_pod_is_kept(&platform).await;
+    let stalled = platform.world().condition("Stalled");
+    assert!(stalled.starts_with("True Refused"), "{stalled}");
+
+    platform.world().resizing = Resizing::InPlace;
+    assert_pod_is_kept(&platform).await;
+    let ready = platform.world().condition("Ready");
+    assert!(ready.starts_with("True"), "{ready}");
+}
+
 #[tokio::test]
 async fn certificates_are_renewed_while_a_change_is_refused() {
     let platform = ephemeral(json!({"servers": 1, "tls": {"certificateDays": 10}})).await;
