@@ -20,17 +20,15 @@ impl Kube {
     /// What the cluster still waits for once the servers and clients match the spec.
     pub fn unfinished(&self) -> Option<Waiting> {
         let stages = security::stages(&self.cluster);
+        if let Some(error) = security::refused_stage_change(&self.cluster, stages) {
+            let step = "change the security features".to_owned();
+            return Some(Waiting::Blocked(Box::new(Stall::Refused { step, error })));
+        }
+
         let rotates = self.secrets.as_ref().is_some_and(|secrets| {
             security::token_rotation::is_pending(&self.cluster, secrets, &self.user_secrets)
         });
-        let changes_stages = security::next(&self.cluster.spec, stages).is_some();
-        if changes_stages && self.cluster.spec.ephemeral {
-            return Some(Waiting::Blocked(Box::new(Stall::Refused {
-                step: "change the security features".to_owned(),
-                error: security::refused_for_ephemeral(&self.cluster),
-            })));
-        }
-        if changes_stages || rotates {
+        if rotates || security::next(&self.cluster.spec, stages).is_some() {
             return Some(Waiting::Security);
         }
         let awaited = self.awaited.clone().map(Waiting::NodeAgents);

@@ -27,7 +27,7 @@ pub use cluster_secrets::{
     ClusterSecrets, InvalidSecret, NextCertificates, RebuildState, STAGES, Tokens, is_temporary,
 };
 pub use decide::{
-    Action, Evidence, decide, decide_at_rest, decide_renewal, refused_for_ephemeral, unapplied,
+    Action, Evidence, decide, decide_at_rest, decide_renewal, refused_stage_change, unapplied,
 };
 pub use gossip_key::{KeyOp, is_key_pending, rotation_in_progress};
 pub use issue::{IssueError, Issuer, issue, issues_certificates, reissue};

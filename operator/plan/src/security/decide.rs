@@ -147,7 +147,7 @@ pub fn decide(
         };
     }
 
-    if !cluster.spec.ephemeral
+    if refused_stage_change(cluster, stages).is_none()
         && let Some(stages) = next(&cluster.spec, stages)
     {
         return advance_stages(cluster, secrets, stages, evidence);
@@ -245,9 +245,9 @@ pub fn unapplied(
         && secrets.stages.gossip > Stage::Disabled
     {
         Some("spec.gossip.enabled: gossip encryption cannot be disabled, because the servers' data contains the key".to_owned())
-    } else if cluster.spec.ephemeral
-        && (next(&cluster.spec, secrets.stages).is_some()
-            || token_rotation::is_requested(cluster, secrets, user_secrets))
+    } else if let Some(refusal) = refused_stage_change(cluster, secrets.stages) {
+        Some(refusal)
+    } else if cluster.spec.ephemeral && token_rotation::is_requested(cluster, secrets, user_secrets)
     {
         Some(refused_for_ephemeral(cluster))
     } else if token_rotation::is_reference_unused(secrets, user_secrets)
@@ -259,8 +259,14 @@ pub fn unapplied(
     }
 }
 
+/// Why the security features cannot change from `stages` to those in the spec. None if they can, or need no change.
+pub fn refused_stage_change(cluster: &ConsulCluster, stages: Stages) -> Option<String> {
+    let is_refused = cluster.spec.ephemeral && next(&cluster.spec, stages).is_some();
+    is_refused.then(|| refused_for_ephemeral(cluster))
+}
+
 /// The message about a security change that would restart an ephemeral server. A new cluster would reuse the retained Secret.
-pub fn refused_for_ephemeral(cluster: &ConsulCluster) -> String {
+fn refused_for_ephemeral(cluster: &ConsulCluster) -> String {
     let secret = names::cluster_secrets(cluster.metadata.name.as_deref().unwrap_or_default());
     format!(
         "an ephemeral server cannot rotate its management token, or turn gossip encryption, TLS or ACLs on or off, \
