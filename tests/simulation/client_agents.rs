@@ -1,7 +1,7 @@
 //! Scenarios for client agents: the leader is partitioned, the client's node is removed from the catalog, or a token loses a
 //! permission.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -108,14 +108,8 @@ fn put(cluster: &mut Cluster, path: &str, body: &Value) -> Value {
     let api = cluster.client(1).with_token(ROOT).expect("a valid token");
     let path = path.to_owned();
     let body = body.to_string().into();
-    let response = Rc::new(OnceCell::new());
-    let received = Rc::clone(&response);
-    cluster.spawn(1, async move {
-        let value: Value = api.put_json(&path, body).await.expect("a success");
-        received.set(value).expect("the only response");
-    });
-    cluster.run_until(seconds(5), |_| response.get().is_some());
-    response.get().expect("a response in time").clone()
+    let request = async move { api.put_json(&path, body).await };
+    cluster.complete(1, seconds(5), request).expect("a success")
 }
 
 /// Waits until the service `web` is in the catalog if `is_wanted` is true, or absent from it otherwise.

@@ -1,8 +1,5 @@
 //! Two federated datacenters.
 
-use std::cell::OnceCell;
-use std::rc::Rc;
-
 use agent_env::{Keep, Random as _};
 
 use crate::cluster::{Cluster, ip};
@@ -14,7 +11,7 @@ const DATACENTERS: [(&str, [u8; 3]); 2] = [("dc1", [1, 2, 3]), ("dc2", [4, 5, 6]
 /// lose servers and reconnect. Each datacenter keeps its own leader and voters, and no server joins the other cluster,
 /// which Raft's rules check in each step.
 pub(crate) fn datacenters(seed: u64) -> u64 {
-    let mut cluster = federate(seed);
+    let mut cluster = federate(seed, 7);
     assert_eq!(cluster.clusters(), 2);
 
     for _ in 0..2 {
@@ -46,25 +43,28 @@ pub(crate) fn datacenters(seed: u64) -> u64 {
 
 /// A read in a datacenter that has lost its quorum fails with "No cluster leader", and not with a timeout.
 pub(crate) fn remote_datacenter_has_no_leader(seed: u64) -> u64 {
-    let mut cluster = federate(seed);
+    read_without_remote_leader(federate(seed, 7))
+}
+
+/// As [`remote_datacenter_has_no_leader`], with an `rpc_hold_timeout` that ends after the deadline of the request.
+pub(crate) fn remote_datacenter_has_no_leader_with_long_hold(seed: u64) -> u64 {
+    read_without_remote_leader(federate(seed, 60))
+}
+
+fn read_without_remote_leader(mut cluster: Cluster) -> u64 {
     cluster.crash(5, Keep::Everything);
     cluster.crash(6, Keep::Everything);
     cluster.run(seconds(5));
 
     let api = cluster.client(1);
-    let body = Rc::new(OnceCell::new());
-    let received = Rc::clone(&body);
-    cluster.spawn(1, async move {
-        let response = api.get("/v1/kv/key?dc=dc2").await.expect("a response");
-        received.set(response.body).expect("the only response");
-    });
-    cluster.run_until(seconds(30), |_| body.get().is_some());
-    assert_eq!(body.get().expect("a response in time"), "No cluster leader");
+    let request = async move { api.get("/v1/kv/key?dc=dc2").await };
+    let response = cluster.complete(1, seconds(30), request);
+    assert_eq!(response.expect("a response").body, "No cluster leader");
     cluster.digest()
 }
 
-/// Starts both datacenters, and waits until they are connected.
-fn federate(seed: u64) -> Cluster {
+/// Starts both datacenters with this `rpc_hold_timeout`, and waits until they are connected.
+fn federate(seed: u64, hold_seconds: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, 6);
     cluster.allow_clusters(2);
     // Stop the clients, because their results would depend on which datacenter they query.
@@ -74,7 +74,8 @@ fn federate(seed: u64) -> Cluster {
         let settings = format!(
             r#""server": true, "datacenter": "{name}", "bootstrap_expect": 3, "retry_interval": "1s",
                 "retry_join": ["10.0.0.{first}"], "retry_interval_wan": "1s",
-                "retry_join_wan": ["10.0.0.1", "10.0.0.4"], "ports": {{"serf_wan": 8302}}"#
+                "retry_join_wan": ["10.0.0.1", "10.0.0.4"], "ports": {{"serf_wan": 8302}},
+                "performance": {{"rpc_hold_timeout": "{hold_seconds}s"}}"#
         );
         for server in servers {
             cluster.start(server, &settings);

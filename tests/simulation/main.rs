@@ -127,6 +127,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         "remote_datacenter_has_no_leader",
         datacenters::remote_datacenter_has_no_leader,
     ),
+    (
+        "remote_datacenter_has_no_leader_with_long_hold",
+        datacenters::remote_datacenter_has_no_leader_with_long_hold,
+    ),
     ("copy_beside_original", copies::copy_beside_original),
     ("copy_cut_off", copies::copy_cut_off),
     ("second_process", copies::second_process),

@@ -1,7 +1,9 @@
 //! Faults of single hosts, and the host state that checks can read without querying an agent.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -112,6 +114,22 @@ impl Cluster {
             .as_ref()
             .expect("the host has a process")
             .spawn(task);
+    }
+
+    /// Runs a task in the process of a host, and the cluster until the task has its result.
+    pub(crate) fn complete<T: 'static>(
+        &mut self,
+        number: u8,
+        limit: Duration,
+        task: impl Future<Output = T> + 'static,
+    ) -> T {
+        let result = Rc::new(RefCell::new(None));
+        let slot = Rc::clone(&result);
+        self.spawn(number, async move {
+            slot.replace(Some(task.await));
+        });
+        self.run_until(limit, |_| result.borrow().is_some());
+        result.take().expect("a result in time")
     }
 
     /// Calls `read` on the agent of a host, using that host's clock. Returns `None` if the agent is not up.
