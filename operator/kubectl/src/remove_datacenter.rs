@@ -39,7 +39,6 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
     }
 
     let api = AclApi::new(context, &cluster).await?;
-    // Consul responds with null if the WAN port is disabled.
     let request = agent::members_wan();
     let members = request.parse(api.text(&request).await?.as_bytes())?;
     let mut members = members.unwrap_or_default();
