@@ -32,7 +32,8 @@ fn lock_command_succeeds_with_a_1ns_timeout_and_refuses_a_key_used_by_a_semaphor
 fn lock_command_forwards_termination_signals_to_its_child_and_releases_the_lock() {
     let cluster = Cluster::bootstrapped();
     let a = &cluster["A"];
-    let script = "trap 'echo got-HUP; exit' HUP; trap 'echo got-QUIT; exit' QUIT; trap 'echo got-TERM; exit' TERM; \
+    // A bare `exit` would return the status of `sleep`, which gets the signal too.
+    let script = "trap 'echo got-HUP; exit 0' HUP; trap 'echo got-QUIT; exit 0' QUIT; trap 'echo got-TERM; exit 0' TERM; \
                   echo ready; for _ in $(seq 6000); do sleep 0.01; done";
     for (disposition, signals, received) in [
         ("--default-signal", &[Signal::HUP][..], "got-HUP"),
