@@ -13,7 +13,7 @@ const SECONDARY: u8 = 9;
 
 pub(super) const ARM: &str = "agent takeover prepare && agent takeover arm";
 
-fn swap(hosts: &Hosts) {
+pub(super) fn swap(hosts: &Hosts) {
     for host in hosts.all() {
         succeed(hosts, host, ARM);
     }
@@ -37,7 +37,7 @@ pub(super) fn succeed(hosts: &Hosts, host: u8, script: &str) -> String {
 #[ignore = "make test-all"]
 fn a_federation_rolls_back_one_datacenter_at_a_time() {
     let mut hosts = Hosts::start(1, 2);
-    hosts.start_secondary(SECONDARY);
+    hosts.start_secondary(&[SECONDARY]);
     let absent = hosts.clients.pop().unwrap();
     hosts.on(absent, "systemctl stop consul").success();
     succeed(&hosts, SECONDARY, "agent kv put before value");

@@ -5,10 +5,10 @@ use std::os::unix::fs::symlink;
 
 use tests::{binary, eventually};
 
-use super::back::{ARM, succeed};
+use super::back::{ARM, succeed, swap};
 use super::guide::assert_refused;
 use super::hosts::{FIRST_CLIENT, Hosts, Product, blocks};
-use crate::consul;
+use crate::{consul, equal};
 
 const SERVER: u8 = 1;
 const SWAP: &str = "agent takeover swap";
@@ -123,4 +123,53 @@ fn takeover_keeps_symlinked_binary_paths_and_refuses_to_roll_back_through_a_bad_
         .on(SERVER, "systemctl poweroff; systemctl boot")
         .success();
     hosts.wait_for_product(Product::Agent);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_secondary_that_loses_its_leader_after_the_swap_of_the_primary_swaps_with_the_reported_remedy()
+{
+    const SECONDARY: [u8; 2] = [9, 10];
+    let hosts = Hosts::start(1, 1);
+    hosts.start_secondary(&SECONDARY);
+    for host in SECONDARY {
+        succeed(&hosts, host, ARM);
+    }
+    swap(&hosts);
+
+    // Force an election without a restart. The next leader then fails to fetch the CA roots from the swapped primary.
+    let [running, frozen] = SECONDARY;
+    let pid = fs::read_to_string(hosts.path(frozen, "consul.pid")).unwrap();
+    hosts.run(&format!("kill -s STOP {pid}")).success();
+    eventually("the secondary has no leader", || {
+        let reply = hosts.http(running).get("/v1/status/leader");
+        equal(
+            reply.map_err(|error| error.to_string())?.text().trim(),
+            "\"\"",
+        )
+    });
+    hosts.run(&format!("kill -s CONT {pid}")).success();
+    eventually("the next leader fails", || {
+        let logs =
+            SECONDARY.map(|host| fs::read_to_string(hosts.path(host, "consul.log")).unwrap());
+        equal(
+            logs.concat().contains("failed to establish leadership"),
+            true,
+        )
+    });
+    assert_refused(
+        hosts.on(running, SWAP),
+        "stop it on all servers of this datacenter",
+    );
+
+    let addresses = SECONDARY.map(|host| hosts.address(host)).join(" ");
+    let on_all = |command: &str| hosts.run(&format!("ansible '{addresses}' -a '{command}'"));
+    on_all("systemctl stop consul").success();
+    on_all("systemctl start consul").success();
+    succeed(&hosts, running, "agent kv put before value");
+    eventually("the secondary swaps", || {
+        let output = on_all(SWAP);
+        equal(output.code, Some(0)).map_err(|_| output.stderr)
+    });
+    assert_eq!(succeed(&hosts, frozen, "agent kv get before"), "value\n");
 }

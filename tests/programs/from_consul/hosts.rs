@@ -72,27 +72,39 @@ impl Hosts {
         hosts
     }
 
-    /// Boots a host that runs the only server of the secondary datacenter `dc2`. The host is not added to `servers` or `clients`.
-    pub(super) fn start_secondary(&self, host: u8) {
-        let address = self.address(host);
-        let alias = format!("-additional-ipaddress={address}");
-        self.secure
-            .tls(&["cert", "create", "-server", "-dc=dc2", &alias]);
-
+    /// Boots the servers of the secondary datacenter `dc2`, and waits until it is federated. These hosts are not added to
+    /// `servers` or `clients`.
+    pub(super) fn start_secondary(&self, secondary: &[u8]) {
         let first = fs::read(self.path(self.servers[0], CONFIG)).expect("a configuration");
-        let mut config = serde_json::from_slice(&first).expect("JSON");
         let cluster = &self.secure.cluster;
-        let own = json!({
-            "node_name": format!("host{host}"), "bind_addr": address, "client_addr": address,
-            "data_dir": self.path(host, "opt/consul"), "datacenter": "dc2", "bootstrap_expect": 1,
-            "cert_file": cluster.path("dc2-server-consul-0.pem"),
-            "key_file": cluster.path("dc2-server-consul-0-key.pem"),
-            "retry_join": [], "retry_join_wan": self.addresses(&self.servers), "retry_interval_wan": "1s",
-            "acl": {"enable_token_replication": true, "tokens": {"replication": self.secure.management}},
+        for (number, &host) in secondary.iter().enumerate() {
+            let address = self.address(host);
+            let alias = format!("-additional-ipaddress={address}");
+            self.secure
+                .tls(&["cert", "create", "-server", "-dc=dc2", &alias]);
+
+            let mut config = serde_json::from_slice(&first).expect("JSON");
+            let own = json!({
+                "node_name": format!("host{host}"), "bind_addr": address, "client_addr": address,
+                "data_dir": self.path(host, "opt/consul"), "datacenter": "dc2", "bootstrap_expect": secondary.len(),
+                "cert_file": cluster.path(&format!("dc2-server-consul-{number}.pem")),
+                "key_file": cluster.path(&format!("dc2-server-consul-{number}-key.pem")),
+                "retry_join": self.addresses(secondary),
+                "retry_join_wan": self.addresses(&self.servers), "retry_interval_wan": "1s",
+                "acl": {"enable_token_replication": true, "tokens": {"replication": self.secure.management}},
+            });
+            tests::merge(&mut config, own);
+            self.install(host, &config);
+            self.on(host, "systemctl boot").success();
+        }
+
+        // A new leader accepts writes at once, but serves consistent reads only after it has fetched the primary's CA roots.
+        let token = &self.secure.management;
+        let path = format!("/v1/catalog/nodes?consistent&token={token}");
+        eventually("the secondary serves consistent reads", || {
+            let reply = self.http(secondary[0]).get(&path);
+            equal(reply.map_err(|error| error.to_string())?.status, 200)
         });
-        tests::merge(&mut config, own);
-        self.install(host, &config);
-        self.on(host, "systemctl boot").success();
     }
 
     /// Writes Consul's unit and configuration.

@@ -25,6 +25,10 @@ const CLIENTS_TIME_MAX: Duration = Duration::from_secs(15);
 
 const REPEAT_OR_CANCEL: &str = "repeat 'agent takeover swap' on all servers at once, or run 'agent takeover cancel' on all of them.";
 
+/// In older versions of Consul, a new leader of a secondary datacenter steps down unless it can fetch the primary's CA roots. It
+/// skips that request only if it knows no server of the primary, and a running server would pass its list on to a restarted one.
+const RESTART_SECONDARY: &str = "If Consul keeps logging 'failed to establish leadership', first stop it on all servers of this datacenter and then start it again, so that it forgets the swapped primary datacenter.";
+
 pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
     let binary = own_binary()?;
     let mut host = match Host::open(&step.unit, step.wait).await? {
@@ -132,15 +136,20 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
         },
     )?;
 
+    let next = if host.config.is_secondary() {
+        format!("{REPEAT_OR_CANCEL} {RESTART_SECONDARY}")
+    } else {
+        REPEAT_OR_CANCEL.to_owned()
+    };
     let consul = host.find_consul(step.client.clone()).await;
-    let consul = consul.map_err(with_next(REPEAT_OR_CANCEL))?;
-    let plan = consul.plan().await.map_err(with_next(REPEAT_OR_CANCEL))?;
+    let consul = consul.map_err(with_next(&next))?;
+    let plan = consul.plan().await.map_err(with_next(&next))?;
     ensure(plan.non_voters.is_empty(), || {
         "A server of Consul is not a voter: try again when 'consul operator raft list-peers' shows only voters.".to_owned()
     })?;
 
     let board = Board(&step.client);
-    let armed = board.armed().await.map_err(with_next(REPEAT_OR_CANCEL))?;
+    let armed = board.armed().await.map_err(with_next(&next))?;
     let (clients, outsiders) = consul
         .clients_and_outsiders(&host.config.datacenter)
         .await?;
