@@ -157,18 +157,25 @@ fn a_secondary_that_loses_its_leader_after_the_swap_of_the_primary_swaps_with_th
             true,
         )
     });
-    assert_refused(
-        hosts.on(running, SWAP),
-        "stop it on all servers of this datacenter",
-    );
+    assert_refused(hosts.on(running, SWAP), "failed to establish leadership");
 
-    let addresses = SECONDARY.map(|host| hosts.address(host)).join(" ");
-    let on_all = |command: &str| hosts.run(&format!("ansible '{addresses}' -a '{command}'"));
-    on_all("systemctl stop consul").success();
-    on_all("systemctl start consul").success();
+    for host in SECONDARY {
+        eventually("the primary's server has failed", || {
+            let members = succeed(&hosts, host, "agent members -wan -status=failed");
+            members.contains("host1.dc1").then_some(()).ok_or(members)
+        });
+    }
+    for host in SECONDARY {
+        let restart = "systemctl kill --signal=KILL consul && systemctl start consul";
+        hosts.on(host, restart).success();
+    }
+    hosts.wait_for_consistent_reads(&SECONDARY);
     succeed(&hosts, running, "agent kv put before value");
+
+    // The swap is refused until both servers see each other as alive again.
+    let addresses = SECONDARY.map(|host| hosts.address(host)).join(" ");
     eventually("the secondary swaps", || {
-        let output = on_all(SWAP);
+        let output = hosts.run(&format!("ansible '{addresses}' -a '{SWAP} -wait=30s'"));
         equal(output.code, Some(0)).map_err(|_| output.stderr)
     });
     assert_eq!(succeed(&hosts, frozen, "agent kv get before"), "value\n");

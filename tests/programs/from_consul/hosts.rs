@@ -72,8 +72,8 @@ impl Hosts {
         hosts
     }
 
-    /// Boots the servers of the secondary datacenter `dc2`, and waits until it is federated. These hosts are not added to
-    /// `servers` or `clients`.
+    /// Boots the servers of the secondary datacenter `dc2`, and waits until its leader serves consistent reads. These hosts are
+    /// not added to `servers` or `clients`.
     pub(super) fn start_secondary(&self, secondary: &[u8]) {
         let first = fs::read(self.path(self.servers[0], CONFIG)).expect("a configuration");
         let cluster = &self.secure.cluster;
@@ -97,14 +97,17 @@ impl Hosts {
             self.install(host, &config);
             self.on(host, "systemctl boot").success();
         }
+        self.wait_for_consistent_reads(secondary);
+    }
 
-        // A new leader accepts writes at once, but serves consistent reads only after it has fetched the primary's CA roots.
-        let token = &self.secure.management;
-        let path = format!("/v1/catalog/nodes?consistent&token={token}");
-        eventually("the secondary serves consistent reads", || {
-            let reply = self.http(secondary[0]).get(&path);
-            equal(reply.map_err(|error| error.to_string())?.status, 200)
-        });
+    /// Waits until Consul has established its leadership, which is later than when it accepts the first write.
+    pub(super) fn wait_for_consistent_reads(&self, hosts: &[u8]) {
+        for &host in hosts {
+            eventually(&format!("host{host} serves consistent reads"), || {
+                let reply = self.http(host).get("/v1/catalog/nodes?consistent");
+                equal(reply.map_err(|error| error.to_string())?.status, 200)
+            });
+        }
     }
 
     /// Writes Consul's unit and configuration.

@@ -26,8 +26,8 @@ const CLIENTS_TIME_MAX: Duration = Duration::from_secs(15);
 const REPEAT_OR_CANCEL: &str = "repeat 'agent takeover swap' on all servers at once, or run 'agent takeover cancel' on all of them.";
 
 /// In older versions of Consul, a new leader of a secondary datacenter steps down unless it can fetch the primary's CA roots. It
-/// skips that request only if it knows no server of the primary, and a running server would pass its list on to a restarted one.
-const RESTART_SECONDARY: &str = "If Consul keeps logging 'failed to establish leadership', first stop it on all servers of this datacenter and then start it again, so that it forgets the swapped primary datacenter.";
+/// skips that request only if it knows no server of the primary.
+const RESTART_SECONDARY: &str = "If Consul keeps logging 'failed to establish leadership', it needs a restart: see \"Secondary datacenters\" in docs/start/migration.md.";
 
 pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
     let binary = own_binary()?;
