@@ -242,9 +242,10 @@ struct CreatedSession {
 /// Whether an error guarantees that the request had no effect.
 fn had_no_effect(error: &agent_client::Error) -> bool {
     match error {
-        agent_client::Error::Status { body, .. } => ![Error::Unknown, Error::ShuttingDown]
-            .iter()
-            .any(|unknown| *body == unknown.to_string()),
+        agent_client::Error::Status { body, .. } => {
+            !body.ends_with("the outcome of the request is unknown")
+                && *body != Error::ShuttingDown.to_string()
+        }
         other => other.is_before_sending(),
     }
 }

@@ -120,6 +120,7 @@ impl ResolvedToken {
             },
             Command::ReapTombstones { .. }
             | Command::Attributed { .. }
+            | Command::Writes(_)
             | Command::SetClusterId(_)
             | Command::EndLockDelays(_)
             | Command::Virtual(VirtualIpCommand::Begin | VirtualIpCommand::Retain)

@@ -120,6 +120,7 @@ impl RowUses {
             | Command::Acl(_)
             | Command::History(_)
             | Command::BeginSessionChecks
+            | Command::Writes(_)
             | Command::SetPrimary(_) => {}
         }
         if !uses.is_empty() {

@@ -132,11 +132,6 @@ pub(crate) enum Command {
         /// The exchange that waits for the probes.
         waiting: Option<Box<Command>>,
     },
-    /// Returns whether a member is suspected of having failed.
-    IsSuspected {
-        id: Uuid,
-        reply: oneshot::Sender<bool>,
-    },
     /// A liveness probe: the reply shows that the driver is running.
     Probe { reply: oneshot::Sender<()> },
     /// Result of writing a snapshot.
@@ -460,9 +455,6 @@ impl Driver {
             }
             Command::Exchanged { purpose, result } => self.exchanged(purpose, result),
             Command::Probed { moves, waiting } => self.probed(moves, waiting.map(|boxed| *boxed)),
-            Command::IsSuspected { id, reply } => {
-                let _ = reply.send(self.is_suspected(id));
-            }
             Command::Probe { reply } => {
                 let _ = reply.send(());
             }

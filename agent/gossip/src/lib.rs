@@ -695,11 +695,6 @@ impl Gossip {
         answer.await.ok()
     }
 
-    /// Whether a member has missed a probe and has not refuted the suspicion yet. Its status is still alive.
-    pub async fn is_suspected(&self, id: Uuid) -> bool {
-        self.ask(|reply| Command::IsSuspected { id, reply }).await == Some(true)
-    }
-
     /// Returns when the task that runs the protocol has responded, or has ended.
     pub async fn probe(&self) {
         self.ask(|reply| Command::Probe { reply }).await;

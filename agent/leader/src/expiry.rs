@@ -1,4 +1,5 @@
-//! Expiry of sessions, lock delays and tombstones, and the regular write of coordinates. Returns the next command that is due.
+//! Expiry of sessions, lock delays, tombstones and receipts, and the regular write of coordinates. Returns the next command that
+//! is due.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,13 +9,17 @@ use tokio::time::Instant;
 
 use super::coordinates::{self, PendingCoordinates};
 use super::session_timers::SessionTimers;
-use agent_state::{Command, DelayedKey, Store};
+use agent_state::{Command, DelayedKey, Store, WriteCommand};
 
 /// Lifetime of a deleted key's tombstone. Blocking queries on a prefix need the tombstone to notice the deletion.
 const TOMBSTONE_AGE: Duration = Duration::from_secs(15 * 60);
 
 /// Time between two searches for old tombstones, so that one command removes many.
 const TOMBSTONE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Minimum length of an era of writes. A write is valid for at least one whole era. That must cover the age of the era that its
+/// origin knows (10 s) and its timeout (30 s), also on a clock that is a fifth slower.
+const WRITE_ERA_TIME: Duration = Duration::from_secs(60);
 
 /// Approximate limit on the total key size in one command that ends lock delays. One session can hold more keys than fit into a
 /// log entry.
@@ -28,6 +33,8 @@ pub(super) struct Expiry {
     tombstones_at: Instant,
     coordinates: Arc<PendingCoordinates>,
     coordinates_at: Instant,
+    /// The current era of writes, and since when this leader has seen receipts in it.
+    write_era: Option<(u64, Instant)>,
 }
 
 impl Expiry {
@@ -45,6 +52,7 @@ impl Expiry {
             tombstones_at: now,
             coordinates,
             coordinates_at: now,
+            write_era: None,
         }
     }
 
@@ -61,6 +69,9 @@ impl Expiry {
         }
         if let Some(ended) = self.ended_delays(store, now) {
             return Some(Command::EndLockDelays(ended));
+        }
+        if let Some(era) = self.ended_write_era(store, now) {
+            return Some(Command::Writes(WriteCommand::EndEra(era)));
         }
         if self.coordinates_at <= now {
             // If the command fails, agents send their coordinates again.
@@ -87,6 +98,17 @@ impl Expiry {
         times
             .min()
             .map_or(self.tombstones_at, |time| time.min(self.tombstones_at))
+    }
+
+    /// The era of writes, if it is over. Eras pass only while there are receipts to drop, so an idle cluster writes nothing.
+    fn ended_write_era(&mut self, store: &Store, now: Instant) -> Option<u64> {
+        let era = store.write_era();
+        self.write_era.take_if(|(known, _)| *known != era);
+        if store.remembered_writes() == 0 {
+            return None;
+        }
+        let (_, since) = *self.write_era.get_or_insert((era, now));
+        (now >= since + WRITE_ERA_TIME).then_some(era)
     }
 
     fn ended_delays(&mut self, store: &Store, now: Instant) -> Option<Vec<DelayedKey>> {
@@ -139,6 +161,31 @@ mod tests {
     fn kv(key: &str, op: KvOp) -> Command {
         let key = key.to_owned();
         Command::Kv(KvCommand { key, op })
+    }
+
+    #[test]
+    fn eras_of_writes_pass_only_while_there_are_receipts() {
+        let start = Instant::now();
+        let mut expiry = Expiry::start(Arc::default(), Arc::default(), start);
+        let mut store = Store::default();
+        let mut ended_at = Vec::new();
+        for second in 0..600 {
+            if second == 100 {
+                let id = agent_state::WriteId {
+                    run: Uuid::nil(),
+                    slot: 0,
+                    sequence: 1,
+                    era: store.write_era(),
+                };
+                apply(&mut store, Command::Writes(WriteCommand::Cancel(id)));
+            }
+            let now = start + Duration::from_secs(second);
+            if let Some(command) = expiry.next_command(&store, now, 0) {
+                apply(&mut store, command);
+                ended_at.push(second);
+            }
+        }
+        assert_eq!(ended_at, [160, 221]);
     }
 
     /// A store in which a session has just lost `keys`.

@@ -57,6 +57,12 @@ impl FeatureGate {
         !self.0.load().contains(&feature)
     }
 
+    /// Whether the log may use a feature. If the state already uses the feature, an older server cannot read it anyway and must
+    /// not block the others.
+    pub fn allows(&self, store: &Store, feature: Feature) -> bool {
+        self.supports(feature) || store.uses(feature)
+    }
+
     /// Proposes a command if all servers support it. This must be the only caller of [`Consensus::propose`]. The function is not
     /// `async`, to keep the returned future small.
     ///
@@ -77,17 +83,16 @@ impl FeatureGate {
     }
 
     fn check(&self, store: &Store, command: &Bytes) -> Result<(), Error> {
-        let stamped =
-            Stamped::decode_shared(command).map_err(|error| Error::Refused(error.to_string()))?;
-        match stamped.command.feature() {
-            // If the state already uses the feature, an older server cannot read it anyway and must not block the others.
-            Some(feature) if !self.supports(feature) && !store.uses(feature) => {
-                Err(Error::Refused(format!(
-                    "a server in this cluster runs a version without the feature {}, and would stop when it applies this command: upgrade that server first",
-                    feature.tag()
-                )))
-            }
-            _ => Ok(()),
+        let (stamped, write) =
+            Stamped::decode_entry(command).map_err(|error| Error::Refused(error.to_string()))?;
+        let needed = [stamped.command.feature(), write.map(|_| Feature::WriteIds)];
+        let mut needed = needed.into_iter().flatten();
+        match needed.find(|feature| !self.allows(store, *feature)) {
+            Some(feature) => Err(Error::Refused(format!(
+                "a server in this cluster runs a version without the feature {}, and would stop when it applies this command: upgrade that server first",
+                feature.tag()
+            ))),
+            None => Ok(()),
         }
     }
 }

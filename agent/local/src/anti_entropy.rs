@@ -221,7 +221,7 @@ impl Driver<'_> {
                 found: found.pop(),
                 is_complete: !reply.filtered,
             }),
-            _ => Err(Error::Unknown),
+            _ => Err(Error::UNEXPECTED_RESPONSE),
         }
     }
 
@@ -286,7 +286,9 @@ impl Driver<'_> {
             Err(error) => Box::pin(std::future::ready(Err(error))),
         };
         let outcomes = join_all(writes.iter().map(send)).await;
-        self.has_late_write |= outcomes.contains(&Err(Error::Unknown));
+        self.has_late_write |= outcomes
+            .iter()
+            .any(|outcome| matches!(outcome, Err(Error::Unknown(_))));
         let pacing = Pacing {
             now: Instant::now(),
             factor: self.factor(),

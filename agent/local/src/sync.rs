@@ -211,7 +211,7 @@ impl SyncState {
             if refusal.cause == Cause::Unavailable {
                 self.outage = Some(refusal);
                 needs_read = true;
-                if outcome == Err(Error::Unknown) {
+                if matches!(outcome, Err(Error::Unknown(_))) {
                     for change in changes {
                         self.confirmed.doubt(&change.row, &change.content);
                         self.isolate(change);

@@ -633,7 +633,7 @@ async fn denied_agent_keeps_trying_at_a_limited_rate() {
 async fn sync_whose_response_is_lost_is_repeated_soon() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
-    let servers = TestServers::new(Some(RpcError::Unknown));
+    let servers = TestServers::new(Some(RpcError::TIMEOUT));
     local.start(servers.clone());
     let mut reads = servers.reads.subscribe();
     let second = reads.wait_for(|reads| *reads >= 2);

@@ -46,6 +46,16 @@ macro_rules! for_the_leader {
     };
 }
 
+/// Matches the requests that an origin sends for a write.
+macro_rules! part_of_write {
+    () => {
+        Request::Propose(_)
+            | Request::Identified { .. }
+            | Request::WriteEra
+            | Request::Settle { .. }
+    };
+}
+
 /// Matches the requests that are never forwarded, such as the bootstrap requests between servers.
 macro_rules! never_forwarded {
     () => {
@@ -97,13 +107,12 @@ impl Node {
             && let Some(secret) = request.token_to_resolve()
         {
             let node = self.with_caller(Caller::Token(secret.into()));
-            if let Request::WithToken { request, .. } = &request
-                && let Request::Propose(command) = &**request
-            {
-                node.route().fetch_primary_token_for(command).await;
+            let inner = if let Request::WithToken { request, .. } = &request {
+                request
             } else {
-                node.route().fetch_primary_token().await;
-            }
+                &request
+            };
+            node.route().fetch_primary_token_for(inner).await;
         }
 
         let (caller, request) = match request {
@@ -111,7 +120,7 @@ impl Node {
             // A leaving server uses this to check whether it was removed. The Raft configuration needs no token, because gossip
             // already reveals the servers.
             request @ Request::RaftConfiguration(_) => (Caller::Agent, request),
-            request @ (plain_request!() | Request::Propose(_) | Request::InDatacenter { .. }) => {
+            request @ (plain_request!() | part_of_write!() | Request::InDatacenter { .. }) => {
                 (Caller::Token("".into()), request)
             }
         };
@@ -149,10 +158,6 @@ impl Node {
                 .keyring(op, own_only)
                 .map(|keys| Response(keys.map(Answer::Keyring)))
                 .boxed(),
-            Request::Propose(bytes) => Box::pin(async move {
-                let proposed = server.propose(&self.scope.caller, bytes, deadline).await;
-                Response(proposed.map(Answer::Applied))
-            }),
             Request::Read(Query::PreparedSearch(search), options) => Box::pin(async move {
                 Response(
                     self.route()
@@ -177,7 +182,7 @@ impl Node {
                 let (servers, index) = server.configuration();
                 at_once(Ok(Answer::RaftConfiguration(servers, index)))
             }
-            request @ (for_the_leader!() | Request::SignLeaf(_)) => Box::pin(async move {
+            request @ (for_the_leader!() | part_of_write!() | Request::SignLeaf(_)) => Box::pin(async move {
                 server
                     .answer_as_leader(&request, self.route(), deadline)
                     .await
@@ -294,11 +299,10 @@ impl Node {
             return Response(Err(Error::Refused(text)));
         }
         let node = self.for_datacenter(datacenter);
+        let deadline = Instant::now() + PROPOSE_TIMEOUT;
         Response(match request {
-            Request::Propose(command) => {
-                let deadline = Instant::now() + PROPOSE_TIMEOUT;
-                let proposed = node.route().propose_encoded(command, deadline).await;
-                proposed.map(Answer::Applied)
+            request @ part_of_write!() => {
+                Box::pin(node.route().forward_write(server, &request, deadline)).await
             }
             Request::Read(query, options) => {
                 let limit = leaderless_time_max(&options);
@@ -335,10 +339,12 @@ impl Node {
                 Ok(saved) => server.hold_snapshot(std::future::ready(Ok(saved))).await,
                 Err(error) => Err(error),
             },
-            request @ for_the_leader!() => node.route().send_to_leader(request).await,
+            request @ for_the_leader!() => {
+                Box::pin(node.route().send_to_leader(&request, deadline)).await
+            }
             // Sent by a client that cannot reach the leader.
             request @ Request::SignLeaf(_) if datacenter == own && !forwarded => {
-                node.route().send_to_leader(request).await
+                Box::pin(node.route().send_to_leader(&request, deadline)).await
             }
             never_forwarded!()
             | Request::SignLeaf(_)
@@ -409,6 +415,10 @@ fn check_command(request: &Request, config: &Config) -> Result<(), Error> {
             request,
             ..
         } if *datacenter == config.datacenter => check_command(request, config),
+        Request::Identified { request, .. } if request.write_kind().is_none() => Err(
+            Error::Refused("only a write can have a write ID".to_owned()),
+        ),
+        Request::Identified { request, .. } => check_command(request, config),
         Request::Propose(bytes) => match Stamped::decode_shared(bytes)
             .map(|stamped| stamped.command)
         {
@@ -425,6 +435,8 @@ fn check_command(request: &Request, config: &Config) -> Result<(), Error> {
         Request::InDatacenter { .. }
         | Request::WithToken { .. }
         | Request::RaftConfiguration(_)
+        | Request::WriteEra
+        | Request::Settle { .. }
         | plain_request!() => Ok(()),
     }
 }

@@ -33,6 +33,7 @@ mod telemetry;
 mod tests;
 mod top;
 pub mod translate;
+mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 pub use agent_rpc::{
-    Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
+    Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply, UnknownCause,
 };
 pub use health::Health;
 pub use health::alarms::Cause;

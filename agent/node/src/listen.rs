@@ -276,9 +276,9 @@ impl Calls {
         }
         let server = inner.server.as_ref();
         let _counted = server.map(|server| CountGuard::new(&server.in_flight));
-        let permit = match &request {
-            Request::Propose(command) => inner.limiter.concurrency.proposal(command.len()),
-            _ => inner.limiter.concurrency.request(),
+        let permit = match request.command() {
+            Some(command) => inner.limiter.concurrency.proposal(command.len()),
+            None => inner.limiter.concurrency.request(),
         };
         let Some(_permit) = permit else {
             return Some(Response(Err(crate::Error::Busy)));

@@ -11,6 +11,7 @@ use agent_acl::{Access, Permissions, Resource};
 use agent_config::Config;
 use agent_leader::own_row;
 use agent_local::{CatalogToken, Cause, MemberPeriod, Row, Servers, Settings, SyncReport};
+use agent_rpc::UnknownCause;
 use agent_state::{Command, Outcome, Query};
 use agent_tls::Tls;
 
@@ -182,7 +183,7 @@ impl Servers for Node {
                 biased;
                 outcome = proposal => outcome,
                 // Give up when the leader changes: a frozen leader never responds, and the sync can safely repeat any write.
-                () = self.inner.router.until_leader_changes() => Err(Error::Unknown),
+                () = self.inner.router.until_leader_changes() => Err(Error::Unknown(UnknownCause::LeaderLost)),
             }
         }
         .boxed()

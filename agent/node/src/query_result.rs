@@ -1,4 +1,4 @@
-//! Extracts the rows from the answer to a query. Each function returns [`Error::Unknown`] for the answer to another kind of query.
+//! Extracts the rows from the answer to a query. Each function returns [`Error::UNEXPECTED_RESPONSE`] for the answer to another kind of query.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ macro_rules! extractors {
         pub(crate) fn $name(answer: Answer) -> Result<$rows, Error> {
             match answer {
                 Answer::$variant(rows) => Ok(rows),
-                _ => Err(Error::Unknown),
+                _ => Err(Error::UNEXPECTED_RESPONSE),
             }
         }
     )+};

@@ -108,7 +108,13 @@ impl Node {
     /// # Errors
     /// [`Error::Denied`] if the token was not created by a login.
     pub async fn logout(&self) -> Result<(), Error> {
-        self.route().call(call::Logout).await?;
+        match self.route().call(call::Logout).await {
+            Err(Error::BelongsToPrimary(primary)) => {
+                let primary = self.for_datacenter(&primary).without_rate_limits();
+                primary.route().call(call::Logout).await?;
+            }
+            result => result?,
+        }
         // Remove the token from the cache. Otherwise a client agent would accept it until the cache entry expires.
         self.inner.resolver.forget(&self.secret());
         Ok(())

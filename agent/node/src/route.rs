@@ -6,21 +6,21 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::future::{Either, ready};
+use futures::future::Either;
 use tokio::time::Instant;
 
 use super::{Caller, Error, LimitedBy, Limiter, Membership, RaftServer, Scope, Server};
 use crate::limits::Operation;
 use crate::list_watch::{Copies, is_watch};
+use crate::write::{Origin, Unanswered};
 use agent_config::Config;
 use agent_env::Env;
 use agent_leader::peers::server_addr;
 use agent_raft as raft;
 use agent_raft::transport;
 use agent_raft::transport::Pool;
-use agent_rpc::{Answer, Call, Mark, Request, Response, call};
-use agent_state::{Command, Outcome, Stamped};
+use agent_rpc::{Answer, Call, Mark, Request, Response, UnknownCause, call};
+use agent_state::Command;
 use agent_types::Secret;
 
 mod attempts;
@@ -43,12 +43,15 @@ mod stale;
 
 use attempts::Attempts;
 pub use cache::CacheControl;
-pub(super) use cut_off::{LeaderlessSince, leaderless_time_max, watch_leader_contact};
+pub(super) use cut_off::{
+    LEADERLESS_TIME_MAX, LeaderlessSince, leaderless_time_max, watch_leader_contact,
+};
 use forwarded::ForwardedReads;
 use leader_hint::LeaderHint;
 pub(super) use read::read_answer;
 pub(super) use read_index::ReadIndexes;
 pub(super) use routing::Routed;
+use routing::{is_repeatable, moves_to_new_leader};
 use silence::{Liveness, Monitors};
 
 /// Timeout of a proposal.
@@ -65,7 +68,7 @@ const LEADER_POLL_PER_AGENT: Duration = Duration::from_micros(100);
 /// How much each agent adds to [`Router::spread_time`]. This value limits all agents together to 2,000 requests a second.
 const SPREAD_TIME_PER_AGENT: Duration = Duration::from_micros(500);
 
-/// Interval at which anti-entropy checks for a leader change during a request.
+/// Interval of the check for a leader change during a request.
 const LEADER_CHANGE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Number of agents above which a client always asks the same server, and closes idle connections.
@@ -92,13 +95,23 @@ impl Hold {
     }
 }
 
+/// Why an attempt has got no response, so that the request may be sent again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failure {
+    /// The server cannot be reached.
+    Unreachable,
+    /// The connection was lost. A new one may work.
+    ConnectionLost,
+}
+
 /// Chooses servers for requests, and owns the connections, the known leader and the agent cache.
 pub(crate) struct Router {
     pub(crate) env: Env,
     pub(crate) config: Arc<Config>,
-    membership: Arc<Membership>,
+    pub(crate) membership: Arc<Membership>,
     server: Option<Arc<Server>>,
-    limiter: Arc<Limiter>,
+    pub(crate) limiter: Arc<Limiter>,
+    pub(crate) origin: Origin,
     rpc_pool: Arc<Pool>,
     leader_hint: LeaderHint,
     monitors: Monitors,
@@ -125,6 +138,7 @@ impl Router {
             membership: membership.clone(),
             server: server.cloned(),
             limiter: limiter.clone(),
+            origin: Origin::new(env.random.uuid()),
             rpc_pool: rpc_pool.clone(),
             leader_hint: LeaderHint::default(),
             monitors: Monitors::default(),
@@ -138,6 +152,7 @@ impl Router {
         Route {
             router: self,
             scope,
+            unanswered: None,
         }
     }
 
@@ -212,7 +227,7 @@ impl Router {
     }
 
     /// Waits for the retry interval, or until a leader is elected.
-    async fn wait_for_leader(&self, deadline: Instant) {
+    pub(crate) async fn wait_for_leader(&self, deadline: Instant) {
         let interval = LEADER_POLL_INTERVAL.max(LEADER_POLL_PER_AGENT * self.competing_agents());
         let jitter = self.env.random.time_below(interval);
         let pause =
@@ -328,6 +343,8 @@ impl Router {
 pub struct Route<'a> {
     pub(crate) router: &'a Arc<Router>,
     pub(crate) scope: &'a Scope,
+    /// Set while the route carries a write with an ID.
+    pub(crate) unanswered: Option<&'a Unanswered>,
 }
 
 impl<'a> Route<'a> {
@@ -351,74 +368,6 @@ impl<'a> Route<'a> {
 
     pub(crate) fn check_rate_limit(self, operation: impl Fn() -> Operation) -> Result<(), Error> {
         self.router.limiter.check_rate_limit(self.scope, operation)
-    }
-
-    /// See [`Node::propose`](crate::Node::propose).
-    pub(crate) fn propose(
-        self,
-        command: Command,
-    ) -> impl Future<Output = Result<Outcome, Error>> + Send + 'a {
-        let operation = || match (self.server(), &self.scope.remote_datacenter) {
-            (Some(server), None) => Operation::of_write(&command, &server.shared.load()),
-            _ => Operation::of_command(&command),
-        };
-        if let Err(refused) = self.check_rate_limit(operation) {
-            return Either::Right(ready(Err(refused)));
-        }
-        let stamped = Stamped {
-            unix_ms: self.router.env.clock.unix_ms(),
-            command,
-        };
-        // Not an `async fn`, which would keep the command in memory while it waits.
-        Either::Left(self.propose_encoded(stamped.encode(), Instant::now() + PROPOSE_TIMEOUT))
-    }
-
-    #[allow(
-        clippy::manual_async_fn,
-        reason = "an `async fn` stores its arguments twice"
-    )]
-    pub(crate) fn propose_encoded(
-        self,
-        bytes: Bytes,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Outcome, Error>> + Send + 'a {
-        async move {
-            let _permit = self
-                .router
-                .limiter
-                .concurrency
-                .proposal(bytes.len())
-                .ok_or(Error::Busy)?;
-            let bytes = &bytes;
-            if let Some(datacenter) = &self.scope.remote_datacenter {
-                let request = || Request::Propose(bytes.clone());
-                let answer = Box::pin(self.ask_datacenter(datacenter, request, deadline)).await;
-                return call::Propose::result(answer);
-            }
-            self.fetch_primary_token_for(bytes).await;
-            // Capture references to keep the future small: it holds three copies of the closure's captures.
-            let route = &self;
-            let until = &deadline;
-            let answer = self
-                .router
-                .retry_while_leaderless(deadline, || async move {
-                    match route.server() {
-                        Some(server) if server.leads() => {
-                            let proposed = server
-                                .propose(&route.scope.caller, bytes.clone(), *until)
-                                .await;
-                            Response(proposed.map(Answer::Applied))
-                        }
-                        _ => {
-                            // Boxed, to keep the future of a proposal on the leader small.
-                            let request = Request::Propose(bytes.clone());
-                            Box::pin(route.ask_leader(&request, *until)).await
-                        }
-                    }
-                })
-                .await;
-            call::Propose::result(answer)
-        }
     }
 
     /// Server address of the leader, as known to this server or, on a client, to any server.
@@ -489,9 +438,15 @@ impl<'a> Route<'a> {
         let Some(server) = self.server() else {
             return self.ask_leader_as_client(request, deadline).await;
         };
-        match server.leader_address() {
-            Some(leader) => self.ask(leader, request, deadline).await,
-            None => Response(Err(self.router.no_server_error())),
+        let Some(leader) = server.leader_address() else {
+            return Response(Err(self.router.no_server_error()));
+        };
+        tokio::select! {
+            biased;
+            response = self.ask(leader, request, deadline) => response,
+            () = self.router.until_leader_changes(), if moves_to_new_leader(request) => {
+                Response(Err(Error::NoLeader))
+            }
         }
     }
 
@@ -554,39 +509,19 @@ impl<'a> Route<'a> {
         answered.unwrap_or(Response(Err(Error::NoLeader)))
     }
 
-    /// As [`Self::ask`], but returns `None` if the attempt failed and another server may be tried. That is the case if this
-    /// server has not received the request, or if the request is safe to repeat.
+    /// As [`Self::ask`], but fails if the request may be sent again. That is the case if this server has not received the
+    /// request, or if the request is safe to repeat.
     async fn try_ask(
         &self,
         server: SocketAddr,
         request: &Request,
         deadline: Instant,
-    ) -> Option<Response> {
-        let can_repeat = remote_datacenter::is_repeatable(request);
+    ) -> Result<Response, Failure> {
+        let can_repeat = is_repeatable(request);
         let monitor = self.router.monitor(server, request);
-        // A server of another datacenter is never marked as down, so delaying a write to it would not help.
-        let is_remote = matches!(
-            request,
-            Request::InDatacenter {
-                forwarded: true,
-                ..
-            }
-        );
-        if !can_repeat && !is_remote && !monitor.has_recent_response() {
-            // Boxed, to keep the future of every request small.
-            match Box::pin(self.router.hold_write(&monitor, server, deadline)).await? {
-                // If the connection is busy, sending the request below reports that.
-                Ok(()) | Err(transport::Error::Busy(_)) => {}
-                Err(error) => {
-                    local_shortage::report(&error);
-                    return None;
-                }
-            }
-        }
-
         let timeout = deadline.saturating_duration_since(Instant::now());
-        if timeout.is_zero() {
-            return None;
+        if timeout.is_zero() || monitor.liveness() == Liveness::Down {
+            return Err(Failure::Unreachable);
         }
 
         let signed = self.with_caller_token(request);
@@ -607,29 +542,43 @@ impl<'a> Route<'a> {
         } else {
             Either::Right(sent.send_as(pool, server, timeout, mark))
         };
+        let copy = self.count_copy(request);
         let result = tokio::select! {
             biased;
-            () = monitor.wait_for(|now| now == Liveness::Down), if can_repeat => return None,
             result = send => result,
+            () = monitor.wait_for(|now| now == Liveness::Down), if can_repeat => {
+                return Err(Failure::Unreachable);
+            }
         };
 
-        match result {
-            Ok(answered) => {
-                monitor.record_response();
-                Some(answered)
+        let cause = match result {
+            Ok(Response(Err(Error::ShuttingDown))) if can_repeat => {
+                return Err(Failure::Unreachable);
             }
-            Err(transport::Error::Busy(_)) => Some(Response(Err(Error::Busy))),
-            // The server has not received the request, so another attempt cannot apply it twice.
+            Ok(response) => {
+                monitor.record_response();
+                copy.answered(&response);
+                return Ok(response);
+            }
             Err(error) if error.never_sent() => {
+                copy.withdraw();
+                if matches!(error, transport::Error::Busy(_)) {
+                    return Ok(Response(Err(Error::Busy)));
+                }
                 local_shortage::report(&error);
-                None
+                return Err(Failure::Unreachable);
             }
             Err(error) => {
                 tracing::debug!(target: "rpc", "request to {server} failed: {error}");
-                let lost = matches!(error, transport::Error::Lost(_));
-                (!(lost && can_repeat)).then_some(Response(Err(Error::Unknown)))
+                match error {
+                    transport::Error::Lost(_) if can_repeat => return Err(Failure::ConnectionLost),
+                    transport::Error::Lost(_) => UnknownCause::ConnectionLost,
+                    transport::Error::Timeout(_) => UnknownCause::Timeout,
+                    _ => UnknownCause::UnexpectedResponse,
+                }
             }
-        }
+        };
+        Ok(Response(Err(Error::Unknown(cause))))
     }
 
     /// Wraps a request with the caller's token before it is sent to a server; `None` if it is sent as it is.

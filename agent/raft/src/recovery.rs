@@ -525,8 +525,11 @@ impl Replayed {
                         replayed.set_membership(StoredMembership::new(Some(entry.log_id), m))
                     }
                     EntryPayload::Normal(payload) => {
-                        let stamped = Stamped::decode(&payload.0).map_err(io::Error::other)?;
-                        replayed.store.apply(entry.log_id.index, &stamped);
+                        let (stamped, write) =
+                            Stamped::decode_entry(&payload.0).map_err(io::Error::other)?;
+                        replayed
+                            .store
+                            .apply_once(entry.log_id.index, &stamped, write);
                     }
                 }
             }

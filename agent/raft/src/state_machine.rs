@@ -17,7 +17,9 @@ use super::shortage::{self, Retries};
 use super::snapshot::{Meta, SnapshotFile, SnapshotStore, Staged};
 use super::types::{LogId, SnapshotMeta, StoredMembership};
 use crate::SharedStore;
-use agent_state::{DecodeError, DecodedKeys, KeyTable, Outcome, Stamped, Store, StoreDecoder};
+use agent_state::{
+    DecodeError, DecodedKeys, KeyTable, Outcome, Stamped, Store, StoreDecoder, WriteId,
+};
 
 /// Maximum number of entries applied before the new state is published and the writers are answered.
 const BATCH: usize = 256;
@@ -103,7 +105,7 @@ async fn apply_one(
         EntryPayload::Normal(payload) => {
             // The leader has checked these bytes, so the log is damaged or was written by a newer version. Skipping the
             // entry would make the servers' states differ.
-            let stamped = Stamped::decode_shared(&payload.0).map_err(|error| {
+            let (stamped, write) = Stamped::decode_entry(&payload.0).map_err(|error| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
                     format!("log entry {}: {error}", entry.log_id.index),
@@ -111,9 +113,9 @@ async fn apply_one(
             })?;
             if store.is_slow(&stamped.command) {
                 *was_slow = true;
-                apply_blocking(store, entry.log_id.index, stamped, threads).await?
+                apply_blocking(store, entry.log_id.index, stamped, write, threads).await?
             } else {
-                store.apply(entry.log_id.index, &stamped)
+                store.apply_once(entry.log_id.index, &stamped, write)
             }
         }
     };
@@ -125,11 +127,12 @@ async fn apply_blocking(
     store: &mut Store,
     index: u64,
     stamped: Stamped,
+    write: Option<WriteId>,
     threads: bool,
 ) -> io::Result<Outcome> {
     let mut changed = std::mem::take(store);
     let (changed, outcome) = run_blocking(threads, move || {
-        let outcome = changed.apply(index, &stamped);
+        let outcome = changed.apply_once(index, &stamped, write);
         (changed, outcome)
     })
     .await?;

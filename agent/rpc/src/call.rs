@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use crate::{
     Answer, ClusterHealth, Datacenter, Error, FileReport, FileState, Findings, HashAnswer, PeerRef,
-    PoolKeys, ProxyList, ProxyStatus, RaftServer, ReadOptions, Reply, Request, ServerActivity,
-    ServerStatus, StateReport, StateRequest, TrafficReport,
+    PoolKeys, ProxyList, ProxyStatus, RaftServer, ReadOptions, Reply, Request, Response,
+    ServerActivity, ServerStatus, StateReport, StateRequest, TrafficReport, WriteKind,
 };
 use agent_acl::login::{self, LoginResponse, OidcMethod, OidcRequest};
 use agent_ca::{Signed, Update};
@@ -18,7 +18,7 @@ use agent_client::archive::About;
 use agent_gossip::{KeyringOp, UserEvent};
 use agent_raft::RaftId;
 use agent_raft::transport::{self, Pool};
-use agent_state::{Outcome, Query, Session};
+use agent_state::{Outcome, Query, Session, WriteId};
 use agent_types::Secret;
 use agent_types::coordinate::Coordinate;
 
@@ -33,9 +33,9 @@ pub trait Call: Into<Request> {
     /// The result in a response.
     ///
     /// # Errors
-    /// The server's error, or [`Error::Unknown`] if the answer belongs to another kind of request.
+    /// The server's error, or [`Error::UNEXPECTED_RESPONSE`] if the answer belongs to another kind of request.
     fn result(response: impl Into<Result<Answer, Error>>) -> Result<Self::Output, Error> {
-        Self::output(response.into()?).ok_or(Error::Unknown)
+        Self::output(response.into()?).ok_or(Error::UNEXPECTED_RESPONSE)
     }
 }
 
@@ -127,6 +127,14 @@ calls! {
     Propose { command: Bytes } -> Outcome {
         Request::Propose(command);
         Answer::Applied(outcome) => outcome,
+    }
+    WriteEra -> u64 {
+        Request::WriteEra;
+        Answer::WriteEra(era) => era,
+    }
+    Settle { id: WriteId, kind: WriteKind } -> Option<Response> {
+        Request::Settle { id, kind };
+        Answer::Settled(response) => response.map(|response| *response),
     }
     Read { query: Query, options: ReadOptions } -> Reply {
         Request::Read(query, options);

@@ -34,9 +34,9 @@ pub enum Error {
     /// Gossip knows no server.
     #[error("No known Consul servers")]
     NoServers,
-    /// The request was sent, but no answer came in time: its outcome is unknown.
-    #[error("rpc error making call: timed out; the outcome of the request is unknown")]
-    Unknown,
+    /// The request was sent, and may have been executed. The cause is not part of the wire form.
+    #[error("rpc error making call: {0}; the outcome of the request is unknown")]
+    Unknown(#[serde(skip)] UnknownCause),
     /// No member has this name.
     #[error("agent: No node found with name '{0}'")]
     NoSuchMember(String),
@@ -79,6 +79,12 @@ pub enum Error {
     /// This agent's own rate of requests to servers is exceeded (`limits.rpc_rate`). Nothing was done.
     #[error("RPC rate limit exceeded")]
     CallRateExceeded,
+    /// The ID of a write is no longer valid. This copy was not applied, and the origin may start over with a new ID.
+    #[error("the write was not applied in time, try again")]
+    ExpiredWrite,
+    /// The origin must send this write to the primary datacenter, which has the given name. Nothing was done.
+    #[error("this write belongs to the primary datacenter {0:?}")]
+    BelongsToPrimary(String),
     // The variants below are sent as `Refused`. Add variants with their own wire form above them.
     /// The write was refused because the state has reached its quota.
     #[error("{}{}", QUOTA_EXCEEDED, .detail)]
@@ -95,6 +101,30 @@ pub enum Error {
     #[error("{0}")]
     #[serde(skip)]
     CaUnavailable(&'static agent_ca::Error),
+}
+
+/// Why the outcome of a request is unknown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, thiserror::Error)]
+pub enum UnknownCause {
+    /// No response arrived before the deadline.
+    #[error("timed out")]
+    Timeout,
+    /// The connection broke before the response arrived.
+    #[error("the connection to the server was lost")]
+    ConnectionLost,
+    /// The leader was deposed, or the server that forwarded the request lost the leader. Servers report only this cause.
+    #[default]
+    #[error("the leader was lost before it confirmed the request")]
+    LeaderLost,
+    /// A write got no result, and no leader could be asked for it before the deadline.
+    #[error("the write was sent, but no leader could be reached afterwards")]
+    NoLeader,
+    /// A write got no result, and the servers no longer know it.
+    #[error("the servers no longer remember the write")]
+    Forgotten,
+    /// The response cannot be decoded, or belongs to another kind of request.
+    #[error("the server sent an unexpected response")]
+    UnexpectedResponse,
 }
 
 /// The message of [`Error::Denied`], and its cause.
@@ -169,6 +199,12 @@ impl From<Denial> for String {
 }
 
 impl Error {
+    /// The error of a request that got no response before its deadline.
+    pub const TIMEOUT: Self = Self::Unknown(UnknownCause::Timeout);
+
+    /// The error of a request that got the response to another kind of request.
+    pub const UNEXPECTED_RESPONSE: Self = Self::Unknown(UnknownCause::UnexpectedResponse);
+
     /// The error of a login with an auth method that does not exist.
     pub fn unknown_auth_method(name: &str) -> Self {
         Self::Denied(format!("{UNKNOWN_AUTH_METHOD}{name:?} not found").into())
@@ -223,7 +259,7 @@ impl From<agent_raft::Error> for Error {
     fn from(error: agent_raft::Error) -> Self {
         match error {
             agent_raft::Error::NotLeader => Error::NoLeader,
-            agent_raft::Error::Unknown => Error::Unknown,
+            agent_raft::Error::Unknown => Error::Unknown(UnknownCause::LeaderLost),
             agent_raft::Error::Refused(why) => Error::Refused(why),
             agent_raft::Error::NoRoom(why) => Error::NoRoom(why),
             agent_raft::Error::Stopped(_) => Error::ShuttingDown,
@@ -249,6 +285,13 @@ impl From<agent_ca::Error> for Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cause_of_an_unknown_outcome_is_not_sent() {
+        assert_eq!(postcard::to_stdvec(&Error::TIMEOUT).unwrap(), [2]);
+        let received: Error = postcard::from_bytes(&[2]).unwrap();
+        assert_eq!(received, Error::Unknown(UnknownCause::LeaderLost));
+    }
 
     #[test]
     fn error_texts_of_release_0_4_0_are_decoded_to_typed_errors() {

@@ -21,12 +21,14 @@ impl From<Error> for Status {
             | Error::Busy
             | Error::NoPath
             | Error::Unreachable
+            | Error::ExpiredWrite
             | Error::LeaderRateExceeded => Self::unavailable(text),
             Error::Refused(_)
+            | Error::BelongsToPrimary(_)
             | Error::QuotaExceeded { .. }
             | Error::AclDisabled
             | Error::CaUnavailable(_) => Self::failed_precondition(text),
-            Error::Unknown
+            Error::Unknown(_)
             | Error::NoSuchMember(_)
             | Error::NoSuchPeer(_)
             | Error::NoTransferTarget => Self::unknown(text),

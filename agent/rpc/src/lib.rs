@@ -25,7 +25,7 @@ pub use call::Call;
 pub use cluster::{
     ClusterHealth, Datacenter, PeerRef, PoolKeys, RaftServer, ServerHealth, ServerStatus,
 };
-pub use error::{Denial, Error};
+pub use error::{Denial, Error, UnknownCause};
 pub use proxies::{ProxyList, ProxyRejection, ProxyState, ProxyStatus};
 pub use read::{Consistency, ReadOptions, Reply};
 pub use replication::{Replicated, ReplicationProblem, ReplicationProblems};
@@ -47,7 +47,7 @@ use agent_gossip::{KeyringOp, UserEvent};
 pub use agent_raft::FileState;
 use agent_raft::RaftId;
 use agent_raft::transport::{self, Pool};
-use agent_state::{Outcome, Query, Session};
+use agent_state::{Outcome, Query, Session, Stamped, WriteId};
 use agent_types::Secret;
 use agent_types::coordinate::Coordinate;
 
@@ -217,6 +217,36 @@ pub enum Request {
         /// Whether the receiver adds the totals of the other servers.
         all_servers: bool,
     },
+    /// Returns the era for the IDs of new writes. Answered by the leader, which refuses while some server lacks write IDs.
+    WriteEra,
+    /// A copy of a write that is applied at most once. It is always the innermost wrapper.
+    Identified {
+        /// The ID of the write.
+        id: WriteId,
+        /// A request that has a [`Request::write_kind`].
+        request: Box<Request>,
+    },
+    /// Returns the result of a write if a copy was applied, and otherwise keeps all its copies from being applied. Answered by
+    /// the leader. No limit or permission applies, because knowing the ID proves that the sender is the origin.
+    Settle {
+        /// The ID of the write.
+        id: WriteId,
+        /// The kind of its request.
+        kind: WriteKind,
+    },
+}
+
+/// The kind of a request that can have a write ID. It decides how a receipt is turned into a response. Append only.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteKind {
+    /// A request whose result is the outcome of its command.
+    Command,
+    /// An undo, which the leader may have turned into a transaction.
+    Undo,
+    /// A login with a bearer token or a browser.
+    Login,
+    /// A logout.
+    Logout,
 }
 
 /// A server's promise to join a new cluster. With `-bootstrap-expect`, every server must promise before one of them forms the
@@ -312,6 +342,10 @@ pub enum Answer {
     Watched(Box<WatchReply>),
     /// To [`Request::Activity`].
     Activity(Vec<ServerActivity>),
+    /// To [`Request::WriteEra`].
+    WriteEra(u64),
+    /// To [`Request::Settle`]: the response to the copy that was applied, if there is one.
+    Settled(Option<Box<Response>>),
 }
 
 /// The response to a [`Request`] on the wire.
@@ -346,6 +380,7 @@ impl Request {
     pub fn token_to_resolve(&self) -> Option<&str> {
         match self {
             Self::WithToken { request, .. } if matches!(**request, Self::Peers) => None,
+            Self::InDatacenter { request, .. } if matches!(**request, Self::WriteEra) => None,
             Self::WithToken { token, .. } | Self::TokenRules(token) => Some(&token.0),
             // Servers send these requests to each other. They must not wait for the primary datacenter to resolve a token.
             Self::Peers
@@ -353,6 +388,7 @@ impl Request {
             | Self::ReadIndex { .. }
             | Self::ServerLimits
             | Self::SilentServers
+            | Self::WriteEra
             | Self::Status { catalog: false }
             | Self::StateCheck { .. } => None,
             _ => self.needs_cluster().then_some(""),
@@ -363,8 +399,43 @@ impl Request {
     pub fn unwrapped(&self) -> (&str, &Self) {
         match self {
             Self::WithToken { token, request } => (&token.0, request.unwrapped().1),
-            Self::InDatacenter { request, .. } => request.unwrapped(),
+            Self::InDatacenter { request, .. } | Self::Identified { request, .. } => {
+                request.unwrapped()
+            }
             request => ("", request),
+        }
+    }
+
+    /// The kind of this write; `None` for a request that cannot have a write ID.
+    pub fn write_kind(&self) -> Option<WriteKind> {
+        match self {
+            Self::Propose(command) if Stamped::undo(command).is_some() => Some(WriteKind::Undo),
+            Self::Propose(_) | Self::SetCa(_) => Some(WriteKind::Command),
+            Self::Login(_) => Some(WriteKind::Login),
+            Self::Oidc(request) if matches!(**request, OidcRequest::Callback(_)) => {
+                Some(WriteKind::Login)
+            }
+            Self::Logout => Some(WriteKind::Logout),
+            _ => None,
+        }
+    }
+
+    /// Whether this is a copy of a write with an ID, in any wrappers.
+    pub fn is_identified(&self) -> bool {
+        match self {
+            Self::WithToken { request, .. } | Self::InDatacenter { request, .. } => {
+                request.is_identified()
+            }
+            request => matches!(request, Self::Identified { .. }),
+        }
+    }
+
+    /// The encoded command of a proposal, with or without an ID.
+    pub fn command(&self) -> Option<&Bytes> {
+        match self {
+            Self::Propose(command) => Some(command),
+            Self::Identified { request, .. } => request.command(),
+            _ => None,
         }
     }
 
@@ -488,7 +559,7 @@ fn decode<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use agent_state::{Command, KvCommand, KvOp, KvWrite, Stamped};
+    use agent_state::{Command, KvCommand, KvOp, KvWrite};
 
     /// Agents of release 0.1.0 send and expect these bytes.
     #[test]

@@ -252,7 +252,7 @@ impl Reader {
             Topic::Registrations(name) => {
                 let query = Query::NodeServices { node: name.clone() };
                 let Answer::NodeServices(found) = self.query.next(node, &query).await? else {
-                    return Err(Error::Unknown);
+                    return Err(Error::UNEXPECTED_RESPONSE);
                 };
                 Ok(Observation::Registrations(
                     found.map(|found| found.services).unwrap_or_default(),
@@ -389,7 +389,7 @@ fn fact_of(need: &Need, answer: Answer) -> Result<Fact, Error> {
         (Need::Instances(selection), Answer::ServiceHealth(rows)) => {
             Fact::Instances(subset(selection, rows)?)
         }
-        _ => return Err(Error::Unknown),
+        _ => return Err(Error::UNEXPECTED_RESPONSE),
     })
 }
 

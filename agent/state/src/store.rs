@@ -52,6 +52,7 @@ pub mod topology;
 mod txn;
 mod virtual_ips;
 mod watch;
+mod writes;
 
 #[cfg(test)]
 mod tests;
@@ -102,6 +103,7 @@ pub use size::StatePart;
 pub use txn::{CatalogVerb, KvRead, TXN_RESULT_BYTES_MAX, TxnError, TxnOp, TxnResult};
 pub use virtual_ips::{CONSUL_VIRTUAL, VirtualIp, VirtualIpCommand};
 pub use watch::{Changes, Ticket, WaitLists};
+pub use writes::{Receipt, WriteCommand, WriteId, WriteStatus};
 
 use watch::ChangedTopics;
 
@@ -148,6 +150,7 @@ struct Tables {
     retains_virtual_ips: bool,
     primary: Option<Arc<PrimaryLineage>>,
     staging: Option<restore::Staging>,
+    writes: writes::Writes,
     /// Log index of the last applied entry.
     last_index: u64,
     /// Added to a log index to get the index that rows and queries show. See [`RestoreCommand::RaiseIndexes`].
@@ -389,7 +392,7 @@ impl Store {
     }
 
     /// Returns a copy of the state for `snapshot save`, in a form that older releases can restore. The copy omits the server
-    /// history and the KV history. It also omits [`Store::has_session_checks`] and [`Store::primary`], which the next leader sets
+    /// history, the KV history and the receipts of writes. It also omits [`Store::has_session_checks`] and [`Store::primary`], which the next leader sets
     /// again. The index offset is added to the last index.
     #[must_use]
     pub fn without_history(&self) -> Self {
@@ -399,6 +402,7 @@ impl Store {
         saved.tables.session_checks = false;
         saved.tables.retains_virtual_ips = false;
         saved.tables.primary = None;
+        saved.tables.writes = writes::Writes::default();
         // Drop the staged parts of an unfinished restore, which could make the file too large to restore.
         saved.tables.staging = None;
         saved.tables.last_index = self.state_index();
@@ -615,6 +619,7 @@ impl Tables {
                 self.primary = Some(Arc::new(PrimaryLineage::clone(primary)));
                 Outcome::Done
             }
+            Command::Writes(step) => self.writes.apply(step),
             Command::BeginSessionChecks => {
                 self.session_checks = true;
                 for session in self.sessions.rows.values() {

@@ -7,7 +7,6 @@
 use std::io;
 
 use foca::{Incarnation, State};
-use uuid::Uuid;
 
 use super::super::JoinError;
 use super::super::codec::{Entry, FrameKind};
@@ -131,13 +130,6 @@ impl Driver {
                 && member.incarnation() == incarnation
                 && member.state() == State::Suspect
         })
-    }
-
-    /// Whether foca suspects the member with this ID, in any incarnation.
-    pub(super) fn is_suspected(&self, id: Uuid) -> bool {
-        self.swim
-            .iter_membership_state()
-            .any(|member| member.state() == State::Suspect && member.id().id == id)
     }
 
     /// Contacts members that this node considers dead but another member lists as alive, so that they start a new generation.

@@ -284,7 +284,7 @@ impl<A: Api> Server<A> {
     /// `/v1/agent/self`. The caller then has no permissions, so the names of other clients and of services stay hidden.
     pub(super) async fn authorize_diagnosis(&self, api: &A) -> Result<Permissions, Error> {
         let permissions = match api.permissions().await {
-            Err(NodeError::NoLeader | NodeError::NoServers | NodeError::Unknown)
+            Err(NodeError::NoLeader | NodeError::NoServers | NodeError::Unknown(_))
                 if !self.settings().acl =>
             {
                 return Ok(Permissions::Unresolved);

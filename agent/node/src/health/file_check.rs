@@ -20,7 +20,7 @@ impl Server {
     async fn verify_files_of(&self, id: RaftId, deadline: Instant) -> FileState {
         let answer = if id == self.consensus.identity().raft_id() {
             let verified = timeout_at(deadline, self.consensus.verify_files()).await;
-            verified.map_err(|_| Error::Unknown)
+            verified.map_err(|_| Error::TIMEOUT)
         } else if self.is_reachable(id) {
             let time_left = deadline.saturating_duration_since(Instant::now());
             self.ask_peer(id, call::VerifyServerFiles { to: id }, time_left)

@@ -328,7 +328,7 @@ impl Node {
             }
         };
         match timeout(ASK_TIMEOUT, health).await {
-            Err(_) | Ok(Err(Error::NoLeader | Error::NoServers | Error::Unknown)) => Ok(None),
+            Err(_) | Ok(Err(Error::NoLeader | Error::NoServers | Error::Unknown(_))) => Ok(None),
             Ok(found) => found,
         }
     }

@@ -168,7 +168,7 @@ impl Server {
             }
         }
 
-        self.propose_own(Command::Noop, deadline).await?;
+        self.propose_own(Command::Noop, None, deadline).await?;
         // The checkpoint is missing only if this server was paused for longer than checkpoints are kept.
         let index = self.shared.checkpoint_index().ok_or(Error::Busy)?;
         let (hashes, _) = self.hashes_at(index, status, deadline).await;
@@ -181,7 +181,7 @@ impl Server {
             let left = deadline.saturating_duration_since(Instant::now());
             let answer = if id == status.id {
                 let own = timeout(left, self.hash_at(index)).await;
-                own.unwrap_or(Err(Error::Unknown))
+                own.unwrap_or(Err(Error::TIMEOUT))
             } else if reachable(status).any(|other| other == id) {
                 self.ask_peer(id, call::HashState { to: id, index }, left)
                     .await
@@ -198,7 +198,7 @@ impl Server {
                 Ok(HashAnswer::Ahead) => Err(MissingHash::Ahead),
                 Ok(HashAnswer::Behind) => Err(MissingHash::Behind),
                 Err(Error::Unreachable) => Err(MissingHash::Unreachable),
-                Err(Error::Unknown) => Err(MissingHash::Timeout),
+                Err(Error::Unknown(_)) => Err(MissingHash::Timeout),
                 Err(Error::Refused(_)) => Err(MissingHash::Unsupported),
                 Err(error) => Err(MissingHash::Failed(error)),
             };
@@ -265,7 +265,7 @@ impl Server {
         match call::send(request, &self.rpc_pool, address, timeout).await {
             Ok(result) => result,
             Err(error) if error.never_sent() => Err(Error::Unreachable),
-            Err(_) => Err(Error::Unknown),
+            Err(_) => Err(Error::TIMEOUT),
         }
     }
 }

@@ -99,7 +99,9 @@ impl Limiter {
     /// Classifies a request of another agent.
     fn operation_of(&self, request: &Request) -> Operation {
         match (request, &self.server) {
-            (Request::WithToken { request, .. }, _) => self.operation_of(request),
+            (Request::WithToken { request, .. } | Request::Identified { request, .. }, _) => {
+                self.operation_of(request)
+            }
             (Request::Propose(bytes), Some(server)) => match Stamped::decode_shared(bytes) {
                 Ok(stamped) if server.leads() => {
                     Operation::of_write(&stamped.command, &server.shared.load())

@@ -138,7 +138,10 @@ impl Operation {
         match request {
             Request::WithToken { request, .. }
             | Request::InDatacenter { request, .. }
+            | Request::Identified { request, .. }
             | Request::Watch { request, .. } => Self::of_request(request),
+            Request::WriteEra => exempt("Internal.WriteEra"),
+            Request::Settle { .. } => exempt("Internal.Settle"),
             Request::Propose(command) => Stamped::decode(command)
                 .map_or(INTERNAL, |stamped| Self::of_command(&stamped.command)),
             Request::Read(query, _) => Self::of_query(query),
@@ -230,6 +233,7 @@ impl Operation {
             | Command::ReapTombstones { .. }
             | Command::SetClusterId(_)
             | Command::SetPrimary(_)
+            | Command::Writes(_)
             | Command::EndLockDelays(_)
             | Command::Virtual(VirtualIpCommand::Begin | VirtualIpCommand::Retain)
             | Command::Ca(_)

@@ -154,7 +154,7 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
     drop(store);
 
     let command = Command::Revisions(Box::new(step));
-    let proposed = server.propose_own(command, Instant::now() + PROPOSE_TIMEOUT);
+    let proposed = server.propose_own(command, None, Instant::now() + PROPOSE_TIMEOUT);
     proposed.await.is_ok()
 }
 

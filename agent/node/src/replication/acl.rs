@@ -130,20 +130,20 @@ fn acl(reply: Reply) -> Result<(AclAnswer, u64), Error> {
 fn policies(reply: Reply) -> Result<(Vec<Arc<AclPolicy>>, u64), Error> {
     match acl(reply)? {
         (AclAnswer::Policies(rows), index) => Ok((rows, index)),
-        _ => Err(Error::Unknown),
+        _ => Err(Error::UNEXPECTED_RESPONSE),
     }
 }
 
 fn roles(reply: Reply) -> Result<(Vec<Arc<AclRole>>, u64), Error> {
     match acl(reply)? {
         (AclAnswer::Roles(rows, _), index) => Ok((rows, index)),
-        _ => Err(Error::Unknown),
+        _ => Err(Error::UNEXPECTED_RESPONSE),
     }
 }
 
 fn tokens(reply: Reply) -> Result<(Vec<Arc<AclToken>>, u64), Error> {
     let (answer, index) = acl(reply)?;
-    let (rows, _) = answer.into_tokens().ok_or(Error::Unknown)?;
+    let (rows, _) = answer.into_tokens().ok_or(Error::UNEXPECTED_RESPONSE)?;
     Ok((rows, index))
 }
 
@@ -199,7 +199,7 @@ impl Server {
                 roles,
                 tokens,
             }),
-            _ => Err(Error::Unknown),
+            _ => Err(Error::UNEXPECTED_RESPONSE),
         }
     }
 }

@@ -55,7 +55,7 @@ pub(super) async fn follow_primary_ca(
                 obtain_intermediate(server, primary, &roots, kind).await?
             }
         };
-        let proposed = server.propose_own(Command::Ca(step), deadline);
+        let proposed = server.propose_own(Command::Ca(step), None, deadline);
         if proposed.await? == Outcome::Bool(true) {
             tracing::info!(target: "connect", "the CA now uses the primary datacenter's roots");
         }

@@ -68,7 +68,7 @@ impl VerifiedPrimary {
             .map_or(is_supported, |known| *known != found)
         {
             let command = Command::SetPrimary(Box::new(found));
-            server.propose_own(command, deadline).await?;
+            server.propose_own(command, None, deadline).await?;
         }
         Ok(verified)
     }

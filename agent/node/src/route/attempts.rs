@@ -12,9 +12,8 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout};
 
-use super::CALL_TIMEOUT;
-use super::remote_datacenter::is_repeatable;
 use super::silence::{Liveness, Subscription};
+use super::{CALL_TIMEOUT, is_repeatable};
 use crate::{Route, Router};
 use agent_rpc::{Request, Response};
 
@@ -51,7 +50,7 @@ impl<'a> Attempts<'a> {
         let is_blocking = request.unwrapped().1.is_blocking();
         let monitor = route.router.monitor(server, &request);
         self.open.push(Box::pin(async move {
-            (server, route.try_ask(server, &request, deadline).await)
+            (server, route.try_ask(server, &request, deadline).await.ok())
         }));
 
         let mut may_go_on = pin!(route.router.until_silent(&monitor, is_blocking));

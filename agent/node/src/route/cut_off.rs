@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::{Consistency, Error, ReadOptions, Server};
 
 /// Time without a leader after which a server counts as cut off. Longer than an election.
-pub(super) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
+pub(crate) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Interval of the check for a leader. One task checks for all blocking queries, so that they need no timers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -68,7 +68,8 @@ impl Server {
         self.consensus.has_active_leader() && age.is_some_and(|age| age <= LEADERLESS_TIME_MAX)
     }
 
-    async fn until_cut_off(&self, limit: Duration) {
+    /// Waits until this server has been without a leader for longer than `limit`.
+    pub(crate) async fn until_cut_off(&self, limit: Duration) {
         let is_cut_off = |since: &Option<Instant>| {
             since.is_some_and(|since| since.elapsed() > limit) && !self.keeps_up_with_leader()
         };

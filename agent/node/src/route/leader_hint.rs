@@ -5,22 +5,23 @@
 //! the client sends its requests through those servers.
 
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::CALL_TIMEOUT;
-use super::remote_datacenter::is_repeatable;
 use super::silence::Liveness;
+use super::{CALL_TIMEOUT, Failure, moves_to_new_leader};
 use crate::{Error, Route};
 use agent_rpc::{Call as _, Request, Response, call};
 
-/// Minimum interval at which a client with a slow request asks another server for the leader.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum interval at which a client with a slow request asks another server for the leader. A fraction of an election.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Time limit of such a search, after which another server is asked.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How long connections to a leader must fail before requests are relayed. Longer than the other servers need to detect a dead
 /// leader.
@@ -77,7 +78,7 @@ impl LeaderHint {
 
     /// Waits until another server names a new leader. Returns at once if that has just happened.
     pub(super) async fn until_just_replaced(&self) {
-        let is_recent = |at: &Option<Instant>| at.is_some_and(|at| at.elapsed() < SEARCH_INTERVAL);
+        let is_recent = |at: &Option<Instant>| at.is_some_and(|at| at.elapsed() < SEARCH_TIME_MAX);
         // The sender is part of `self`, so this cannot fail.
         let _ = self.replaced_at.subscribe().wait_for(is_recent).await;
     }
@@ -126,8 +127,7 @@ impl LeaderHint {
 }
 
 impl Route<'_> {
-    /// Sends a client's request to the leader. After a leader change, a repeatable request fails with
-    /// [`Error::NoLeader`]. A write keeps waiting, because it may have been committed.
+    /// Sends a client's request to the leader. After a leader change, a repeatable request fails with [`Error::NoLeader`].
     ///
     /// Boxed, to keep the future of a server's request small.
     pub(super) fn ask_leader_as_client<'r>(
@@ -152,22 +152,23 @@ impl Route<'_> {
                 return Response(Err(self.router.no_server_error()));
             };
             hint.state.lock().address.get_or_insert(leader);
-            let mut asked = pin!(self.ask_or_relay(leader, request, deadline));
             let answered = tokio::select! {
                 biased;
-                answered = &mut asked => answered,
-                () = self.until_replaced(leader), if !request.is_blocking() => {
-                    if is_repeatable(request) {
-                        return Response(Err(Error::NoLeader));
-                    }
-                    return asked.await;
+                answered = self.ask_or_relay(leader, request, deadline) => answered,
+                () = self.until_replaced(leader), if moves_to_new_leader(request) => {
+                    return Response(Err(Error::NoLeader));
                 }
             };
-            match answered.0 {
-                Err(Error::NoLeader | Error::Unknown) => hint.forget(leader),
-                _ => hint.set(leader),
+            match &answered {
+                Ok(Response(Err(Error::NoLeader | Error::Unknown(_))))
+                | Err(Failure::Unreachable) => {
+                    hint.forget(leader);
+                }
+                Ok(_) => hint.set(leader),
+                // A firewall may have dropped the idle connections to the other servers too, so do not start with those.
+                Err(Failure::ConnectionLost) => {}
             }
-            answered
+            answered.unwrap_or(Response(Err(Error::NoLeader)))
         })
     }
 
@@ -176,22 +177,22 @@ impl Route<'_> {
         leader: SocketAddr,
         request: &Request,
         deadline: Instant,
-    ) -> Response {
+    ) -> Result<Response, Failure> {
         let hint = &self.router.leader_hint;
         if hint.needs_relay(leader, Instant::now())
             && let Some(follower) = self.server_other_than(leader)
         {
             // Boxed, to keep the future of every request small.
-            return Box::pin(self.relay(follower, request, deadline)).await;
+            return Ok(Box::pin(self.relay(follower, request, deadline)).await);
         }
-        if let Some(answered) = self.try_ask(leader, request, deadline).await {
+
+        let answered = self.try_ask(leader, request, deadline).await;
+        if answered.is_ok() {
             hint.record_response(leader);
-            return answered;
-        }
-        if hint.record_failure(leader, Instant::now()) {
+        } else if hint.record_failure(leader, Instant::now()) {
             tracing::warn!(target: "agent", "cannot reach the leader at {leader}, sending requests through the other servers: allow TCP from this agent to that address");
         }
-        Response(Err(Error::NoLeader))
+        answered
     }
 
     /// Asks `follower` to forward a request to its leader.
@@ -212,7 +213,7 @@ impl Route<'_> {
             sleep(interval).await;
             // Boxed, to keep the future of every request small.
             if hint.claim_search(Instant::now(), interval) {
-                Box::pin(self.find_leader_other_than(old)).await;
+                let _ = Box::pin(timeout(SEARCH_TIME_MAX, self.find_leader_other_than(old))).await;
             }
             if hint.address().is_some_and(|leader| leader != old) {
                 return;

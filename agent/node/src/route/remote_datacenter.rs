@@ -193,7 +193,7 @@ impl Route<'_> {
         }
         match (self.server(), &self.scope.caller) {
             (Some(server), Caller::Token(secret)) => server.token_rules(secret),
-            _ => Err(Error::Unknown),
+            _ => Err(Error::UNEXPECTED_RESPONSE),
         }
     }
 
@@ -234,43 +234,7 @@ fn has_leader(response: &Response) -> bool {
     match &response.0 {
         Ok(Answer::Read(reply) | Answer::Filtered(reply)) => is_current(reply),
         Ok(Answer::Peers { leader, .. }) => leader.is_some(),
-        Err(Error::NoLeader | Error::Unknown) => false,
+        Err(Error::NoLeader | Error::Unknown(_)) => false,
         _ => true,
-    }
-}
-
-/// Whether a request can be repeated although it may have been executed. That is safe for reads, not for writes with an
-/// unknown outcome.
-pub(super) fn is_repeatable(request: &Request) -> bool {
-    match request {
-        Request::Read(..)
-        | Request::Peers
-        | Request::RaftConfiguration(_)
-        | Request::RenewSession(_)
-        | Request::Health
-        | Request::ReadIndex { .. }
-        | Request::UpdateCoordinate(..)
-        | Request::Save { .. }
-        | Request::SnapshotPiece { .. }
-        | Request::SignLeaf(_)
-        | Request::SignIntermediate(_)
-        | Request::TokenRules(_)
-        | Request::ReplicationProblems
-        | Request::ReplicationStatus
-        | Request::VerifyState
-        | Request::VerifyFiles
-        | Request::Status { .. }
-        | Request::Proxies { .. }
-        | Request::ReportProxies { .. }
-        | Request::Traffic { .. }
-        | Request::Activity { .. }
-        | Request::StateUsage { .. }
-        | Request::ServerLimits
-        | Request::SilentServers
-        | Request::Datacenters => true,
-        Request::InDatacenter { request, .. } | Request::WithToken { request, .. } => {
-            is_repeatable(request)
-        }
-        _ => false,
     }
 }

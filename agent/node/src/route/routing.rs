@@ -10,11 +10,11 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::time::Instant;
 
-use super::{CALL_TIMEOUT, PROPOSE_TIMEOUT};
+use super::CALL_TIMEOUT;
 use crate::health::observations;
 use crate::limits::Operation;
-use crate::{Error, Route, activity, proxies, top};
-use agent_rpc::{Answer, Call, Request, call};
+use crate::{Error, Route, Server, activity, proxies, top};
+use agent_rpc::{Answer, Call, Request, Response, call};
 
 /// Timeout of a keyring request. It is long because the server waits for unresponsive members to time out, so that it can list
 /// them in the result.
@@ -126,7 +126,7 @@ impl<'a> Route<'a> {
         call: C,
     ) -> impl Future<Output = Result<C::Output, Error>> + Send {
         let answer = match C::routing() {
-            Routing::Leader => self.send_to_leader(call.into()),
+            Routing::Leader => self.call_leader(call.into()),
             Routing::AnyServer {
                 selection,
                 timeout,
@@ -172,29 +172,55 @@ impl<'a> Route<'a> {
     }
 
     /// Implements [`Routing::Leader`]. Boxed, so that the leader's handlers are compiled only in this crate.
-    pub(crate) fn send_to_leader(self, request: Request) -> BoxFuture<'a, Result<Answer, Error>> {
+    pub(crate) fn call_leader(self, request: Request) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
             self.check_rate_limit(|| Operation::of_request(&request))?;
-            let request = &request;
-            let deadline = Instant::now() + PROPOSE_TIMEOUT;
-            if let Some(datacenter) = &self.scope.remote_datacenter {
-                return self
-                    .ask_datacenter(datacenter, || request.clone(), deadline)
-                    .await;
-            }
-
-            self.fetch_primary_token().await;
-            self.router
-                .retry_while_leaderless(deadline, || async move {
-                    match self.server() {
-                        Some(server) if server.leads() => {
-                            server.answer_as_leader(request, self, deadline).await
-                        }
-                        _ => self.ask_leader(request, deadline).await,
-                    }
-                })
-                .await
+            self.write(&request).await
         })
+    }
+
+    /// Sends a request to the leader of the route's datacenter, and retries while there is none.
+    pub(crate) async fn send_to_leader(
+        self,
+        request: &Request,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
+        // The futures for other servers are boxed, to keep the future of a write on the leader small.
+        if let Some(datacenter) = &self.scope.remote_datacenter {
+            return Box::pin(self.ask_datacenter(datacenter, || request.clone(), deadline)).await;
+        }
+
+        self.fetch_primary_token_for(request).await;
+        let attempt = || async move {
+            match self.server() {
+                Some(server) if server.leads() => {
+                    self.ask_own_server(server, request, deadline).await
+                }
+                _ => Box::pin(self.ask_leader(request, deadline)).await,
+            }
+        };
+        self.router.retry_while_leaderless(deadline, attempt).await
+    }
+
+    /// Answers a request while this server leads. A write moves on to the next leader, because this server may be unable to
+    /// finish it, as with a stalled disk.
+    async fn ask_own_server(
+        self,
+        server: &Server,
+        request: &Request,
+        deadline: Instant,
+    ) -> Response {
+        let copy = self.count_copy(request);
+        tokio::select! {
+            biased;
+            response = server.answer_as_leader(request, self, deadline) => {
+                copy.answered(&response);
+                response
+            }
+            () = self.router.until_leader_changes(), if request.is_identified() => {
+                Response(Err(Error::NoLeader))
+            }
+        }
     }
 
     /// Implements [`Routing::AnyServer`]. Boxed, to keep the futures of its callers small.
@@ -248,4 +274,48 @@ impl<'a> Route<'a> {
         }
         answer
     }
+}
+
+/// Whether a request can be repeated although it may have been executed. That is safe for reads, and for writes with an ID.
+pub(super) fn is_repeatable(request: &Request) -> bool {
+    match request {
+        Request::Read(..)
+        | Request::Peers
+        | Request::RaftConfiguration(_)
+        | Request::RenewSession(_)
+        | Request::Health
+        | Request::ReadIndex { .. }
+        | Request::UpdateCoordinate(..)
+        | Request::Save { .. }
+        | Request::SnapshotPiece { .. }
+        | Request::SignLeaf(_)
+        | Request::SignIntermediate(_)
+        | Request::TokenRules(_)
+        | Request::ReplicationProblems
+        | Request::ReplicationStatus
+        | Request::VerifyState
+        | Request::VerifyFiles
+        | Request::Status { .. }
+        | Request::Proxies { .. }
+        | Request::ReportProxies { .. }
+        | Request::Traffic { .. }
+        | Request::Activity { .. }
+        | Request::StateUsage { .. }
+        | Request::ServerLimits
+        | Request::SilentServers
+        | Request::WriteEra
+        | Request::Identified { .. }
+        | Request::Settle { .. }
+        | Request::Datacenters => true,
+        Request::Oidc(_) => request.write_kind().is_none(),
+        Request::InDatacenter { request, .. } | Request::WithToken { request, .. } => {
+            is_repeatable(request)
+        }
+        _ => false,
+    }
+}
+
+/// Whether a pending request is sent again when another server becomes the leader. The old leader ends a blocking query itself.
+pub(super) fn moves_to_new_leader(request: &Request) -> bool {
+    is_repeatable(request) && !request.is_blocking()
 }

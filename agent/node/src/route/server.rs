@@ -1,30 +1,21 @@
-//! Requests that this server executes itself: reads of its own state and, while it is the leader, proposals and other leader
-//! requests.
+//! Requests that this server executes itself: reads of its own state and, while it is the leader, the leader's requests.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::TryFutureExt as _;
 use futures::future::Either;
-use tokio::time::{Instant, Timeout};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::CALL_TIMEOUT;
 use super::cut_off::leaderless_time_max;
-use crate::security::access::Admitted;
 use crate::{
     Caller, Consistency, Error, Found, PeerRef, Phase, RaftServer, ReadOptions, Route, Server,
 };
-use agent_acl::UnfilteredOutcome;
-use agent_leader::RowLocks;
 use agent_leader::autopilot::ClusterHealth;
 use agent_raft as raft;
 use agent_rpc::{Answer, Request, Response};
-use agent_state::{Command, ConfigEntryCommand, Outcome, Query, Stamped, Undo, UndoProposal};
-
-/// Maximum time that a write to a new leader waits for the initial management token to be created.
-const INITIAL_TOKEN_TIME_MAX: Duration = Duration::from_secs(2);
+use agent_state::{Query, WriteId};
 
 impl Server {
     pub(crate) fn leads(&self) -> bool {
@@ -80,180 +71,6 @@ impl Server {
         // Sorted by name, because Raft ids are random and the order should not change between calls.
         servers.sort_by(|a, b| a.node.cmp(&b.node).then(a.id.cmp(&b.id)));
         (servers, status.membership_index)
-    }
-
-    /// Proposes a command of the server itself, without permission checks.
-    pub(crate) async fn propose_own(
-        &self,
-        command: Command,
-        deadline: Instant,
-    ) -> Result<Outcome, Error> {
-        let stamped = Stamped {
-            unix_ms: self.env.clock.unix_ms(),
-            command,
-        };
-        self.propose(&Caller::Agent, stamped.encode(), deadline)
-            .await
-    }
-
-    /// Checks the caller's permissions, and proposes an encoded command. When the deadline passes, a command that is still queued
-    /// is dropped, but a command that was already proposed may still be committed.
-    pub(crate) async fn propose(
-        &self,
-        caller: &Caller,
-        command: Bytes,
-        deadline: Instant,
-    ) -> Result<Outcome, Error> {
-        if !self.acl_duty.is_settled() && *caller != Caller::Agent && self.leads() {
-            // Wait for the initial management token: a caller that sees the first node in the catalog may expect it to work.
-            let limit = deadline.min(Instant::now() + INITIAL_TOKEN_TIME_MAX);
-            let _ = tokio::time::timeout_at(limit, self.acl_duty.settled()).await;
-        }
-        if *caller != Caller::Agent && Stamped::is_acl(&command) && self.leads() {
-            // Catch up first, because a new leader may not yet have applied the entries that forbid another ACL bootstrap.
-            Box::pin(self.up_to_date(deadline)).await?;
-        }
-
-        // KV permissions depend only on the key, so the most frequent write needs no row lock.
-        let precondition = match &self.row_locks {
-            Some(locks) if !Stamped::is_kv(&command) => {
-                Box::pin(self.lock_rows(locks, &command, deadline)).await?
-            }
-            Some(_) | None => None,
-        };
-        let (command, is_bootstrap) = match self.admit(caller, command)? {
-            Admitted::Command(command) => (command, false),
-            Admitted::Bootstrap(command) => (command, true),
-            Admitted::Refused(outcome) => return Ok(self.filter_outcome(caller, outcome)),
-        };
-
-        // Fail early without a quorum, because the outcome of a proposal would be unknown until the quorum is back.
-        if !self.consensus.has_active_leader() {
-            return Err(Error::NoLeader);
-        }
-        if let Some(change) = Stamped::config_entry_change(&command) {
-            // Boxed, to keep the future of other proposals small.
-            let refusal = Box::pin(self.refuse_entry(change, deadline)).await?;
-            if let Some(refusal) = refusal {
-                return Ok(self.filter_outcome(caller, refusal));
-            }
-        }
-        if let Some(undo) = Stamped::undo(&command)
-            && let Some(outcome) =
-                Box::pin(self.undo_around_ephemeral_keys(caller, undo, deadline)).await?
-        {
-            return Ok(outcome);
-        }
-
-        let proposed = if self.quota.note(&self.shared.load(), &command) {
-            // Boxed, to keep the future of a write below the quota small.
-            Box::pin(async move {
-                let Some(_pending) = self.admit_at_quota(&self.shared.load(), caller, &command)
-                else {
-                    return Err(self.quota_refusal(caller).await);
-                };
-                Ok(self.submit(caller, command, precondition, deadline)?.await)
-            })
-            .await?
-        } else {
-            // Keep these as two statements. Otherwise the future would reserve space for the proposal twice.
-            let proposal = self.submit(caller, command, precondition, deadline)?;
-            proposal.await
-        };
-
-        let outcome = self.filter_outcome(caller, proposed.map_err(|_| Error::Unknown)??);
-        if is_bootstrap && outcome == Outcome::Done {
-            self.after_acl_bootstrap();
-        }
-        Ok(outcome)
-    }
-
-    /// Locks the rows on which the authorization of a command depends.
-    async fn lock_rows(
-        &self,
-        locks: &RowLocks,
-        command: &Bytes,
-        deadline: Instant,
-    ) -> Result<Option<Box<raft::Precondition>>, Error> {
-        if !self.consensus.has_active_leader() {
-            return Err(Error::NoLeader);
-        }
-        let stamped =
-            Stamped::decode_shared(command).map_err(|error| Error::Refused(error.to_string()))?;
-        let locked = locks.lock(&self.consensus, &self.shared, &stamped.command);
-        Ok(tokio::time::timeout_at(deadline, locked)
-            .await
-            .map_err(|_| Error::NoLeader)??)
-    }
-
-    /// If an undo would restore ephemeral keys, which belong to sessions, performs it without those keys. Returns `None`, and
-    /// does nothing, if the undo affects no such key.
-    async fn undo_around_ephemeral_keys(
-        &self,
-        caller: &Caller,
-        undo: Box<Undo>,
-        deadline: Instant,
-    ) -> Result<Option<Outcome>, Error> {
-        self.up_to_date(deadline).await?;
-        let store = self.shared.load();
-        let proposal = self.env.threads.pooled(async move {
-            agent_env::move_to_pool().await;
-            store.undo_proposal(&undo)
-        });
-        let command = match proposal.await {
-            UndoProposal::Command => return Ok(None),
-            UndoProposal::Outdated => return Ok(Some(Outcome::Bool(false))),
-            UndoProposal::TooLarge(key) => {
-                return Err(Error::Refused(format!(
-                    "this undo must skip keys that belong to sessions, such as {key:?}, and is too large to do so in one transaction: undo the subfolders one by one, each with -index"
-                )));
-            }
-            UndoProposal::Txn(ops) => Command::Txn(ops),
-        };
-        let unix_ms = self.env.clock.unix_ms();
-        let command = Stamped { unix_ms, command }.encode();
-        let proposed = self.submit(caller, command, None, deadline)?.await;
-        let outcome = self.filter_outcome(caller, proposed.map_err(|_| Error::Unknown)??);
-        Ok(Some(Outcome::Bool(matches!(outcome, Outcome::Txn(_)))))
-    }
-
-    /// Stamps a command with the leader's time and, if the history is enabled, its writer. The returned future proposes it.
-    fn submit(
-        &self,
-        caller: &Caller,
-        command: Bytes,
-        precondition: Option<Box<raft::Precondition>>,
-        deadline: Instant,
-    ) -> Result<Timeout<impl Future<Output = Result<UnfilteredOutcome, raft::Error>>>, Error> {
-        let store = self.shared.load();
-        let writer = match store.revision_settings() {
-            Some(_) => self.permissions(&store, caller)?.accessor(),
-            None => None,
-        };
-        let command = Stamped::attribute(command, writer, self.env.clock.unix_ms());
-        let proposed =
-            self.features
-                .propose(&self.consensus, &self.shared, command, precondition)?;
-        Ok(tokio::time::timeout_at(deadline, proposed.ok_into()))
-    }
-
-    /// Returns a refusal if the config entry change would break the discovery chain of another service.
-    async fn refuse_entry(
-        &self,
-        change: ConfigEntryCommand,
-        deadline: Instant,
-    ) -> Result<Option<UnfilteredOutcome>, Error> {
-        // A new leader may not have applied the entries that the change builds on.
-        self.up_to_date(deadline).await?;
-        let store = self.shared.load();
-        let is_slow = store.is_slow(&Command::CheckedEntry(change.clone()));
-        let check = self.env.threads.pooled(async move {
-            if is_slow {
-                agent_env::move_to_pool().await;
-            }
-            store.refuse_entry(&change)
-        });
-        Ok(check.await.map(UnfilteredOutcome::from))
     }
 
     /// The result of a read that can be answered locally without waiting; `None` for other reads.
@@ -417,9 +234,30 @@ impl Server {
         Ok(())
     }
 
+    /// Answers a request that only the leader can answer.
     pub(crate) async fn answer_as_leader(
         &self,
         request: &Request,
+        route: Route<'_>,
+        deadline: Instant,
+    ) -> Response {
+        let (request, write) = match request {
+            Request::Identified { id, request } => (&**request, Some(*id)),
+            request => (request, None),
+        };
+        let Request::Propose(command) = request else {
+            // Boxed, to keep the future of a proposal small.
+            return Box::pin(self.answer_call(request, write, route, deadline)).await;
+        };
+        let proposed = self.propose(&route.scope.caller, command.clone(), write, deadline);
+        Response(proposed.await.map(Answer::Applied))
+    }
+
+    /// As [`Server::answer_as_leader`], for a request that is not a proposal.
+    async fn answer_call(
+        &self,
+        request: &Request,
+        write: Option<WriteId>,
         route: Route<'_>,
         deadline: Instant,
     ) -> Response {
@@ -435,7 +273,7 @@ impl Server {
                 // Use a timeout, because the remaining voters may lack a quorum. The leader completes the removal once they have
                 // one.
                 let removed = tokio::time::timeout_at(deadline, self.remove_peer(peer, &status));
-                removed.await.unwrap_or(Err(Error::Unknown))
+                removed.await.unwrap_or(Err(Error::TIMEOUT))
             }
             Request::TransferLeader(to) => self.transfer_leader(*to, &status, deadline).await,
             Request::RenewSession(id) => {
@@ -451,9 +289,9 @@ impl Server {
             Request::Health => Ok(Answer::Health(self.health(&status))),
             Request::SignLeaf(csr) => self.sign_leaf(csr).await,
             Request::SignIntermediate(csr) => self.sign_intermediate(csr).await,
-            Request::SetCa(update) => self.set_ca(update, deadline).await,
-            Request::Login(login) => Box::pin(self.login(login, deadline)).await,
-            Request::Oidc(request) => Box::pin(self.oidc(request, deadline)).await,
+            Request::SetCa(update) => self.set_ca(update, write, deadline).await,
+            Request::Login(login) => Box::pin(self.login(login, write, deadline)).await,
+            Request::Oidc(request) => Box::pin(self.oidc(request, write, deadline)).await,
             Request::VerifyState => Box::pin(self.compare_states(deadline))
                 .await
                 .map(Answer::StateReport),
@@ -470,7 +308,14 @@ impl Server {
                 }
                 .map(|usage| Answer::StateUsage(Box::new(usage)))
             }
-            Request::Logout => self.logout(route, deadline).await.map(|()| Answer::Done),
+            Request::WriteEra => self.write_era(deadline).await,
+            Request::Settle { id, kind } => {
+                self.settle(&route.scope.caller, *id, *kind, deadline).await
+            }
+            Request::Logout => self
+                .logout(route, write, deadline)
+                .await
+                .map(|()| Answer::Done),
             Request::ReplicationProblems => Ok(Answer::ReplicationProblems(
                 self.replication_problems.borrow().clone(),
             )),

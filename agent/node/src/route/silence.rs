@@ -5,8 +5,7 @@
 //! only be busy, so it counts as *down* only if it also misses the leader's Raft heartbeats, which have their own thread and
 //! connection.
 //!
-//! Reads and unsent writes fail over from a server that is down. A write that was already sent cannot be repeated, and the server
-//! may only be paused, so the write waits for its response until gossip declares the server failed.
+//! Repeatable requests fail over from a server that is down, and no request is sent to it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,8 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::CALL_TIMEOUT;
 use crate::{Caller, Error, LimitedBy, Route, Router, Scope, Server};
 use agent_env::for_all_requests;
-use agent_leader::peers::server_addr;
-use agent_raft::transport::{self, Pool};
+use agent_raft::transport::Pool;
 use agent_rpc::{Request, call};
 
 /// A server on which only blocking queries wait is pinged after this long without a response. This is the longest interval that,
@@ -34,9 +32,6 @@ const PING_DELAY: Duration = Duration::from_millis(250);
 
 /// Time without a response to a ping after which a server is silent. Several round trips between continents.
 const SILENCE_TIME: Duration = Duration::from_secs(1);
-
-/// A server that responded within this time is considered alive, regardless of other signs of failure.
-const RESPONSE_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// Minimum interval at which the leader is asked about a silent server.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(400);
@@ -67,7 +62,6 @@ struct Monitor {
 
 struct Times {
     last_request: Instant,
-    last_response: Option<Instant>,
     next_ping: Instant,
 }
 
@@ -110,34 +104,6 @@ impl Router {
             monitor: monitor.clone(),
             liveness: monitor.liveness.subscribe(),
         }
-    }
-
-    /// If there is a sign that the server has died, delays a write until the server answers a ping. A write that is sent to a
-    /// dead server would have an unknown outcome. Without such a sign, the write costs no additional round trip. `None` if the
-    /// server turns out to be down.
-    pub(super) async fn hold_write(
-        &self,
-        subscription: &Subscription,
-        server: SocketAddr,
-        deadline: Instant,
-    ) -> Option<Result<(), transport::Error>> {
-        if subscription.is_response_overdue() || self.is_suspected(server).await {
-            subscription.ping(&self.rpc_pool, server, deadline).await
-        } else {
-            Some(Ok(()))
-        }
-    }
-
-    /// Whether gossip suspects a server of having failed. This is an idle agent's only evidence, because it sends no pings.
-    async fn is_suspected(&self, server: SocketAddr) -> bool {
-        for member in self.membership.servers().iter() {
-            if server_addr(member) == Some(server)
-                && self.membership.lan.is_suspected(member.id).await
-            {
-                return true;
-            }
-        }
-        false
     }
 
     /// Whether a leader with a quorum gets no response from `server`. A client also learns of a new leader this way.
@@ -216,30 +182,8 @@ impl Subscription {
         let _ = self.liveness.clone().wait_for(|now| condition(*now)).await;
     }
 
-    /// Pings the server immediately, and waits for any response from it. `None` if it turns out to be down.
-    async fn ping(
-        &self,
-        pool: &Pool,
-        server: SocketAddr,
-        deadline: Instant,
-    ) -> Option<Result<(), transport::Error>> {
-        let limit = deadline.saturating_duration_since(Instant::now());
-        tokio::select! {
-            biased;
-            () = self.wait_for(|now| now == Liveness::Down) => None,
-            () = self.monitor.responded.notified() => Some(Ok(())),
-            result = pool.ping(server, limit) => Some(result),
-        }
-    }
-
-    pub(super) fn has_recent_response(&self) -> bool {
-        let last_response = self.monitor.times.lock().last_response;
-        last_response.is_some_and(|at| at.elapsed() <= RESPONSE_AGE_MAX)
-    }
-
-    /// Whether the server has sent nothing since its ping became due.
-    fn is_response_overdue(&self) -> bool {
-        self.monitor.times.lock().next_ping <= Instant::now()
+    pub(super) fn liveness(&self) -> Liveness {
+        *self.liveness.borrow()
     }
 
     pub(super) fn record_response(&self) {
@@ -253,7 +197,6 @@ impl Monitor {
             liveness: watch::Sender::new(Liveness::Responding),
             times: Mutex::new(Times {
                 last_request: now,
-                last_response: None,
                 next_ping: now + PING_DELAY,
             }),
             rescheduled: Notify::new(),
@@ -271,10 +214,7 @@ impl Monitor {
     }
 
     fn record_response(&self) {
-        let now = Instant::now();
-        let mut times = self.times.lock();
-        times.last_response = Some(now);
-        times.next_ping = now + PING_INTERVAL;
+        self.times.lock().next_ping = Instant::now() + PING_INTERVAL;
         self.responded.notify_waiters();
     }
 

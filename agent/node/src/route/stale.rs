@@ -108,7 +108,7 @@ impl Route<'_> {
             let asked = route.read_from_any(&Query::Noop, &options, now, now + SEARCH_INTERVAL);
             match asked.await {
                 Ok(reply) if !is_current(&reply) => {}
-                Err(Error::NoLeader | Error::NoServers | Error::Unknown) => {}
+                Err(Error::NoLeader | Error::NoServers | Error::Unknown(_)) => {}
                 // Any other error shows that the server is current, because it got past the staleness check.
                 Ok(_) | Err(_) => *found = Some(Instant::now()),
             }

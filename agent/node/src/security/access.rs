@@ -442,6 +442,14 @@ impl Server {
             return Ok(());
         }
 
+        // The write may have deleted its own token, also while a server forwards these requests.
+        if matches!(
+            request.unwrapped().1,
+            Request::WriteEra | Request::Settle { .. }
+        ) {
+            return Ok(());
+        }
+
         let store = self.shared.load();
         let permissions = self.permissions(&store, caller)?;
         if matches!(permissions, Permissions::Unrestricted { .. }) {
@@ -487,6 +495,9 @@ impl Server {
             },
             // These requests are checked elsewhere, are allowed to everybody, or are sent only between servers.
             Request::Propose(_)
+            | Request::Identified { .. }
+            | Request::WriteEra
+            | Request::Settle { .. }
             | Request::Read(..)
             | Request::RenewSession(_)
             | Request::InDatacenter { .. }

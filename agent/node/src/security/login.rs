@@ -1,12 +1,12 @@
 //! Login and logout with auth methods. The leader verifies the bearer token outside of the state machine, and writes
 //! the ACL token.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use crate::{Error, Route, Server};
 use agent_acl::login::{
@@ -14,7 +14,7 @@ use agent_acl::login::{
     apply_binding_rules, identity_of, token_name,
 };
 use agent_rpc::{Answer, call};
-use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Outcome, Store};
+use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Outcome, Store, WriteId};
 
 mod error;
 mod key_sets;
@@ -53,7 +53,12 @@ impl Default for Logins {
 
 impl Server {
     /// Answers [`call::Login`], as the leader.
-    pub(crate) async fn login(&self, login: &Login, deadline: Instant) -> Result<Answer, Error> {
+    pub(crate) async fn login(
+        &self,
+        login: &Login,
+        write: Option<WriteId>,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
         self.check_logins()?;
         if let Some(why) = login.invalid() {
             return Err(Error::Refused(why));
@@ -65,7 +70,8 @@ impl Server {
         let found = self.identity(&settings, login.bearer.0.trim(), deadline);
         let identity = within(deadline, found).await;
         let identity = identity.map_err(|why| refused(&method, why))?;
-        self.create_token(login, &method, &identity, deadline).await
+        self.create_token(login, &method, &identity, write, deadline)
+            .await
     }
 
     /// Fails if this server cannot create tokens for logins.
@@ -103,6 +109,7 @@ impl Server {
         login: &Login,
         method: &AclMethod,
         identity: &Identity,
+        write: Option<WriteId>,
         deadline: Instant,
     ) -> Result<Answer, Error> {
         let config = &self.config;
@@ -138,14 +145,18 @@ impl Server {
         if let Some(why) = agent_acl::invalid_step(&step, token.created_ms) {
             return Err(refused(method, why));
         }
-        self.propose_acl(step, deadline).await?;
+        self.propose_acl(step, write, deadline).await?;
+        self.login_response(token.accessor)
+    }
 
+    /// The answer to the login that has created a token.
+    pub(crate) fn login_response(&self, accessor: Uuid) -> Result<Answer, Error> {
         let store = self.shared.load();
-        let acl = store.acl();
-        let token = acl
-            .token(&token.accessor)
-            .map_or(token, Arc::unwrap_or_clone);
-        let names: BTreeMap<_, _> = acl.names_of(&token);
+        let Some(token) = store.acl().token(&accessor).map(Arc::unwrap_or_clone) else {
+            let why = "Permission denied: the new token was deleted during the login, log in again";
+            return Err(Error::Denied(why.into()));
+        };
+        let names = store.acl().names_of(&token);
         Ok(Answer::LoginResponse(Box::new(LoginResponse {
             token,
             names,
@@ -153,7 +164,12 @@ impl Server {
     }
 
     /// Answers [`call::Logout`], as the leader.
-    pub(crate) async fn logout(&self, route: Route<'_>, deadline: Instant) -> Result<(), Error> {
+    pub(crate) async fn logout(
+        &self,
+        route: Route<'_>,
+        write: Option<WriteId>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         let none = || Error::Denied("ACL not found".into());
         self.up_to_date(deadline).await?;
         let permissions = self.permissions(&self.shared.load(), &route.scope.caller)?;
@@ -168,9 +184,12 @@ impl Server {
             None => self.config.is_secondary(),
         };
         if is_of_primary {
-            let primary = route
-                .scope
-                .for_datacenter(&self.config.primary_datacenter, &self.config);
+            let primary = &self.config.primary_datacenter;
+            // An ID is valid in one datacenter, and a repeat through another leader would find the token deleted.
+            if write.is_some() {
+                return Err(Error::BelongsToPrimary(primary.clone()));
+            }
+            let primary = route.scope.for_datacenter(primary, &self.config);
             return route.with(&primary).call(call::Logout).await;
         }
 
@@ -179,20 +198,28 @@ impl Server {
                 "Permission denied: token wasn't created via login".into(),
             ));
         }
-        self.propose_acl(AclCommand::DeleteTokens(vec![accessor]), deadline)
+        self.propose_acl(AclCommand::DeleteTokens(vec![accessor]), write, deadline)
             .await
     }
 
     /// Proposes an ACL command with the server's own permissions.
-    async fn propose_acl(&self, step: AclCommand, deadline: Instant) -> Result<(), Error> {
-        match self.propose_own(Command::Acl(step), deadline).await? {
+    async fn propose_acl(
+        &self,
+        step: AclCommand,
+        write: Option<WriteId>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        match self
+            .propose_own(Command::Acl(step), write, deadline)
+            .await?
+        {
             Outcome::Error { text, .. } => Err(Error::Refused(text)),
             Outcome::Done => Ok(()),
             Outcome::Bool(_)
             | Outcome::SessionId(_)
             | Outcome::Txn(_)
             | Outcome::TxnFailed(_)
-            | Outcome::Virtual { .. } => Err(Error::Unknown),
+            | Outcome::Virtual { .. } => Err(Error::UNEXPECTED_RESPONSE),
         }
     }
 }

@@ -49,7 +49,9 @@ impl Server {
     /// The timer of another agent's request, if that is a write.
     pub(crate) fn write_timer(&self, request: &Request) -> Option<&Timer> {
         match request {
-            Request::WithToken { request, .. } => self.write_timer(request),
+            Request::WithToken { request, .. } | Request::Identified { request, .. } => {
+                self.write_timer(request)
+            }
             Request::Propose(bytes) => self.write_timers.of(Stamped::kind_of(bytes)?),
             _ => None,
         }

@@ -69,6 +69,9 @@ pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(40);
 /// soon end by themselves. Only blocking queries have such long timeouts, so a write is never cancelled.
 const CANCELLED_TIME_MIN: Duration = Duration::from_secs(30);
 
+/// The speed of the slowest link on which a large request is not mistaken for a dead connection.
+const UPLOAD_BYTES_PER_SECOND_MIN: usize = 64 << 10;
+
 struct Outgoing {
     number: u64,
     kind: Kind,
@@ -86,8 +89,7 @@ type Waiters = Arc<Mutex<Option<BTreeMap<u64, Waiter>>>>;
 
 struct Waiter {
     answer: oneshot::Sender<Bytes>,
-    /// Whether the call's timeout exceeds [`CANCELLED_TIME_MIN`], which means that it is not a write.
-    is_long: bool,
+    request_bytes: usize,
 }
 
 /// The client side of one connection.
@@ -160,17 +162,19 @@ impl Caller {
         self.waiters.lock().take();
     }
 
-    /// Fails the blocking queries with [`Error::Lost`], unless the server responds to a ping by `deadline`, or a large response
-    /// is still being received. Writes keep waiting, because they cannot be retried.
-    pub(super) async fn end_queries_if_silent(&self, deadline: Instant) {
-        if self
-            .call(PING_METHOD, Bytes::new(), deadline)
-            .await
-            .is_err()
-            && !self.is_receiving.load(Ordering::Relaxed)
-            && let Some(waiters) = self.waiters.lock().as_mut()
-        {
-            waiters.retain(|_, waiter| !waiter.is_long);
+    /// Ends the connection, unless the server responds to a ping within `time`, or a large response is still being received. The
+    /// ping gets more time if it may be queued behind large requests.
+    pub(super) async fn end_if_silent(&self, time: Duration) {
+        let queued_bytes: usize = (self.waiters.lock().iter())
+            .flat_map(BTreeMap::values)
+            .map(|waiter| waiter.request_bytes)
+            .sum();
+        let upload_time = Duration::from_secs((queued_bytes / UPLOAD_BYTES_PER_SECOND_MIN) as u64);
+
+        let deadline = Instant::now() + time + upload_time;
+        let response = self.call(PING_METHOD, Bytes::new(), deadline).await;
+        if response.is_err() && !self.is_receiving.load(Ordering::Relaxed) {
+            self.end();
         }
     }
 
@@ -189,8 +193,14 @@ impl Caller {
             if waiters.len() >= MAX_WAITING {
                 return Err(Error::Busy(self.address));
             }
-            let is_long = deadline > started + CANCELLED_TIME_MIN;
-            waiters.insert(number, Waiter { answer, is_long });
+            let request_bytes = body.len();
+            waiters.insert(
+                number,
+                Waiter {
+                    answer,
+                    request_bytes,
+                },
+            );
         }
         let _guard = PendingCall {
             caller: self,

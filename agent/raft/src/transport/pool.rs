@@ -276,13 +276,12 @@ impl Pool {
         if self.purpose != Purpose::Call {
             return;
         }
-        let deadline = Instant::now() + LAST_RESPONSE_TIME;
         let retired = self.retired.lock();
         let of_server = retired.iter().filter(|(server, _)| *server == address);
         for connection in of_server.filter_map(|(_, connection)| connection.upgrade()) {
             tokio::spawn(async move {
                 if let Some(caller) = connection.caller.get() {
-                    caller.end_queries_if_silent(deadline).await;
+                    caller.end_if_silent(LAST_RESPONSE_TIME).await;
                 }
             });
         }

@@ -33,6 +33,7 @@ impl Store {
         }
         self.tables.cluster_id = None;
         self.tables.staging = None;
+        self.tables.writes = super::writes::Writes::default();
         commands.push(Command::SetClusterId(origin.cluster));
         for command in commands {
             let unix_ms = origin.unix_ms;

@@ -22,6 +22,7 @@ use super::revisions::{RevisionCommand, Undo};
 use super::session::Session;
 use super::txn::{TxnError, TxnOp, TxnResult};
 use super::virtual_ips::VirtualIpCommand;
+use super::writes::{WriteCommand, WriteId};
 use crate::encoding;
 
 /// Format version, the first byte of an encoded [`Stamped`].
@@ -96,12 +97,47 @@ impl Stamped {
         attributed.into()
     }
 
+    /// Turns an encoded command into the log entry of a write with an ID. The ID follows the command.
+    pub fn identify(bytes: &[u8], id: WriteId) -> Bytes {
+        let mut entry = Vec::with_capacity(bytes.len() + size_of::<WriteId>());
+        entry.extend_from_slice(bytes);
+        encoding::append(&id, &mut entry);
+        entry.into()
+    }
+
     /// Deserialises the output of [`Stamped::encode`].
     ///
     /// # Errors
-    /// When the bytes are truncated, damaged or from a newer version. The server must then stop: skipping a command would
-    /// make its state diverge.
+    /// When the bytes are truncated, damaged or from a newer version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        without_rest(Self::take(bytes)?)
+    }
+
+    /// Like [`Stamped::decode`], but does not copy a large KV value. The value keeps the buffer of `bytes` alive for as long as
+    /// it is stored, so a command of [`Stamped::SHARED_BYTES_MIN`] or more must not be part of a much larger allocation.
+    ///
+    /// # Errors
+    /// As [`Stamped::decode`].
+    pub fn decode_shared(bytes: &Bytes) -> Result<Self, DecodeError> {
+        without_rest(Self::take_shared(bytes)?)
+    }
+
+    /// Like [`Stamped::decode_shared`], for a log entry, which may be the output of [`Stamped::identify`].
+    ///
+    /// # Errors
+    /// As [`Stamped::decode`]. The server must then stop: skipping a command would make its state diverge.
+    pub fn decode_entry(bytes: &Bytes) -> Result<(Self, Option<WriteId>), DecodeError> {
+        let (stamped, rest) = Self::take_shared(bytes)?;
+        if rest.is_empty() {
+            return Ok((stamped, None));
+        }
+        let id = postcard::take_from_bytes(rest);
+        let id = id.map_err(|source| DecodeError::Malformed { source })?;
+        Ok((stamped, Some(without_rest(id)?)))
+    }
+
+    /// Decodes the command at the start of `bytes`, and returns the remaining bytes.
+    fn take(bytes: &[u8]) -> Result<(Self, &[u8]), DecodeError> {
         // Reject nested `Attributed` commands: unbounded nesting would overflow the stack.
         if let Some((_, CommandKind::Attributed, rest)) = split_head(bytes)
             && let Ok(((_, CommandKind::Attributed), _)) =
@@ -112,11 +148,9 @@ impl Stamped {
         }
         match bytes.split_first() {
             None => Err(DecodeError::Empty),
-            Some((&VERSION, body)) => match postcard::take_from_bytes(body) {
-                Ok((stamped, [])) => Ok(stamped),
-                Ok((_, rest)) => Err(DecodeError::Trailing { bytes: rest.len() }),
-                Err(source) => Err(DecodeError::Malformed { source }),
-            },
+            Some((&VERSION, body)) => {
+                postcard::take_from_bytes(body).map_err(|source| DecodeError::Malformed { source })
+            }
             Some((&found, _)) => Err(DecodeError::Version {
                 found: u32::from(found),
                 understood: u32::from(VERSION),
@@ -124,23 +158,20 @@ impl Stamped {
         }
     }
 
-    /// Like [`Stamped::decode`], but does not copy a large KV value. The value keeps the buffer of `bytes` alive for as long as
-    /// it is stored, so a command of [`Stamped::SHARED_BYTES_MIN`] or more must not be part of a much larger allocation.
-    ///
-    /// # Errors
-    /// As [`Stamped::decode`].
-    pub fn decode_shared(bytes: &Bytes) -> Result<Self, DecodeError> {
+    /// As [`Stamped::take`], without a copy of a large KV value.
+    fn take_shared(bytes: &Bytes) -> Result<(Self, &[u8]), DecodeError> {
         let Some([before, value, after]) = split_at_large_value(bytes) else {
-            return Self::decode(bytes);
+            return Self::take(bytes);
         };
         // Decode the command with an empty value, then insert the shared value.
-        let mut stamped = Self::decode(&[before, &[0], after].concat())?;
+        let without_value = [before, &[0], after].concat();
+        let (mut stamped, rest) = Self::take(&without_value)?;
         if let Command::Kv(command) = &mut stamped.command
             && let Some(empty) = command.op.value_mut()
         {
             *empty = bytes.slice_ref(value);
         }
-        Ok(stamped)
+        Ok((stamped, &bytes[bytes.len() - rest.len()..]))
     }
 
     /// Decodes the [`Undo`] from an encoded command, if it has one. Commands for other tables are not deserialised.
@@ -166,6 +197,14 @@ impl Stamped {
             _ => None,
         }
     }
+}
+
+/// Returns a decoded value, if no bytes follow it.
+fn without_rest<T>((value, rest): (T, &[u8])) -> Result<T, DecodeError> {
+    if !rest.is_empty() {
+        return Err(DecodeError::Trailing { bytes: rest.len() });
+    }
+    Ok(value)
 }
 
 /// Splits an encoded [`Stamped`] into its timestamp, its command kind and the remaining bytes.
@@ -272,6 +311,8 @@ pub enum Command {
     },
     /// Records the cluster that this secondary datacenter replicates from.
     SetPrimary(Box<PrimaryLineage>),
+    /// Changes the receipts of writes.
+    Writes(WriteCommand),
 }
 
 impl Command {
@@ -493,6 +534,8 @@ pub enum Refusal {
     InvalidAcl,
     /// Check-and-set failed: the ACL row was changed since it was read.
     AclChanged,
+    /// This copy of a write came too late to be applied.
+    ExpiredWrite,
 }
 
 /// Why a command or a snapshot cannot be deserialised.

@@ -7,7 +7,7 @@ use super::command::{Command, Deregister, KvCommand, KvOp};
 use super::mesh_topology::{GraphAnswer, GraphQuery};
 use super::{
     Answer, KV_PAGE_KEYS_MAX, KvEntry, KvRead, Query, RestoreCommand, Store, Tables, TxnOp,
-    TxnResult, VirtualIpCommand,
+    TxnResult, VirtualIpCommand, WriteCommand,
 };
 
 /// Maximum number of rows of a small query. Evaluating them and encoding them as JSON takes less than a millisecond.
@@ -52,6 +52,7 @@ impl Store {
             Command::Revisions(_) => tables.revisions.list.len() + tables.kv.entries.len(),
             Command::Kv(command) => tables.rows_of_write(command, enough),
             Command::Txn(ops) => tables.rows_of_txn(ops, enough),
+            Command::Writes(WriteCommand::EndEra(_)) => tables.writes.slots.len(),
             Command::ReapTombstones { .. } => tables.kv.tombstones(),
             Command::SessionDestroy { id } => tables.kv.held_by(id),
             Command::Deregister(Deregister::Node { node }) => tables.catalog.rows_on(node),

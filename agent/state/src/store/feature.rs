@@ -6,7 +6,7 @@ use strum::VariantArray;
 use super::{
     AclCommand, CaCommand, CaRoot, CatalogVerb, Command, ConfigEntryCommand, Deregister, KvCommand,
     KvOp, KvRead, PreparedQueryCommand, RestoreCommand, RevisionCommand, Store, TxnOp,
-    VirtualIpCommand,
+    VirtualIpCommand, WriteCommand,
 };
 
 /// A feature of the replicated state. Each server announces the features that it supports in its gossip tags.
@@ -32,6 +32,8 @@ pub enum Feature {
     SessionChecks,
     /// Names of ACL tokens.
     TokenNames,
+    /// Writes with an ID, which are applied once.
+    WriteIds,
 }
 
 impl Feature {
@@ -53,6 +55,7 @@ impl Feature {
             | Self::Revisions
             | Self::SessionChecks
             | Self::TokenNames => false,
+            Self::WriteIds => true,
         }
     }
 
@@ -69,6 +72,7 @@ impl Feature {
             Self::Revisions => "ft_revisions",
             Self::SessionChecks => "ft_session_checks",
             Self::TokenNames => "ft_token_names",
+            Self::WriteIds => "ft_write_ids",
         }
     }
 }
@@ -87,6 +91,7 @@ impl Store {
             Feature::Revisions => self.has_used_revisions(),
             Feature::SessionChecks => self.has_session_checks(),
             Feature::TokenNames => self.acl().has_token_names(),
+            Feature::WriteIds => self.tables.writes.era.is_some(),
         }
     }
 }
@@ -147,6 +152,9 @@ impl Command {
             ) => Some(Feature::Acl),
             Self::History(_) => Some(Feature::History),
             Self::SetPrimary(_) => Some(Feature::Primary),
+            Self::Writes(WriteCommand::Cancel(_) | WriteCommand::EndEra(_)) => {
+                Some(Feature::WriteIds)
+            }
             Self::BeginSessionChecks => Some(Feature::SessionChecks),
             Self::Revisions(step) => match **step {
                 RevisionCommand::Configure(_)

@@ -181,6 +181,8 @@ impl Tables {
             retains_virtual_ips: _,
             primary: _,
             staging: _,
+            // A write that was applied before the restore must not be applied again after it.
+            writes: _,
             last_index: _,
             index_offset: _,
         } = saved;

@@ -27,6 +27,7 @@ use super::restore::{StagedPart, Staging};
 use super::revisions::{Revision, RevisionState, Revisions};
 use super::session::{Session, Sessions};
 use super::virtual_ips::{Counters, VirtualIp, VirtualIps};
+use super::writes::{LastWrite, SlotKey, Writes};
 use crate::encoding;
 use crate::entries::ConfigEntry;
 
@@ -70,6 +71,8 @@ const REVISION_STATE: u8 = 37;
 const REVISIONS: u8 = 38;
 const PRIMARY: u8 = 39;
 const VIRTUAL_RETAINED: u8 = 40;
+const WRITE_ERA: u8 = 41;
+const WRITE_SLOTS: u8 = 42;
 
 /// Indexes and the cluster id. One row in its section.
 #[derive(Default, Serialize, Deserialize)]
@@ -136,6 +139,7 @@ pub(super) fn table_name(tag: u8) -> &'static str {
         HISTORY => "history",
         PRIMARY => "primary-datacenter",
         REVISION_STATE | REVISIONS => "revisions",
+        WRITE_ERA | WRITE_SLOTS => "receipts",
         _ => "indexes",
     }
 }
@@ -183,6 +187,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
         retains_virtual_ips,
         primary,
         staging,
+        writes,
         last_index,
         index_offset,
     } = tables;
@@ -247,6 +252,8 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     pieces.rows(REVISION_STATE, state)?;
     pieces.rows(REVISIONS, revisions.list.iter())?;
     pieces.rows(PRIMARY, primary)?;
+    pieces.rows(WRITE_ERA, writes.era)?;
+    pieces.rows(WRITE_SLOTS, writes.slots.iter())?;
     pieces.rows(HISTORY, history.entries.iter())?;
     pieces.rows(SESSION_CHECKS, session_checks.then_some(true))
 }
@@ -276,6 +283,7 @@ pub(super) fn sizes(tables: &Tables) -> Vec<(&'static str, usize, usize)> {
         retains_virtual_ips: _,
         primary: _,
         staging: _,
+        writes: _,
         last_index: _,
         index_offset: _,
     } = tables;
@@ -400,6 +408,8 @@ struct Rows {
     virtual_retained: Vec<bool>,
     primary: Vec<Arc<PrimaryLineage>>,
     index_offset: Vec<u64>,
+    write_era: Vec<u64>,
+    write_slots: Vec<(SlotKey, LastWrite)>,
 }
 
 impl Decoder {
@@ -543,6 +553,8 @@ impl Rows {
             PRIMARY => rows(bytes, complete, &mut self.primary),
             SESSION_CHECKS => rows(bytes, complete, &mut self.session_checks),
             INDEX_OFFSET => rows(bytes, complete, &mut self.index_offset),
+            WRITE_ERA => rows(bytes, complete, &mut self.write_era),
+            WRITE_SLOTS => rows(bytes, complete, &mut self.write_slots),
             tag => Err(DecodeError::Section { tag }),
         }
     }
@@ -606,6 +618,10 @@ impl Rows {
             session_checks: self.session_checks.contains(&true),
             retains_virtual_ips: self.virtual_retained.contains(&true),
             primary: self.primary.pop(),
+            writes: Writes {
+                era: self.write_era.pop(),
+                slots: self.write_slots.into_iter().collect(),
+            },
             last_index: state.last_index,
             index_offset: self.index_offset.pop().unwrap_or(0),
         })

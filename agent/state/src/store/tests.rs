@@ -21,6 +21,7 @@ mod session_checks;
 mod sessions;
 mod size;
 mod txn;
+mod writes;
 
 /// A store with a clock that advances with the index.
 struct Fixture {

@@ -13,7 +13,7 @@ const EXCHANGE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Error texts that mean that the cluster is unavailable, not that the request is invalid. As in Consul, the HTTP status does not
 /// distinguish the two.
-const UNAVAILABLE: [&str; 7] = [
+const UNAVAILABLE: [&str; 6] = [
     // Returned for the operator's own token for a moment after a restore.
     "ACL not found",
     "No cluster leader",
@@ -21,8 +21,10 @@ const UNAVAILABLE: [&str; 7] = [
     "No path to datacenter",
     "Remote DC has no server currently reachable",
     "agent is shutting down",
-    "rpc error making call: timed out; the outcome of the request is unknown",
 ];
+
+/// The end of the error text of a write that may have been applied. The text begins with the cause.
+const UNKNOWN_OUTCOME: &str = "; the outcome of the request is unknown";
 
 /// Requests to one agent with the management token. Connections stay open while this exists.
 pub struct Connection {
@@ -90,7 +92,10 @@ impl Way {
 
 /// Whether an agent cannot serve any request now.
 fn is_unavailable(status: StatusCode, body: &str) -> bool {
-    matches!(status.as_u16(), 429 | 502..=504) || UNAVAILABLE.contains(&body.trim())
+    let text = body.trim();
+    matches!(status.as_u16(), 429 | 502..=504)
+        || UNAVAILABLE.contains(&text)
+        || text.ends_with(UNKNOWN_OUTCOME)
 }
 
 /// The message, if the API server answered instead of the agent, for example because the pod is

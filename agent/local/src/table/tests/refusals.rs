@@ -359,7 +359,7 @@ fn service_is_deregistered_even_if_the_outcome_of_its_registration_is_unknown() 
     test.put_passing("web");
     let write = test.next_writes().remove(0);
     test.apply(write.command(&TestTable::own()).unwrap());
-    test.record(vec![(write, Err(Error::Unknown))]);
+    test.record(vec![(write, Err(Error::TIMEOUT))]);
     test.table.drop_service("web", test.now);
     assert_eq!((test.push(), test.passing("web")), (1, 0));
 }

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -17,6 +16,7 @@ use super::{Authorizer, Caller, UNKNOWN_TTL_MAX, allow_all_rules};
 use crate::{Error, ReadOptions, Route, query_result};
 use agent_acl::{SharedResolvedToken, TokenRules};
 use agent_config::{self as config, DownPolicy};
+use agent_rpc::Request;
 use agent_rpc::call;
 use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclQuery, AclToken, Query, Stamped, Store};
 
@@ -341,17 +341,18 @@ impl Route<'_> {
         }
     }
 
-    /// As [`Self::fetch_primary_token`], for an encoded command. If the command reports a health failure and the primary
-    /// datacenter is slow, the cached token is used.
-    pub(crate) async fn fetch_primary_token_for(self, command: &Bytes) {
-        if !self.lacks_primary_token() {
+    /// As [`Self::fetch_primary_token`], for a request. If the request reports a health failure and the primary datacenter is
+    /// slow, the cached token is used.
+    pub(crate) async fn fetch_primary_token_for(self, request: &Request) {
+        if !self.lacks_primary_token() || matches!(request, Request::WriteEra) {
             return;
         }
         let is_urgent = self
             .primary_tokens()
             .is_some_and(|(tokens, secret)| tokens.outlasts_outage(secret))
-            && Stamped::decode_shared(command)
-                .is_ok_and(|stamped| self.is_bad_news(&stamped.command));
+            && (request.command())
+                .and_then(|command| Stamped::decode_shared(command).ok())
+                .is_some_and(|stamped| self.is_bad_news(&stamped.command));
         let wait = if is_urgent {
             REPORT_WAIT_MAX
         } else {
@@ -422,7 +423,7 @@ impl Route<'_> {
             Err(error) => return Fetched::Failed(error),
         };
         let (Some((tokens, all)), Some(server)) = (found, self.server()) else {
-            return Fetched::Failed(Error::Unknown);
+            return Fetched::Failed(Error::UNEXPECTED_RESPONSE);
         };
         match tokens.into_iter().find(|token| !token.local) {
             Some(token) => {

@@ -31,7 +31,7 @@ pub(crate) async fn answer(node: &Node, request: Request) -> Result<Answer, Erro
             Ok(Answer::Read(Box::new(reply)))
         }
         Request::SignLeaf(csr) if matches!(ca::subject_of(&csr), Some(ca::Subject::Agent(_))) => {
-            node.route().send_to_leader(Request::SignLeaf(csr)).await
+            node.route().call_leader(Request::SignLeaf(csr)).await
         }
         _ => Err(Error::Refused(
             "only certificate requests are answered on connections without a client certificate"

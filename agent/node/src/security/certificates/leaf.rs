@@ -14,7 +14,7 @@ use agent_env::with_jitter;
 use agent_raft::run_blocking;
 use agent_rpc::{Answer, call};
 use agent_state::entries::gateways::{API, INGRESS};
-use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query, Store};
+use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query, Store, WriteId};
 
 /// Pause after a failed renewal while the old certificate is still valid. A random time of up to the same length is added,
 /// because all agents of a cluster renew at about the same time when the root has changed.
@@ -267,7 +267,12 @@ impl Server {
     }
 
     /// Changes the configuration of the certificate authority, as the leader.
-    pub(crate) async fn set_ca(&self, update: &Update, deadline: Instant) -> Result<Answer, Error> {
+    pub(crate) async fn set_ca(
+        &self,
+        update: &Update,
+        write: Option<WriteId>,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
         if !self.config.connect.enabled {
             return Err(ca::Error::Disabled.into());
         }
@@ -291,7 +296,7 @@ impl Server {
 
             let CaCommand::Set { roots, .. } = &step;
             let after = roots.first().map(|root| root.id.clone());
-            let proposed = self.propose_own(Command::Ca(step), deadline);
+            let proposed = self.propose_own(Command::Ca(step), write, deadline);
             if proposed.await? != Outcome::Bool(true) {
                 continue;
             }

@@ -16,7 +16,7 @@ use agent_acl::login::{
 };
 use agent_env::Random;
 use agent_rpc::Answer;
-use agent_state::AclMethod;
+use agent_state::{AclMethod, WriteId};
 use agent_types::Secret;
 
 impl Server {
@@ -24,6 +24,7 @@ impl Server {
     pub(crate) async fn oidc(
         &self,
         request: &OidcRequest,
+        write: Option<WriteId>,
         deadline: Instant,
     ) -> Result<Answer, Error> {
         self.check_logins()?;
@@ -75,7 +76,7 @@ impl Server {
                     bearer: Secret::default(),
                     meta: pending.start.meta,
                 };
-                self.create_token(&login, &method, &identity, deadline)
+                self.create_token(&login, &method, &identity, write, deadline)
                     .await
             }
         }
