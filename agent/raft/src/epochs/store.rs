@@ -26,7 +26,7 @@ const FILE: &str = "epochs.json";
 /// Version of the file's format.
 const VERSION: u32 = 1;
 
-/// Delay before a failed write is retried. Also the time without new commits after which the last commit index is saved.
+/// Delay before a failed write is retried. Also the interval at which a new commit index is saved.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
@@ -158,15 +158,14 @@ impl EpochStore {
         write_atomic(&*self.disk, &self.path, &serde_json::to_vec(&content)?)
     }
 
-    /// Writes the file after every change that `changes` reports, and also when commits pause. The latter is needed because the
-    /// Raft log persists a commit index only together with the next entry.
+    /// Writes the file after every change that `changes` reports, and every [`PAUSE`] while entries are committed. The saved
+    /// commit index reveals a log that has lost its end, so the log's own record of that index is no substitute.
     pub(crate) async fn keep_saved(self: Arc<Self>, mut changes: watch::Receiver<()>) {
-        let mut saved = self.read(Epochs::last_committed);
+        let mut saved = None;
         loop {
-            let before = self.read(Epochs::last_committed);
             let has_changed = timeout(PAUSE, changes.changed()).await.is_ok();
             let committed = self.read(Epochs::last_committed);
-            if !has_changed && (committed != before || committed == saved) {
+            if !has_changed && committed == saved {
                 continue;
             }
             agent_env::simulate_sync_delay(&*self.disk).await;
