@@ -279,7 +279,8 @@ impl MemoryDisk {
 
     /// Makes the next [`File::sync_data`] fail with an input/output error.
     ///
-    /// As on Linux, the data counts as clean afterwards, so no later sync writes it either.
+    /// As on Linux, the data counts as clean afterwards, so no later sync writes it either. It stays readable, also for the next
+    /// process, until [`File::evict_cache`] or a power loss.
     pub fn fail_next_sync(&self) {
         self.fail_next_sync_with(io::ErrorKind::Other);
     }
@@ -540,6 +541,12 @@ impl File for MemoryFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.content()?.len())
+    }
+
+    fn evict_cache(&self) {
+        if let Ok(mut content) = self.content() {
+            content.evict();
+        }
     }
 }
 

@@ -20,7 +20,10 @@ pub(crate) fn is_data_loss(error: &io::Error) -> bool {
 
 /// Reads a small file from the disk, bypassing the page cache.
 pub(crate) fn read_uncached(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
-    disk.open(path)?.evict_cache();
+    // Opening needs write permission, which reading does not. The read reports every other error.
+    if let Ok(file) = disk.open(path) {
+        file.evict_cache();
+    }
     disk.read(path)
 }
 

@@ -134,7 +134,7 @@ impl Identity {
     pub fn open(env: &Env, folder: &Path, has_raft_data: bool) -> Result<Self, Error> {
         let path = folder.join(FILE);
         let content = if env.disk.exists(&path) {
-            let mut content = load(env, &path, |path| env.disk.read(path))?;
+            let mut content = load(env, &path)?;
             // Keep the id if the server has promised to join a cluster. It may be the id of an initial voter, and those cannot be
             // replaced before the first election.
             if !has_raft_data && content.promised_to.is_none() {
@@ -245,8 +245,7 @@ impl Identity {
     /// Checks that a restart would read this identity. Blocks.
     pub(crate) fn verify(&self) -> Result<(), Error> {
         let _guard = self.changing.lock();
-        let read = |path: &Path| read_uncached(&*self.env.disk, path);
-        if load(&self.env, &self.path, read)? != *self.content.lock() {
+        if load(&self.env, &self.path)? != *self.content.lock() {
             return Err(malformed(
                 &self.path,
                 "the file has changed since this server wrote it",
@@ -306,7 +305,7 @@ pub fn stored_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
 
 /// Like [`stored_cluster`], but only if the file is not damaged and the server has joined the cluster, not just promised to.
 pub fn verified_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
-    let content = load(env, &folder.join(FILE), |path| env.disk.read(path)).ok()?;
+    let content = load(env, &folder.join(FILE)).ok()?;
     content.formed_cluster()
 }
 
@@ -319,12 +318,9 @@ fn parse(bytes: &[u8]) -> serde_json::Result<Content> {
     serde_json::from_slice(bytes)
 }
 
-/// Reads the identity at `path` with `read`, and verifies its checksum if it has one.
-fn load(
-    env: &Env,
-    path: &Path,
-    read: impl Fn(&Path) -> io::Result<Vec<u8>>,
-) -> Result<Content, Error> {
+/// Reads the identity at `path` from the disk, and verifies its checksum if it has one.
+fn load(env: &Env, path: &Path) -> Result<Content, Error> {
+    let read = |path: &Path| read_uncached(&*env.disk, path);
     let bytes = read(path).map_err(disk("read", path))?;
     if let Some(version) = newer_json_version(&bytes, VERSION) {
         let path = path.to_owned();

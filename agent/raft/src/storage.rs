@@ -39,7 +39,7 @@ impl Storage {
         })?;
 
         let snapshots = SnapshotStore::open(env.disk.clone(), &directory.join(SNAPSHOTS))?;
-        let snapshot = snapshots.latest()?;
+        let snapshot = snapshots.reopen_newest()?;
         // Verify the whole snapshot now, because a server can only heal from damage that it finds before Raft starts.
         if let Some(file) = &snapshot {
             file.read().try_for_each(|section| section.map(drop))?;

@@ -121,6 +121,17 @@ impl Content {
         self.dirty.clear();
     }
 
+    /// Drops the clean pages from the cache, so that readers see the medium's content.
+    pub(super) fn evict(&mut self) {
+        self.live.retain(|page, bytes| {
+            if self.dirty.contains(page) {
+                return true;
+            }
+            let stored = self.durable.get(page);
+            stored.inspect(|stored| bytes.clone_from(stored)).is_some()
+        });
+    }
+
     pub(super) fn crash(&mut self, keep: Keep<'_>) {
         match keep {
             Keep::Everything => return,

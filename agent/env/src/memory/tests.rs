@@ -102,6 +102,22 @@ fn data_of_a_failed_sync_is_not_written_by_a_later_one() {
 }
 
 #[test]
+fn pages_of_a_failed_sync_stay_readable_until_they_are_evicted() {
+    let path = Path::new("/d/f");
+    let disk = disk_with("/d/f", b"old");
+    let file = disk.open(path).unwrap();
+    file.write_all_at(b"new", 0).unwrap();
+    file.evict_cache();
+    disk.fail_next_sync();
+    file.sync_data().unwrap_err();
+
+    disk.crash(Keep::Everything);
+    assert_eq!(disk.read(path).unwrap(), b"new");
+    disk.open(path).unwrap().evict_cache();
+    assert_eq!(disk.read(path).unwrap(), b"old");
+}
+
+#[test]
 fn full_disk_allows_only_overwriting() {
     let disk = disk_with("/d/f", &[1; 100]);
     disk.set_capacity(Some(120));

@@ -80,7 +80,7 @@ impl EpochStore {
     ) -> Result<Self, Error> {
         let path = folder.join(FILE);
         let epochs = if has_raft_data && disk.exists(&path) {
-            let read = disk.read(&path).and_then(|bytes| decode(&bytes));
+            let read = read_uncached(&*disk, &path).and_then(|bytes| decode(&bytes));
             read.map_err(|source| Error {
                 path: path.clone(),
                 source,

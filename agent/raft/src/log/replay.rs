@@ -61,6 +61,8 @@ pub(super) fn read(
 }
 
 /// Opens a segment, and verifies its header.
+///
+/// The segment is evicted from the page cache. After a failed sync, the cache holds records that the disk lacks and never gets.
 pub(super) fn open(
     disk: &dyn Disk,
     folder: &Path,
@@ -71,6 +73,8 @@ pub(super) fn open(
         path: path.clone(),
         source,
     })?;
+    file.evict_cache();
+
     let mut segment = Segment::new(path, file, 0, number);
     let mut bytes = vec![0; HEADER_BYTES as usize];
     let read = segment.read(&mut bytes, 0)?;

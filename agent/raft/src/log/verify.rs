@@ -27,7 +27,6 @@ impl LogReader {
             let Some(segment) = self.shared.file(number) else {
                 return Ok(0);
             };
-            segment.file.evict_cache();
             let end = segment.durable_end();
             verify_records(disk, directory, number, end).map(|()| end)
         };

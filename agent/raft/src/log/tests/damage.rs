@@ -272,3 +272,25 @@ fn remains_of_a_torn_write_are_never_read_as_records() {
         assert_eq!(all(&store).await, [entry(1, 0, 6), entry(2, 1, 6)]);
     });
 }
+
+#[test]
+fn records_of_a_failed_sync_are_not_read_from_the_page_cache() {
+    run(async {
+        let disk = MemoryDisk::new();
+        let options = options(65536);
+        let mut store = open(&disk, &options).unwrap();
+        append(&mut store, vec![entry(1, 0, 6)]).await.unwrap();
+        disk.fail_next_sync();
+        let failed = append(&mut store, vec![entry(1, 1, 20_000)]).await;
+        failed.unwrap_err();
+
+        disk.crash(Keep::Everything);
+        let mut store = open(&disk, &options).unwrap();
+        assert_eq!(all(&store).await, [entry(1, 0, 6)]);
+        append(&mut store, vec![entry(2, 1, 6)]).await.unwrap();
+
+        disk.crash(Keep::Nothing);
+        let store = open(&disk, &options).unwrap();
+        assert_eq!(all(&store).await, [entry(1, 0, 6), entry(2, 1, 6)]);
+    });
+}
