@@ -89,6 +89,17 @@ pub trait File: Send + Sync {
     }
 }
 
+/// Whether an error in opening or reading an existing file shows that its data is lost. Permission errors and resource exhaustion
+/// do not.
+pub fn is_data_loss(error: &io::Error) -> bool {
+    /// Linux's `EIO`, and `EBADMSG` and `EUCLEAN`, with which file systems report a wrong checksum or structure.
+    const MEDIUM_ERRORS: [i32; 3] = [5, 74, 117];
+    let is_medium_error = error
+        .raw_os_error()
+        .is_some_and(|number| MEDIUM_ERRORS.contains(&number));
+    is_medium_error || error.kind() == io::ErrorKind::NotFound
+}
+
 /// Creates a directory with its parents, so that their names survive a power loss.
 ///
 /// Also syncs existing directories, because a killed process may have created them without a sync.

@@ -34,7 +34,7 @@ pub use backoff::{Backoff, doubled, with_jitter};
 pub use clock::{Clock, SystemClock};
 pub use disk::{
     Disk, DiskActivity, File, MonitoredDisk, PendingCall, RealDisk, create_dir_durably,
-    simulate_sync_delay, write_atomic,
+    is_data_loss, simulate_sync_delay, write_atomic,
 };
 pub use file_lock::FileLock;
 pub use in_process::{InProcess, NO_ADDRESS};

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use super::known_servers::KnownServers;
-use agent_env::{Disk, Env, write_atomic};
+use agent_env::{Disk, Env, is_data_loss, write_atomic};
 
 /// Version of the format.
 const VERSION: u32 = 1;
@@ -71,7 +71,7 @@ pub(crate) struct KnownMember {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InvalidSnapshot {
     #[error(transparent)]
-    TooLarge(io::Error),
+    Unreadable(io::Error),
     #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error("unknown version {0}")]
@@ -147,12 +147,15 @@ pub struct RememberedPool {
     pub cluster: Option<Uuid>,
     /// Whether the node knows a member to contact.
     pub has_members: bool,
+    /// The node ID with which the node last ran.
+    pub id: Option<Uuid>,
 }
 
 /// What the snapshot at `path` says about the pool. Changes nothing.
 pub fn remembered_pool(env: &Env, path: &Path) -> RememberedPool {
     let remembered = peek(env, path).map(|snapshot| RememberedPool {
         cluster: snapshot.cluster,
+        id: snapshot.id,
         has_members: !snapshot.members.is_empty() || !snapshot.servers.is_empty(),
     });
     remembered.unwrap_or_default()
@@ -164,8 +167,8 @@ pub(crate) fn load(env: &Env, path: &Path) -> io::Result<Snapshot> {
         return Ok(Snapshot::new());
     }
     let decoded = match env.disk.read(path) {
-        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
-            Err(InvalidSnapshot::TooLarge(error))
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge || is_data_loss(&error) => {
+            Err(InvalidSnapshot::Unreadable(error))
         }
         read => Snapshot::decode(&read?),
     };

@@ -223,6 +223,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             result_of(raft_runtime.spawn(start_raft(
                 servers.clone(),
                 config.clone(),
+                node_id,
                 addresses.clone(),
                 protocol.clone(),
                 shared.clone(),
@@ -504,6 +505,7 @@ async fn result_of<T>(task: JoinHandle<T>) -> T {
 async fn start_raft(
     env: Env,
     config: Arc<Config>,
+    node_id: Uuid,
     addresses: AddressBook,
     protocol: Arc<Versions>,
     shared: Arc<SharedStore>,
@@ -525,7 +527,7 @@ async fn start_raft(
         purpose: "server RPC",
         source,
     })?;
-    let options = raft_options(&config);
+    let options = raft_options(&config, node_id);
     let consensus = Consensus::start(
         &env, &directory, options, addresses, protocol, shared, metrics,
     );
@@ -566,9 +568,10 @@ pub fn encryption(config: &Config, file: &str) -> agent_gossip::Encryption {
     }
 }
 
-fn raft_options(config: &Config) -> agent_raft::Options {
+fn raft_options(config: &Config, node_id: Uuid) -> agent_raft::Options {
     let defaults = agent_raft::Options::with_multiplier(config.raft_multiplier);
     agent_raft::Options {
+        node_id,
         snapshot_threshold: config.raft.snapshot_threshold,
         trailing_logs: config.raft.trailing_logs,
         trailing_log_bytes: if config.raft.trailing_logs_set {

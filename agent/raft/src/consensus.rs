@@ -72,6 +72,8 @@ pub struct Options {
     pub trailing_log_bytes: Option<u64>,
     /// Makes this server the only voter after a permanent loss of quorum, if its log matches.
     pub recovery: Option<QuorumRecovery>,
+    /// ID of this node. With it, a damaged Raft identity is rebuilt from the Raft configuration.
+    pub node_id: uuid::Uuid,
 }
 
 impl Options {
@@ -91,6 +93,7 @@ impl Options {
             // Enough for several entries of the maximum size, or for all `trailing_logs` entries at up to 6 KiB each.
             trailing_log_bytes: Some(64 * 1024 * 1024),
             recovery: None,
+            node_id: uuid::Uuid::nil(),
         }
     }
 }
@@ -131,6 +134,9 @@ pub enum StartError {
     /// The epochs cannot be read.
     #[error(transparent)]
     Epochs(#[from] epochs::Error),
+    /// The snapshot and the log cannot be applied.
+    #[error("cannot rebuild the damaged raft identity: {0}")]
+    Replay(#[source] std::io::Error),
     /// `peers.json` cannot be applied.
     #[error(transparent)]
     Recovery(#[from] recovery::Error),
@@ -148,7 +154,7 @@ impl StartError {
             Self::Identity(error) => error.is_damage(),
             Self::Epochs(error) => error.is_damage(),
             Self::MissingSnapshot { .. } | Self::MissingLog(_) => true,
-            Self::CreateFolder { .. } | Self::Recovery(_) | Self::Raft(_) => false,
+            Self::CreateFolder { .. } | Self::Replay(_) | Self::Recovery(_) | Self::Raft(_) => false,
         }
     }
 }
@@ -201,7 +207,8 @@ impl Consensus {
             identity,
             epochs,
             has_data,
-        } = Storage::open(env, folder)?;
+            repaired,
+        } = Storage::open(env, folder, options.node_id)?;
         let unsaved = epochs.watch();
         let request = options.recovery;
         let log =
@@ -283,6 +290,9 @@ impl Consensus {
 
         let abstains_until = tokio::time::Instant::now() + vote_delay.unwrap_or_default();
         let scrub = Arc::new(Scrub::new(telemetry.clone()));
+        for damage in repaired {
+            scrub.record_rewrite(damage, env.clock.unix_ms());
+        }
         let scrubber = Scrubber {
             env: env.clone(),
             directory: folder.to_owned(),

@@ -1,22 +1,9 @@
-//! Distinguishes data corruption from other disk errors.
+//! Reads small files in order to verify them.
 
 use std::io;
 use std::path::Path;
 
 use agent_env::Disk;
-
-/// Linux's error numbers for data that cannot be read back: `EIO`, and `EBADMSG` and `EUCLEAN`, with which file systems
-/// report a wrong checksum or structure.
-const MEDIUM_ERRORS: [i32; 3] = [5, 74, 117];
-
-/// Whether an error in opening or reading an existing file shows that its data is lost. Permission errors and resource exhaustion
-/// do not.
-pub(crate) fn is_data_loss(error: &io::Error) -> bool {
-    let is_medium_error = error
-        .raw_os_error()
-        .is_some_and(|number| MEDIUM_ERRORS.contains(&number));
-    is_medium_error || error.kind() == io::ErrorKind::NotFound
-}
 
 /// Reads a small file from the disk, bypassing the page cache.
 pub(crate) fn read_uncached(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {

@@ -18,8 +18,12 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::RaftId;
-use super::damage::{is_data_loss, newer_json_version, read_uncached};
-use agent_env::{Env, write_atomic};
+use super::damage::{newer_json_version, read_uncached};
+use agent_env::{Env, is_data_loss, write_atomic};
+
+mod rebuild;
+
+pub(crate) use rebuild::{Evidence, rebuild};
 
 const FILE: &str = "identity.json";
 

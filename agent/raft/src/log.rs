@@ -12,7 +12,8 @@
 //! After a crash, some sectors of the last batch may be missing. The batch was not acknowledged, so the log is cut off
 //! at its first invalid record; valid records before it are kept. Batch numbers distinguish such a torn write from
 //! damage (`log/replay.rs`). A crash never shortens a segment, so a short one is damaged too. A flag in the header of a
-//! complete segment shows that the next one must exist. Damage is an error that names the file.
+//! complete segment shows that the next one must exist. Damage is an error that names the file, unless a snapshot covers it
+//! (`log/salvage.rs`).
 //!
 //! A failed sync is fatal: every later call fails, because the kernel may have dropped the data that it could not write, and a
 //! second sync would then wrongly succeed. A failed write is fatal too, unless disk space, file descriptors or memory ran out. In
@@ -21,7 +22,7 @@
 
 use std::io;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -35,7 +36,7 @@ use tokio::sync::{oneshot, watch};
 use self::index::Index;
 use self::record::Record;
 use self::shared::{Shared, Urgency};
-use self::writer::{Completion, LogEnd, Writer};
+use self::writer::Completion;
 use super::progress::Sample;
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use agent_env::Disk;
@@ -44,10 +45,12 @@ mod allocator;
 mod changes;
 mod disk_wait;
 mod error;
+mod found;
 mod index;
 mod read;
 mod record;
 mod replay;
+mod salvage;
 mod segment;
 mod shared;
 mod space;
@@ -58,6 +61,8 @@ mod writer;
 pub(super) use changes::LogCursor;
 pub(crate) use disk_wait::DiskWait;
 pub use error::Error;
+pub(crate) use found::FoundLog;
+pub(crate) use salvage::SalvagedLog;
 pub(crate) use segment::VERSION;
 pub use space::DiskSpace;
 pub(crate) use spares::Spares;
@@ -155,104 +160,6 @@ impl Drop for Handle {
         {
             tracing::error!(target: "raft", "the log writer panicked");
         }
-    }
-}
-
-/// A log that has been read from disk and verified, but whose writer has not started yet.
-pub(crate) struct FoundLog {
-    disk: Arc<dyn Disk>,
-    folder: PathBuf,
-    options: Options,
-    index: Index,
-    /// `None` if there is no segment.
-    end: Option<LogEnd>,
-}
-
-impl FoundLog {
-    /// Reads all segments in `folder`, and changes none. Blocks.
-    pub(crate) fn read(
-        disk: Arc<dyn Disk>,
-        folder: &Path,
-        options: Options,
-    ) -> Result<Self, Error> {
-        let options = Options {
-            segment_bytes: options.segment_bytes.clamp(1024, 1024 * 1024 * 1024),
-            ..options
-        };
-        agent_env::create_dir_durably(&*disk, folder).map_err(|source| Error::CreateFolder {
-            path: folder.to_owned(),
-            source,
-        })?;
-
-        let mut found = replay::read(&*disk, folder, options.cache_bytes)?;
-        let end = found.as_mut().map(LogEnd::of);
-        let index = found.map_or_else(
-            || Index::new(segment::LogState::default(), options.cache_bytes),
-            |found| found.index,
-        );
-        Ok(Self {
-            disk,
-            folder: folder.to_owned(),
-            options,
-            index,
-            end,
-        })
-    }
-
-    /// Whether there is a segment.
-    pub(crate) fn exists(&self) -> bool {
-        self.end.is_some()
-    }
-
-    pub(crate) fn has_vote_or_entries(&self) -> bool {
-        let state = self.index.state();
-        state.vote.is_some() || state.last.is_some()
-    }
-
-    /// The last purged entry.
-    pub(crate) fn purged(&self) -> Option<LogId> {
-        self.index.state().purged
-    }
-
-    /// Starts the writer. On a disk without threads, it must be called within a tokio runtime.
-    pub(crate) fn start(self) -> Result<LogStore, Error> {
-        let Self {
-            disk,
-            folder,
-            options,
-            index,
-            end,
-        } = self;
-        let spares = Spares::find(
-            disk.clone(),
-            &folder,
-            options.segment_bytes,
-            options.spare_segments,
-        )
-        .map_err(|source| Error::ListFolder {
-            path: folder.clone(),
-            source,
-        })?;
-
-        let shared = Arc::new(Shared::new(index, spares));
-        let threaded = disk.wants_threads();
-        let writer = Writer::start(shared.clone(), disk, folder, options, end)?;
-        let thread = if threaded {
-            let thread = std::thread::Builder::new().name("wal".to_owned());
-            let handle = thread
-                .spawn(move || futures::executor::block_on(writer.run()))
-                .map_err(|source| Error::StartWriter { source })?;
-            Some(handle)
-        } else {
-            tokio::spawn(writer.run());
-            None
-        };
-        Ok(LogStore {
-            handle: Arc::new(Handle {
-                shared,
-                thread: Mutex::new(thread),
-            }),
-        })
     }
 }
 

@@ -23,9 +23,9 @@ use super::epochs::{Epochs, RECOVERY_TERMS};
 use super::identity::Identity;
 use super::known_peers::KnownPeers;
 use super::log::LogStore;
-use super::snapshot::SnapshotStore;
+use super::snapshot::{SnapshotFile, SnapshotStore};
 use super::state_machine::{load, save};
-use super::types::{LogId, SnapshotMeta, StoredMembership, Vote};
+use super::types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
 use super::{PeerNode, RaftId};
 use agent_env::{Env, text_file, write_atomic};
 use agent_state::{Stamped, Store};
@@ -494,48 +494,58 @@ pub(super) struct Replayed {
 
 impl Replayed {
     pub(super) async fn read(log: &mut LogStore, snapshots: &SnapshotStore) -> io::Result<Self> {
+        let snapshot = snapshots.latest().map_err(io::Error::other)?;
+        let mut replayed = Self::of_snapshot(snapshot.as_ref(), snapshots.wants_threads())?;
+
+        let state = log.get_log_state().await?;
+        let mut next = replayed.next_index();
+        let end = state.last_log_id.map_or(0, |id| id.index + 1);
+        while next < end {
+            let upto = end.min(next + READ_ENTRIES);
+            replayed.apply(log.reader().try_get_log_entries(next..upto).await?)?;
+            next = upto;
+        }
+        Ok(replayed)
+    }
+
+    /// The state in a snapshot, or the empty state.
+    pub(super) fn of_snapshot(snapshot: Option<&SnapshotFile>, threads: bool) -> io::Result<Self> {
         let mut replayed = Self {
             store: Store::default(),
             last: None,
             membership: StoredMembership::default(),
             known: KnownPeers::default(),
         };
-        if let Some(file) = snapshots.latest().map_err(io::Error::other)? {
+        if let Some(file) = snapshot {
             let meta = file.meta().to_raft().map_err(io::Error::other)?;
-            replayed.store = load(&file, snapshots.wants_threads())?;
+            replayed.store = load(file, threads)?;
             replayed.last = meta.last_log_id;
             replayed.set_membership(meta.last_membership);
         }
+        Ok(replayed)
+    }
 
-        let state = log.get_log_state().await?;
-        let mut next = replayed.last.map_or(0, |id| id.index + 1);
-        let end = state.last_log_id.map_or(0, |id| id.index + 1);
-        while next < end {
-            let upto = end.min(next + READ_ENTRIES);
-            for entry in log
-                .get_log_reader()
-                .await
-                .try_get_log_entries(next..upto)
-                .await?
-            {
-                replayed.last = Some(entry.log_id);
-                match entry.payload {
-                    EntryPayload::Blank => {}
-                    EntryPayload::Membership(m) => {
-                        replayed.set_membership(StoredMembership::new(Some(entry.log_id), m))
-                    }
-                    EntryPayload::Normal(payload) => {
-                        let (stamped, write) =
-                            Stamped::decode_entry(&payload.0).map_err(io::Error::other)?;
-                        replayed
-                            .store
-                            .apply_once(entry.log_id.index, &stamped, write);
-                    }
+    /// Index of the entry to apply next.
+    pub(super) fn next_index(&self) -> u64 {
+        self.last.map_or(0, |id| id.index + 1)
+    }
+
+    pub(super) fn apply(&mut self, entries: Vec<Entry>) -> io::Result<()> {
+        for entry in entries {
+            self.last = Some(entry.log_id);
+            match entry.payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Membership(membership) => {
+                    self.set_membership(StoredMembership::new(Some(entry.log_id), membership));
+                }
+                EntryPayload::Normal(payload) => {
+                    let (stamped, write) =
+                        Stamped::decode_entry(&payload.0).map_err(io::Error::other)?;
+                    self.store.apply_once(entry.log_id.index, &stamped, write);
                 }
             }
-            next = upto;
         }
-        Ok(replayed)
+        Ok(())
     }
 
     /// Sets the configuration and records its servers.

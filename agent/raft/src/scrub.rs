@@ -113,6 +113,17 @@ impl Scrub {
         self.last_repair.subscribe()
     }
 
+    /// Logs and records that a damaged file was replaced.
+    pub(super) fn record_rewrite(&self, damage: String, unix_ms: u64) {
+        let kind = RepairKind::Rewritten;
+        tracing::warn!(target: "raft", "repaired: this server has {}; check the disk: {damage}", kind.description());
+        self.record(Repair {
+            kind,
+            unix_ms,
+            damage,
+        });
+    }
+
     pub(super) fn record(&self, repair: Repair) {
         self.telemetry.record_repair(repair.kind);
         self.last_repair.send_replace(Some(repair));
@@ -321,13 +332,8 @@ impl Scrubber {
             }
         }
 
-        let kind = RepairKind::Rewritten;
-        tracing::warn!(target: "raft", "repaired: this server has {}", kind.description());
-        self.scrub.record(Repair {
-            kind,
-            unix_ms: self.env.clock.unix_ms(),
-            damage: damage.clone(),
-        });
+        self.scrub
+            .record_rewrite(damage.clone(), self.env.clock.unix_ms());
         if is_failing {
             FileState::Failing(damage)
         } else {

@@ -9,8 +9,8 @@
 //! u32 0, u64 number of sections, u32 CRC32C     trailer, with the checksum of everything before it
 //! ```
 //! A file is written under a temporary name, synced and renamed, and then the directory is synced. So a file with the name of a
-//! snapshot is complete, and a crash cannot damage it. Damage is an error: an older snapshot cannot replace the newest one,
-//! because the log may be purged up to the newest one.
+//! snapshot is complete, and a crash cannot damage it. An older snapshot can replace a damaged one only if the log still has the
+//! entries between the two.
 //!
 //! All functions here block.
 
@@ -106,6 +106,11 @@ impl Name {
             sequence: number()?,
         };
         parts.next().is_none().then_some(name)
+    }
+
+    /// The last entry that the snapshot includes.
+    pub(crate) fn last_entry(self) -> LogId {
+        LogId::new_term_index(self.term, self.index)
     }
 
     fn id(self) -> String {
@@ -273,6 +278,29 @@ impl SnapshotStore {
         };
         file.evict_cache();
         SnapshotFile::new(path, file).map(Some)
+    }
+
+    /// The names of all snapshots, oldest first.
+    pub(crate) fn names(&self) -> Result<Vec<Name>, Error> {
+        self.inner.snapshots()
+    }
+
+    /// Reads a whole snapshot from the disk, bypassing the page cache.
+    pub(crate) fn verify(&self, name: Name) -> Result<SnapshotFile, Error> {
+        let (path, file) = self.inner.open_file(name)?;
+        file.evict_cache();
+        let snapshot = SnapshotFile::new(path, file)?;
+        snapshot.read().try_for_each(|section| section.map(drop))?;
+        Ok(snapshot)
+    }
+
+    /// Removes a snapshot, so that the one before it may become the newest.
+    pub(crate) fn remove(&self, name: Name) -> Result<(), Error> {
+        let inner = &self.inner;
+        let _names = inner.names.lock();
+        inner.remove(&inner.folder.join(name.file_name()))?;
+        *inner.newest.lock() = inner.snapshots()?.pop();
+        inner.sync_folder()
     }
 
     /// Whether file operations should run on threads of their own.

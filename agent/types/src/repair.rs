@@ -20,7 +20,7 @@ pub const INFO_BLOCK: &str = "last_repair";
 pub enum RepairKind {
     /// The server moved its data aside at startup and rejoined under a new Raft ID.
     Rejoined,
-    /// The running server rewrote a damaged file from its in-memory state.
+    /// The server rewrote a damaged file from its in-memory state, or at startup from its other files.
     Rewritten,
 }
 
@@ -52,7 +52,7 @@ impl RepairKind {
     pub fn description(self) -> &'static str {
         match self {
             Self::Rejoined => "set its damaged Raft data aside, and rejoined",
-            Self::Rewritten => "replaced a damaged file with one rebuilt from its in-memory state",
+            Self::Rewritten => "replaced a damaged file with one rebuilt from its intact data",
         }
     }
 

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::{LAN_SNAPSHOT, StartError};
 use agent_config::Config;
-use agent_env::{Env, text_file, write_atomic};
+use agent_env::{Env, is_data_loss, text_file, write_atomic};
 
 /// Whether the data directory may come from a machine image, in which case its node ID is replaced. This is assumed if the agent
 /// last ran at another address, and knows no member and no cluster. If the agent has only moved, replacing the ID is harmless,
@@ -19,7 +19,7 @@ pub fn is_from_image(env: &Env, config: &Config) -> bool {
 }
 
 /// The node id: the one in the data directory, else the one of `-node-id`, else a new one. It is then stored in the
-/// data directory.
+/// data directory. A damaged file is rebuilt from the gossip snapshot.
 pub(super) fn load_or_create(env: &Env, config: &Config) -> Result<Uuid, StartError> {
     let path = config.data_dir.join("node-id");
     let failed = |action| {
@@ -33,8 +33,20 @@ pub(super) fn load_or_create(env: &Env, config: &Config) -> Result<Uuid, StartEr
     if is_from_image(env, config) {
         tracing::info!(target: "agent", "replacing the node ID: the data directory was last used at another address, by an agent that belonged to no cluster");
     } else if env.disk.exists(&path) {
-        let bytes = env.disk.read(&path).map_err(failed("read"))?;
-        let found = parse(bytes).ok_or_else(|| StartError::NodeId { path: path.clone() })?;
+        let stored = match env.disk.read(&path) {
+            Err(error) if is_data_loss(&error) => None,
+            read => parse(read.map_err(failed("read"))?),
+        };
+        let found = match stored {
+            Some(id) => id,
+            None => {
+                let pool = agent_gossip::remembered_pool(env, &config.data_dir.join(LAN_SNAPSHOT));
+                let id = pool.id.ok_or_else(|| StartError::NodeId { path: path.clone() })?;
+                write_atomic(&*env.disk, &path, id.to_string().as_bytes()).map_err(failed("write"))?;
+                tracing::warn!(target: "agent", "repaired: {} held no node ID, and now has the last one, {id}", path.display());
+                id
+            }
+        };
         return match config.node_id {
             Some(configured) if configured != found => Err(StartError::OtherNode {
                 path: config.data_dir.clone(),

@@ -17,9 +17,9 @@ use uuid::Uuid;
 use super::Epochs;
 use crate::admission::Knowledge;
 use crate::blocking::run_blocking;
-use crate::damage::{is_data_loss, newer_json_version, read_uncached};
+use crate::damage::{newer_json_version, read_uncached};
 use crate::types::LogId;
-use agent_env::{Disk, write_atomic};
+use agent_env::{Disk, is_data_loss, write_atomic};
 
 const FILE: &str = "epochs.json";
 
@@ -39,9 +39,7 @@ struct Content {
 
 /// The file cannot be read.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "cannot read {path}: {source}; if it is damaged, move it aside, and this server fetches its content from the other servers"
-)]
+#[error("cannot read {path}: {source}")]
 pub struct Error {
     path: PathBuf,
     source: io::Error,

@@ -284,8 +284,13 @@ impl SegmentAllocator {
     }
 
     fn next_path(&self) -> PathBuf {
-        self.folder.join("next.tmp")
+        next_path(&self.folder)
     }
+}
+
+/// Temporary path of a segment that is being created.
+pub(super) fn next_path(folder: &Path) -> PathBuf {
+    folder.join("next.tmp")
 }
 
 impl Drop for SegmentAllocator {

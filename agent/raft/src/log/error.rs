@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::codec;
-use crate::damage::is_data_loss;
+use agent_env::is_data_loss;
 
 /// Error of the log. Every error is fatal for a server: it must stop, not retry.
 ///
@@ -126,6 +126,15 @@ pub enum Error {
         /// The missing file.
         path: PathBuf,
     },
+    /// A segment is an earlier version of itself, and newer segments follow it. Nothing was changed.
+    #[error(
+        "corrupt log: {} is older than the log files after it. Files of two ages are mixed, as when a backup is unpacked over a data directory: unpack the backup into an empty directory",
+        .path.display()
+    )]
+    Outdated {
+        /// The older file.
+        path: PathBuf,
+    },
     /// The log was written by a newer release.
     #[error("log segment {} has format version {found}, this binary supports {}", .path.display(), super::segment::VERSION)]
     Version {
@@ -189,7 +198,7 @@ impl Error {
     /// Whether a file is corrupt. Data written by a newer release does not count as corrupt.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
-            Self::Corrupt { .. } | Self::Shortened { .. } | Self::MissingSegment { .. } => true,
+            Self::Corrupt { .. } | Self::Shortened { .. } | Self::MissingSegment { .. } | Self::Outdated { .. } => true,
             Self::ListFolder { source, .. }
             | Self::OpenSegment { source, .. }
             | Self::ReadSegment { source, .. } => is_data_loss(source),
@@ -213,6 +222,7 @@ impl Error {
             | Self::Undecodable { .. }
             | Self::Shortened { .. }
             | Self::MissingSegment { .. }
+            | Self::Outdated { .. }
             | Self::Version { .. } => io::ErrorKind::InvalidData,
             Self::OutOfOrder { .. } | Self::ResetBeforePurged { .. } | Self::TooLong { .. } => {
                 io::ErrorKind::InvalidInput

@@ -1,8 +1,11 @@
 //! Reads entries from the cache or from disk.
 
+use std::sync::Arc;
+
 use super::error::Error;
 use super::index::{EntryLocation, ReadPlan};
 use super::record::{Header, Record};
+use super::segment::Segment;
 use super::shared::Shared;
 use crate::codec::WireLogId;
 use crate::types::Entry;
@@ -22,7 +25,7 @@ pub(super) fn entries(
         if on_disk.is_empty() {
             return Ok(cached);
         }
-        match fetch(shared, &on_disk) {
+        match fetch(|number| shared.file(number), &on_disk) {
             Ok(mut entries) => {
                 entries.extend(cached);
                 return Ok(entries);
@@ -42,8 +45,8 @@ pub(super) fn entries(
     }
 }
 
-/// Reads entries from disk; adjacent ones in one read.
-fn fetch(shared: &Shared, mut locations: &[(u64, EntryLocation)]) -> Result<Vec<Entry>, Error> {
+/// Reads entries from disk; adjacent ones in one read. `file` finds a segment by its number.
+pub(super) fn fetch(file: impl Fn(u32) -> Option<Arc<Segment>>, mut locations: &[(u64, EntryLocation)]) -> Result<Vec<Entry>, Error> {
     let mut entries = Vec::with_capacity(locations.len());
     while let [(_, first), ..] = locations {
         let segment = first.segment;
@@ -58,21 +61,21 @@ fn fetch(shared: &Shared, mut locations: &[(u64, EntryLocation)]) -> Result<Vec<
             .count()
             .max(1);
         let (span, rest) = locations.split_at(count);
-        fetch_span(shared, span, &mut entries)?;
+        let segment = file(segment).ok_or(Error::Closed)?;
+        fetch_span(&segment, span, &mut entries)?;
         locations = rest;
     }
     Ok(entries)
 }
 
 fn fetch_span(
-    shared: &Shared,
+    segment: &Segment,
     locations: &[(u64, EntryLocation)],
     entries: &mut Vec<Entry>,
 ) -> Result<(), Error> {
     let (Some((_, first)), Some((_, last))) = (locations.first(), locations.last()) else {
         return Ok(());
     };
-    let segment = shared.file(first.segment).ok_or(Error::Closed)?;
     let start = u64::from(first.offset);
     let mut bytes = vec![0; usize::try_from(end(last) - start).unwrap_or(usize::MAX)];
     let read = segment.read(&mut bytes, start)?;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use super::error::Error;
 use super::index::{EntryLocation, Index};
 use super::record::{ALIGN, Record};
-use super::segment::{self, HEADER_BYTES, Header, Previous, Segment, Window};
+use super::segment::{self, HEADER_BYTES, Header, LogState, Previous, Segment, Window};
+use crate::types::Vote;
 use agent_env::Disk;
 
 /// A segment with its highest entry index, which decides when it can be removed.
@@ -36,17 +37,13 @@ pub(super) fn read(
     folder: &Path,
     cache_bytes: usize,
 ) -> Result<Option<RecoveredLog>, Error> {
-    let names = disk.read_dir(folder).map_err(|source| Error::ListFolder {
-        path: folder.to_owned(),
-        source,
-    })?;
-    let numbers: Vec<u32> = names
-        .iter()
-        .filter_map(|name| segment::number(name))
-        .collect();
+    let numbers = list(disk, folder)?;
     if let Some(gap) = numbers.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
-        return Err(Error::MissingSegment {
-            path: segment::path(folder, gap[0] + 1),
+        return Err(match open(disk, folder, gap[0]) {
+            Ok((segment, header)) if header.was_last() => Error::Outdated { path: segment.path },
+            _ => Error::MissingSegment {
+                path: segment::path(folder, gap[0] + 1),
+            },
         });
     }
 
@@ -57,7 +54,21 @@ pub(super) fn read(
     for number in later {
         replay.next(open(disk, folder, *number)?)?;
     }
-    replay.finish(folder).map(Some)
+    let log = replay.finish(folder)?;
+    check_complete(&log.index, &log.segments, folder)?;
+    Ok(Some(log))
+}
+
+/// The numbers of the segments in `folder`, oldest first.
+pub(super) fn list(disk: &dyn Disk, folder: &Path) -> Result<Vec<u32>, Error> {
+    let names = disk.read_dir(folder).map_err(|source| Error::ListFolder {
+        path: folder.to_owned(),
+        source,
+    })?;
+    Ok(names
+        .iter()
+        .filter_map(|name| segment::number(name))
+        .collect())
 }
 
 /// Opens a segment, and verifies its header.
@@ -88,6 +99,7 @@ pub(super) fn open(
 }
 
 /// Offset after the valid records of a segment.
+#[derive(Clone, Copy)]
 struct End {
     offset: u64,
     /// Batch of the last valid record.
@@ -96,29 +108,86 @@ struct End {
     complete: bool,
 }
 
-struct Replay {
+impl End {
+    /// The position before the first record of a segment.
+    fn of_header(header: &Header) -> Self {
+        Self {
+            offset: HEADER_BYTES,
+            batch: header.previous.map_or(0, |previous| previous.batch),
+            complete: true,
+        }
+    }
+}
+
+/// A record from which a replay continues after damage.
+pub(super) struct ResumePoint {
+    pub(super) offset: u64,
+    pub(super) batch: u64,
+    /// The last vote that could be read before the record.
+    pub(super) vote: Option<Vote>,
+}
+
+/// Reads consecutive segments into an index.
+pub(super) struct Replay {
     index: Index,
     segments: VecDeque<SegmentUse>,
     current: Segment,
     header: Header,
+    /// Where the replay of the current segment begins.
+    begin: End,
+    /// Whether records were skipped. The replayed state may then lack their vote, commit index or purge.
+    has_skipped: bool,
 }
 
 impl Replay {
-    fn start((current, header): (Segment, Header), cache_bytes: usize) -> Self {
+    /// Begins at the first record of a segment.
+    pub(super) fn start((current, header): (Segment, Header), cache_bytes: usize) -> Self {
         Self {
             index: Index::new(header.state.clone(), cache_bytes),
             segments: VecDeque::new(),
             current,
+            begin: End::of_header(&header),
             header,
+            has_skipped: false,
+        }
+    }
+
+    /// Begins at an entry within a segment.
+    pub(super) fn resume(
+        (current, header): (Segment, Header),
+        point: &ResumePoint,
+        cache_bytes: usize,
+    ) -> Self {
+        let state = LogState {
+            vote: point.vote,
+            ..LogState::default()
+        };
+        Self {
+            index: Index::new(state, cache_bytes),
+            segments: VecDeque::new(),
+            current,
+            header,
+            begin: End {
+                offset: point.offset,
+                batch: point.batch,
+                complete: false,
+            },
+            has_skipped: true,
         }
     }
 
     /// Replays the current segment and moves on to the next. Checks that the current segment ends at the offset that the next
     /// segment's header records.
-    fn next(&mut self, (segment, header): (Segment, Header)) -> Result<(), Error> {
+    pub(super) fn next(&mut self, (segment, header): (Segment, Header)) -> Result<(), Error> {
         let (end, used) = self.replay_current()?;
         let expected = header.previous.map(|previous| previous.end);
         if expected != Some(end.offset) {
+            let ends_early = expected > Some(end.offset) && self.check_tail(&end).is_ok();
+            if ends_early && self.header.was_last() {
+                let path = self.current.path.clone();
+                return Err(Error::Outdated { path });
+            }
+
             let expected = expected.unwrap_or(HEADER_BYTES);
             return Err(Error::corrupt(
                 &self.current.path,
@@ -128,11 +197,22 @@ impl Replay {
                 ),
             ));
         }
-        if header.state != *self.index.state() {
+
+        let continues = if self.has_skipped {
+            header.state.last == self.index.state().last
+        } else {
+            header.state == *self.index.state()
+        };
+        if !continues {
             let reason = "segment header: does not continue the segment before";
             return Err(Error::corrupt(&segment.path, 0, reason));
         }
+        if let Some(vote) = header.state.vote {
+            self.index.set_vote(vote);
+        }
+
         let done = std::mem::replace(&mut self.current, segment);
+        self.begin = End::of_header(&header);
         self.header = header;
         self.segments.push_back(SegmentUse {
             segment: Arc::new(done),
@@ -141,7 +221,8 @@ impl Replay {
         Ok(())
     }
 
-    fn finish(mut self, folder: &Path) -> Result<RecoveredLog, Error> {
+    /// Replays the current segment as the last one.
+    pub(super) fn finish(mut self, folder: &Path) -> Result<RecoveredLog, Error> {
         if self.header.has_successor {
             return Err(Error::MissingSegment {
                 path: segment::path(folder, self.header.number + 1),
@@ -157,7 +238,6 @@ impl Replay {
             segment: Arc::new(self.current),
             max_index,
         });
-        check_complete(&self.index, &self.segments, folder)?;
         Ok(RecoveredLog {
             index: self.index,
             segments: self.segments,
@@ -172,11 +252,7 @@ impl Replay {
         let segment = &self.current;
         let mut window = Window::new(segment)?;
         let mut max_index = None;
-        let mut end = End {
-            offset: HEADER_BYTES,
-            batch: self.header.previous.map_or(0, |previous| previous.batch),
-            complete: true,
-        };
+        let mut end = self.begin;
         while let Some((header, body)) = window.record(end.offset)? {
             // A torn batch can only be followed by the marker that the next start writes.
             let follows = if end.complete {

@@ -117,6 +117,11 @@ struct WireHeader {
 }
 
 impl Header {
+    /// Whether this was the last segment when the header was written. False for releases that do not record it.
+    pub(super) fn was_last(&self) -> bool {
+        self.has_full_length && !self.has_successor
+    }
+
     /// The header as it is on disk, padded with zeros.
     pub(super) fn encode(&self) -> Vec<u8> {
         let Self {
@@ -382,6 +387,8 @@ impl<'a> Window<'a> {
             if self.buffer.len() < size {
                 self.buffer.resize(size, 0);
             }
+            // A failed read may leave the buffer partly overwritten.
+            self.filled = 0;
             self.filled = self.segment.read(&mut self.buffer[..size], offset)?;
             self.base = offset;
         }

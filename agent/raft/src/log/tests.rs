@@ -14,6 +14,7 @@ use agent_env::{Keep, MemoryDisk, Random as _, SeededRandom};
 mod behaviour;
 mod crash;
 mod damage;
+mod salvage;
 mod shortage;
 mod suite;
 

@@ -16,7 +16,7 @@ use super::error::{Error, shared};
 use super::index::EntryLocation;
 use super::record::{self, Record};
 use super::replay::{RecoveredLog, SegmentUse};
-use super::segment::{HEADER_BYTES, Header, LogState, Previous};
+use super::segment::{HEADER_BYTES, Header, LogState, Previous, Segment};
 use super::shared::Shared;
 use super::{Options, allocator};
 use crate::buffer;
@@ -453,6 +453,12 @@ impl LogEnd {
             previous: found.previous(),
             state: found.index.state().clone(),
         }
+    }
+
+    /// The segment with this number.
+    pub(super) fn segment(&self, number: u32) -> Option<Arc<Segment>> {
+        let mut segments = self.segments.iter().map(|used| &used.segment);
+        segments.find(|segment| segment.number == number).cloned()
     }
 
     /// Creates the first segment. It is small, so that the first start does not wait for a long fill.

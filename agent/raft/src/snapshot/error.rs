@@ -1,9 +1,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::damage::is_data_loss;
 use crate::shortage;
-use agent_env::Shortage;
+use agent_env::{Shortage, is_data_loss};
 
 /// Error when saving or reading a snapshot.
 #[derive(Debug, thiserror::Error)]

@@ -294,3 +294,23 @@ fn records_of_a_failed_sync_are_not_read_from_the_page_cache() {
         assert_eq!(all(&store).await, [entry(1, 0, 6), entry(2, 1, 6)]);
     });
 }
+
+#[test]
+fn backup_that_is_unpacked_over_a_newer_log_is_reported_as_such() {
+    run(async {
+        let Log { disk, .. } = closed_log().await;
+        let backup = segment_files(&disk);
+        let mut store = open(&disk, &options(1024)).unwrap();
+        for index in 8..20 {
+            append(&mut store, vec![entry(1, index, 100)]).await.unwrap();
+        }
+        store.close().await;
+
+        let newer = segment_files(&disk);
+        for first_left_over in [3, 4] {
+            let disk = disk_of(&[&backup, &newer[first_left_over..]].concat());
+            let error = open(&disk, &options(1024)).map(drop).unwrap_err();
+            assert!(matches!(error, Error::Outdated { .. }), "{error}");
+        }
+    });
+}
