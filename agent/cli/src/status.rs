@@ -258,6 +258,13 @@ impl Diagnosis {
                 .any(|server| !server.healthy && server.status != "non-voter")
     }
 
+    /// The names of the servers that have not reported their log.
+    pub(super) fn unread_logs(&self) -> Vec<&str> {
+        let servers = self.servers.iter();
+        let unread = servers.filter(|server| server.last_index.is_none());
+        unread.map(|server| server.name.as_str()).collect()
+    }
+
     /// The servers that have not reported their log. A recovery treats them as lost.
     pub(super) fn servers_without_log(&self) -> Vec<LostServer> {
         let lost = |server: &Server| {

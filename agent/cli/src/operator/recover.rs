@@ -15,7 +15,7 @@ use agent_raft::recovery::LostServer;
 use agent_types::diagnosis::{self, Kind, Survivor};
 
 /// Recovers a cluster whose quorum is permanently lost. Run it on one of the remaining servers while all of them are running. It
-/// compares their logs. If this server has the most complete log, it writes raft/peers.json, so that the server is the only voter
+/// compares their logs. If this server has the latest one, it writes raft/peers.json, so that the server is the only voter
 /// after a restart. Writes that had reached only the lost servers are lost. Needs operator:read and agent:read.
 #[derive(Args)]
 pub(crate) struct Flags {
@@ -36,11 +36,15 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let (diagnosis, _) = status::fetch(&client, None).await?;
     let survivor = chosen(&diagnosis)?;
     let name = escape::line(&survivor.name);
-    writeln!(
-        io.out,
-        "{}\n{name} has the most complete log.",
-        diagnosis.servers()
-    )?;
+    writeln!(io.out, "{}", diagnosis.servers())?;
+    match &diagnosis.unread_logs()[..] {
+        [] => writeln!(io.out, "{name} has the most complete log.")?,
+        unread => writeln!(
+            io.out,
+            "{name} has the latest log that could be read. These servers were not compared, and may have later writes: {}.",
+            escape::line(&unread.join(", "))
+        )?,
+    }
     if flags::on(flags.dry_run) {
         return Ok(0);
     }

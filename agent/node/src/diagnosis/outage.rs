@@ -258,9 +258,15 @@ fn recovery(
             ),
         })];
     };
-    let text = format!(
-        "{condition}: recover on {name}, which has the most complete log (index {last_index}). {loss}"
-    );
+    let has_read_all = servers
+        .iter()
+        .all(|server| status(observed, server.id).is_some());
+    let log = if has_read_all {
+        "the most complete log"
+    } else {
+        "the latest log that could be read"
+    };
+    let text = format!("{condition}: recover on {name}, which has {log} (index {last_index}). {loss}");
     vec![
         Step::agent(text, "operator raft recover", &[]).on(&name),
         Step::manual(format!(
@@ -294,7 +300,7 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
             "Wait a few seconds. If this lasts, run `agent status` on one of these servers."
                 .to_owned(),
         )
-    } else if alive.iter().any(has_cluster) {
+    } else if alive.iter().any(|server| has_cluster(server) && status(observed, server.id).is_none()) {
         (
             format!("this agent gets no answer from the servers {}", names(&alive)),
             "Wait a few seconds. If this lasts, allow TCP to their server port (8300 by default), and check the TLS settings in the log of this agent.".to_owned(),
@@ -306,6 +312,11 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
                 "Start {} again with their data directories. Only if the data directories are lost: stop the clients and all new servers, form a new cluster with empty data directories, restore a snapshot, and start the clients again with the new servers in `retry_join`.",
                 names(&down)
             ),
+        )
+    } else if alive.iter().any(has_cluster) {
+        (
+            format!("these servers belong to a cluster, but its Raft data is lost on them: {}", names(&alive)),
+            "If another server still has the data, start it and join it. Otherwise stop these servers, and restore their data directories from a backup. Without one, run `agent operator raft set-aside` with each data directory, form a new cluster, and restore a snapshot.".to_owned(),
         )
     } else if let Some(expected) = expected {
         not_formed(expected, &alive, join)
