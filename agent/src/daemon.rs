@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use crate::config::{self, Config, Machine, Options};
 use crate::log::{self, Log};
@@ -315,9 +315,18 @@ async fn start(
     config
         .retry_join
         .extend(former_members.iter().map(ToString::to_string));
-    let bound = api::bind(env, &config).await?;
+    let mut bound = api::bind(env, &config).await?;
     let raft = raft.map_or_else(Handle::current, |raft| raft.handle.clone());
-    let node = node::start(env.clone(), config, raft).await?;
+
+    let damaged = Arc::new(Notify::new());
+    let refuse = async {
+        damaged.notified().await;
+        bound.refuse_as_damaged().await
+    };
+    let node = tokio::select! {
+        started = node::start_watched(env.clone(), config, raft, damaged.clone()) => started?,
+        never = refuse => match never {},
+    };
     Ok((node, bound))
 }
 

@@ -67,7 +67,7 @@ pub use security::certificates::LeafWatch;
 pub use security::tokens::{AgentTokens, TokenUse};
 pub use start::encryption as gossip_encryption;
 pub use start::node_id::is_from_image;
-pub use start::{NotHealed, StartError, start, start_with_gossip};
+pub use start::{NotHealed, StartError, start, start_watched, start_with_gossip};
 pub use telemetry::gauges::Gauge;
 pub use telemetry::writes::WriteTimers;
 

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
@@ -134,6 +134,17 @@ pub fn start(
     config: Config,
     raft_runtime: Handle,
 ) -> BoxFuture<'static, Result<Node, StartError>> {
+    start_watched(env, config, raft_runtime, Arc::default())
+}
+
+/// As [`start`], and notifies `damaged` if the server finds damage that it cannot repair alone. The start then takes until a
+/// leader is found.
+pub fn start_watched(
+    env: Env,
+    config: Config,
+    raft_runtime: Handle,
+    damaged: Arc<Notify>,
+) -> BoxFuture<'static, Result<Node, StartError>> {
     // Boxed, because an optimised build compiles an `async fn` again in each crate that awaits it, here with all of Raft and
     // gossip.
     Box::pin(start_speaking(
@@ -141,6 +152,7 @@ pub fn start(
         env,
         config,
         raft_runtime,
+        damaged,
     ))
 }
 
@@ -153,7 +165,7 @@ pub async fn start_with_gossip(
     let join = |env, config: Arc<Config>, id, tags| {
         std::future::ready(Ok((gossip(env, gossip_settings(&config, id, tags)), None)))
     };
-    start_with(transport::CURRENT, env, config, Handle::current(), join).await
+    start_with(transport::CURRENT, env, config, Handle::current(), Arc::default(), join).await
 }
 
 /// As [`start`], for a node that speaks these versions of the server protocol.
@@ -162,12 +174,13 @@ pub(super) async fn start_speaking(
     env: Env,
     config: Config,
     raft_runtime: Handle,
+    damaged: Arc<Notify>,
 ) -> Result<Node, StartError> {
     let threads = env.threads.clone();
     let join = move |env, config, id, tags| {
         result_of(threads.spawn_timer(start_gossip(env, config, id, tags)))
     };
-    start_with(own_versions, env, config, raft_runtime, join).await
+    start_with(own_versions, env, config, raft_runtime, damaged, join).await
 }
 
 /// Starts a node. The `join` function starts its gossip pools.
@@ -176,6 +189,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     env: Env,
     config: Config,
     raft_runtime: Handle,
+    damaged: Arc<Notify>,
     join: impl FnOnce(Env, Arc<Config>, Uuid, Tags) -> F,
 ) -> Result<Node, StartError> {
     let config = Arc::new(config);
@@ -232,6 +246,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
         };
         let (listener, consensus) = match start().await {
             Err(StartError::Raft(damage)) if damage.is_damage() => {
+                damaged.notify_one();
                 let healing = Healing {
                     env: &env,
                     server_env: &servers,

@@ -1,13 +1,14 @@
 //! HTTP API, gRPC and DNS of a running agent.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{OptionFuture, join};
+use futures::future::{OptionFuture, join, join_all};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::task::JoinHandle;
@@ -24,12 +25,16 @@ use crate::log::{Log, Monitor};
 use crate::node::Node;
 use crate::tls::{Https, Tls};
 use crate::{BUILD_DATE, REVISION, VERSION, dns, grpc};
-use agent_env::connection_limit::{LimitedListener, Protocol};
+use agent_env::connection_limit::{LimitedListener, Protocol, refuse};
 use agent_env::{Env, Listener};
 
 /// Time allowed for in-flight responses after the node has stopped, such as the response to the leave request. Blocking queries
 /// and log streams are cut off.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The response of a server that waits to heal.
+const DAMAGED_RESPONSE: &str = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\n\
+    This server has damaged Raft data, and waits for a leader. Use another server, and read this server's log.";
 
 /// Sockets that are bound but not served yet. Incoming connections wait in the backlog.
 pub(super) struct Bound {
@@ -88,6 +93,20 @@ pub(super) fn taken_default_address(config: &Config) -> Option<SocketAddr> {
 }
 
 impl Bound {
+    /// Refuses every HTTP and gRPC connection, so that callers turn to another server while this one waits to heal.
+    pub(super) async fn refuse_as_damaged(&mut self) -> Infallible {
+        let answer = join_all(self.http.iter_mut().map(async |listener| {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(refuse(stream, DAMAGED_RESPONSE));
+            }
+        }));
+        let others = [&mut self.https, &mut self.grpc, &mut self.grpc_tls];
+        let others = others.into_iter().flatten();
+        let close = join_all(others.map(async |listener| while listener.accept().await.is_ok() {}));
+        join(answer, close).await;
+        std::future::pending().await
+    }
+
     pub(super) fn serve(self, node: &Node, env: Env, log: Log, reloader: Reloader) -> Api {
         let shutdown = CancellationToken::new();
         let config = reloader.current();
