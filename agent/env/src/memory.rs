@@ -48,6 +48,7 @@ struct Inner {
     power_fails_after: Option<u64>,
     fail_next_sync: Option<io::ErrorKind>,
     capacity: Option<u64>,
+    is_copy_on_write: bool,
     sync_latency: Duration,
     sync_suspended: bool,
     out_of_descriptors: bool,
@@ -140,6 +141,11 @@ impl Inner {
         } else {
             Ok(())
         }
+    }
+
+    /// Fails if a copy-on-write disk has no space for a new version of `bytes` bytes.
+    fn check_space_for_copy(&self, bytes: u64) -> io::Result<()> {
+        self.check_space(if self.is_copy_on_write { bytes } else { 0 })
     }
 
     /// Fails if the files cannot grow by `bytes`.
@@ -293,6 +299,11 @@ impl MemoryDisk {
     /// Limits the sum of all file lengths; `None` for no limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.inner.lock().capacity = bytes;
+    }
+
+    /// Makes overwriting need free space too, as on btrfs and ZFS.
+    pub fn set_copy_on_write(&self) {
+        self.inner.lock().is_copy_on_write = true;
     }
 
     /// Sum of all file lengths.
@@ -505,6 +516,7 @@ impl File for MemoryFile {
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         self.check_space(offset + data.len() as u64)?;
+        self.disk.inner.lock().check_space_for_copy(data.len() as u64)?;
         let (_inner, mut content, power) = self.begin()?;
         content.write(data, offset);
         power.outcome()

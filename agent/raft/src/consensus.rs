@@ -404,7 +404,11 @@ impl Consensus {
     /// The leader, as far as this server knows.
     pub fn leader(&self) -> Option<RaftId> {
         let leader = self.metrics.borrow_watched().current_leader;
-        leader.filter(|id| *id != self.identity.raft_id() || !self.is_blocked())
+        if !self.is_blocked() {
+            return leader;
+        }
+        let other = leader.filter(|id| *id != self.identity.raft_id());
+        self.service.refused_leader().or(other)
     }
 
     /// Rereads this server's files at full speed, and replaces those that are damaged.
@@ -467,8 +471,11 @@ impl Consensus {
         let is_own = leader == metrics.id;
         drop(metrics);
         let is_heard = || {
-            self.service.last_append().is_some()
-                && self.network.gate.may_lead(leader, address, term)
+            let gate = &self.network.gate;
+            if self.service.refused_leader() == Some(leader) {
+                return gate.may_lead(leader, address, gate.epochs.read(Epochs::last_term));
+            }
+            self.service.last_append().is_some() && gate.may_lead(leader, address, term)
         };
         (is_own || is_heard()).then_some(address)
     }
@@ -550,7 +557,8 @@ impl Consensus {
     /// because no new leader can be elected and the remaining followers still receive its heartbeats.
     pub fn has_active_leader(&self) -> bool {
         let silence = self.last_contact();
-        silence.is_some_and(|silence| silence <= SILENCE_MAX)
+        let is_recent = silence.is_some_and(|silence| silence <= SILENCE_MAX);
+        (is_recent || self.service.refused_leader().is_some())
             && self
                 .leader()
                 .is_some_and(|leader| !self.greeter.has_lost_quorum(leader))

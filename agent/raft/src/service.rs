@@ -17,6 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::admission::{Message, Pass};
 use super::blocking::run_blocking;
 use super::codec::{WireLogId, WireVote, decode, encode};
+use super::consensus::SILENCE_MAX;
 use super::epochs::Incarnation;
 use super::gate::Gate;
 use super::greeting::Greeter;
@@ -29,7 +30,7 @@ use super::wire::{
     Admission, Route, SnapshotPart, SnapshotPartError, WireAppendResponse, WireSnapshotHead,
     WireTransfer, WireVoteRequest, WireVoteResponse, decode_append, take_hello,
 };
-use super::{TypeConfig, types};
+use super::{RaftId, TypeConfig, types};
 use crate::transport::{
     self, HANDSHAKE_TIMEOUT, Handler, IncomingCall, Negotiated, put_frame, read_frame, write_frame,
 };
@@ -59,6 +60,8 @@ pub struct Service {
     identity: Arc<Identity>,
     raft: openraft::Raft<TypeConfig, StateMachine>,
     last_append: Mutex<Option<tokio::time::Instant>>,
+    /// The last leader that was refused because the disk is full, and when.
+    refused_leader: Mutex<Option<(RaftId, tokio::time::Instant)>>,
     /// This server does not vote before this time. Before its restart it may have confirmed a leader, and that leader's lease may
     /// still be valid.
     votes_from: Option<tokio::time::Instant>,
@@ -126,6 +129,7 @@ impl Service {
             greeter,
             raft,
             last_append: Mutex::new(None),
+            refused_leader: Mutex::new(None),
             votes_from: vote_delay.map(|vote_delay| tokio::time::Instant::now() + vote_delay),
             disk_space,
             snapshots,
@@ -135,6 +139,14 @@ impl Service {
     /// When a leader's append or snapshot was last accepted.
     pub(super) fn last_append(&self) -> Option<tokio::time::Instant> {
         *self.last_append.lock()
+    }
+
+    /// The leader that keeps contacting this server while the log cannot store anything. openraft learns of a leader only by
+    /// storing a vote, and a full copy-on-write file system refuses even that.
+    pub(super) fn refused_leader(&self) -> Option<RaftId> {
+        let (leader, at) = (*self.refused_leader.lock())?;
+        let is_blocked = self.disk_space.borrow().is_blocked();
+        (is_blocked && at.elapsed() <= SILENCE_MAX).then_some(leader)
     }
 
     /// Records that the leader has just sent something.
@@ -148,14 +160,20 @@ impl Service {
     async fn admit(&self, message: &mut Bytes, adopts: bool) -> Result<Sender, Rejection> {
         let route = Route::take(message)?;
         let hello = take_hello(message)?;
-        // openraft waits for the disk; further messages would only queue up.
-        if self.disk_space.borrow().is_blocked() {
-            return Err(Rejection::Refused(DISK_FULL.to_owned()));
-        }
         self.check_route(route, adopts)?;
         let verified = self.greeter.verify(route.from, &hello).await;
         let replaced = verified.map_err(|error| Rejection::Refused(error.to_string()))?;
         self.greeter.wait_for_roll_call().await;
+
+        // openraft waits for the disk; further messages would only queue up.
+        if self.disk_space.borrow().is_blocked() {
+            let epochs = &self.network.gate.epochs;
+            let leader = epochs.read(|epochs| epochs.leader_of(epochs.last_term()));
+            if adopts && leader == Some(hello.incarnation) {
+                *self.refused_leader.lock() = Some((route.from, tokio::time::Instant::now()));
+            }
+            return Err(Rejection::Refused(DISK_FULL.to_owned()));
+        }
         Ok(Sender {
             route,
             replaced,
