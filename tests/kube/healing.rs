@@ -24,7 +24,7 @@ fn assert_never_stalled(env: &TestEnv) {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_that_starts_on_a_damaged_volume_rejoins() {
+fn a_server_that_starts_on_a_damaged_volume_repairs_it() {
     let env = TestEnv::new("damaged").without_security();
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");

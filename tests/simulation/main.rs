@@ -44,6 +44,7 @@ mod clocks;
 mod cluster;
 mod copies;
 mod datacenters;
+mod disk_faults;
 mod formation;
 mod history;
 mod host_clock;
@@ -142,6 +143,19 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         rollbacks::rolled_back_majority_cut_off,
     ),
     ("rolled_back_cluster", rollbacks::rolled_back_cluster),
+    ("log_loses_its_end", rollbacks::log_loses_its_end),
+    (
+        "restart_after_failed_sync",
+        disk_faults::restart_after_failed_sync,
+    ),
+    (
+        "only_server_is_damaged",
+        disk_faults::only_server_is_damaged,
+    ),
+    (
+        "copy_on_write_disk_is_full",
+        disk_faults::copy_on_write_disk_is_full,
+    ),
     ("old_voters_return", rollbacks::old_voters_return),
     (
         "recovery_during_partition",
@@ -230,6 +244,30 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         scenario: "rolled_back_server",
         bug: Some("no_reversion"),
         message: "follower log reversion is not allowed",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "log_loses_its_end",
+        bug: Some("idle_commit_save"),
+        message: "without committed entry",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "restart_after_failed_sync",
+        bug: Some("cached_start"),
+        message: "corrupt log",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "only_server_is_damaged",
+        bug: Some("no_salvage"),
+        message: "corrupt log",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "copy_on_write_disk_is_full",
+        bug: Some("unheard_successor"),
+        message: "forwards no write",
         seeds: 0..3,
     },
     ExpectedFailure {

@@ -166,6 +166,30 @@ pub(crate) fn rolled_back_cluster(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
+/// One follower is down while the others take writes without a pause. They crash, and one of them loses the end of its log. It
+/// does not elect a leader together with the follower, which lacks the same writes.
+pub(crate) fn log_loses_its_end(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, 4);
+    let leader = cluster.leader().expect("a formed cluster has a leader");
+    let followers: Vec<u8> = SERVERS.into_iter().filter(|s| *s != leader).collect();
+    let (damaged, lagging) = (followers[0], followers[1]);
+    cluster.run(seconds(1));
+    let earlier = cluster.back_up(damaged);
+    cluster.crash(lagging, Keep::Everything);
+    cluster.run(seconds(3));
+
+    let shortened = earlier.with_json_files_of(&cluster.back_up(damaged));
+    cluster.crash(leader, Keep::Everything);
+    roll_back(&mut cluster, &[damaged], shortened.as_slice());
+    restart_all(&mut cluster, &followers);
+    cluster.run(seconds(5));
+
+    cluster.restart(leader);
+    cluster.wait_for_voters(&SERVERS);
+    cluster.wait_for_writes(1);
+    cluster.finish(&SERVERS)
+}
+
 /// Stops a server and writes a `peers.json` that makes it the only voter. The server is not restarted.
 fn recover(cluster: &mut Cluster, survivor: u8) {
     cluster.crash(survivor, Keep::Everything);

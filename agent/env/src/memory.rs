@@ -516,7 +516,10 @@ impl File for MemoryFile {
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         self.check_space(offset + data.len() as u64)?;
-        self.disk.inner.lock().check_space_for_copy(data.len() as u64)?;
+        self.disk
+            .inner
+            .lock()
+            .check_space_for_copy(data.len() as u64)?;
         let (_inner, mut content, power) = self.begin()?;
         content.write(data, offset);
         power.outcome()

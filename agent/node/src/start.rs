@@ -165,7 +165,15 @@ pub async fn start_with_gossip(
     let join = |env, config: Arc<Config>, id, tags| {
         std::future::ready(Ok((gossip(env, gossip_settings(&config, id, tags)), None)))
     };
-    start_with(transport::CURRENT, env, config, Handle::current(), Arc::default(), join).await
+    start_with(
+        transport::CURRENT,
+        env,
+        config,
+        Handle::current(),
+        Arc::default(),
+        join,
+    )
+    .await
 }
 
 /// As [`start`], for a node that speaks these versions of the server protocol.

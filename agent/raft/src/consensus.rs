@@ -154,7 +154,9 @@ impl StartError {
             Self::Identity(error) => error.is_damage(),
             Self::Epochs(error) => error.is_damage(),
             Self::MissingSnapshot { .. } | Self::MissingLog(_) => true,
-            Self::CreateFolder { .. } | Self::Replay(_) | Self::Recovery(_) | Self::Raft(_) => false,
+            Self::CreateFolder { .. } | Self::Replay(_) | Self::Recovery(_) | Self::Raft(_) => {
+                false
+            }
         }
     }
 }

@@ -79,7 +79,8 @@ impl Storage {
         let entries = Entries::read(env, directory, &snapshots, &mut repaired)?;
         entries.check_complete(env, directory)?;
 
-        let has_data = entries.log.intact_part().has_vote_or_entries() || entries.snapshot.is_some();
+        let has_data =
+            entries.log.intact_part().has_vote_or_entries() || entries.snapshot.is_some();
         let epochs = match EpochStore::open(env.disk.clone(), directory, has_data) {
             Err(damage) if damage.is_damage() => {
                 repaired.push(damage.to_string());
@@ -108,7 +109,9 @@ impl Storage {
         }
         let log = match entries.log {
             Log::Intact(log) => log,
-            Log::Salvaged(log) => log.rewrite(identity.raft_id(), epochs.read(Epochs::last_term))?,
+            Log::Salvaged(log) => {
+                log.rewrite(identity.raft_id(), epochs.read(Epochs::last_term))?
+            }
         };
 
         let log = log.start()?;

@@ -1,4 +1,5 @@
-//! A server with damaged Raft data heals itself if the others have a quorum, and otherwise changes nothing (safety rule 26).
+//! A server with damaged Raft data repairs it from its intact files, or heals itself if the others have a quorum. Otherwise it
+//! changes nothing (safety rule 26).
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -6,6 +7,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use tests::{Agent, Cluster, SERVERS, eventually};
+
+mod each_file;
 
 const VERIFY: [&str; 3] = ["operator", "raft", "verify"];
 
@@ -144,7 +147,7 @@ fn a_running_server_repairs_damaged_files_and_reports_a_disk_that_keeps_failing(
     assert!(output.contains("A has replaced a damaged file"), "{output}");
     wait_for_report(&cluster, "A", "rewritten", "A replaced a damaged file");
 
-    // The restart proves the repair, because a single server cannot start on a damaged file.
+    // The restart proves the repair, because no earlier snapshot covers the damage.
     cluster["A"].kill();
     cluster["A"].start(&flags);
     cluster["A"].wait_for_leader();
@@ -203,6 +206,48 @@ fn server_with_a_damaged_log_refuses_to_start_until_its_peers_have_a_leader() {
 
     cluster["B"].start(&["-server"]);
     heal(&mut cluster);
+}
+
+#[test]
+fn damaged_server_refuses_requests_while_it_waits_for_a_leader() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    write(&cluster, &["A"], "key");
+    cluster["A"].kill();
+    damage_value(&cluster["A"], "key");
+
+    let absent = cluster.address("B");
+    cluster["A"].start(&["-server", "-retry-join", &absent]);
+    cluster["A"].wait_for_line("waits for a leader");
+    let reply = cluster["A"].get("/v1/status/leader");
+    assert_eq!(reply.status, 503);
+    assert!(reply.text().contains("damaged"), "{}", reply.text());
+}
+
+#[test]
+fn only_server_that_has_lost_its_log_says_so_and_can_start_over() {
+    let mut cluster = Cluster::new();
+    let server = &mut cluster["A"];
+    let flags = ["-server", "-bootstrap"];
+    server.start(&flags);
+    server.wait_for_leader();
+    server.kill();
+    fs::remove_dir_all(server.data.join("raft/wal")).expect("a log");
+
+    server.start(&flags);
+    eventually("status reports the loss", || {
+        let output = server.cli(&["status"]).stdout;
+        let text = output.split_whitespace().collect::<Vec<_>>().join(" ");
+        let is_reported = text.contains("Raft data is lost") && text.contains("raft set-aside");
+        is_reported.then_some(()).ok_or(output)
+    });
+
+    server.kill();
+    let directory = format!("-data-dir={}", server.data.display());
+    tests::run("agent", &["operator", "raft", "set-aside", &directory]).success();
+    server.start(&flags);
+    server.wait_for_leader();
 }
 
 #[test]
@@ -296,7 +341,12 @@ fn the_survivor_of_a_lost_quorum_repairs_its_files_before_the_recovery() {
     cluster["C"].wait_for_line("repaired: ");
     eventually("the recovery is prepared", || {
         let output = cluster["C"].cli(&["operator", "raft", "recover"]);
-        (output.code == Some(0)).then_some(()).ok_or(output.stderr)
+        if output.code != Some(0) {
+            return Err(output.stderr);
+        }
+        assert!(!output.stdout.contains("most complete"), "{output:?}");
+        assert!(output.stdout.contains("later writes: A, B"), "{output:?}");
+        Ok(())
     });
     cluster["C"].kill();
     cluster["C"].start(&["-server"]);

@@ -134,11 +134,11 @@ fn raft_set_aside_moves_a_corrupt_directory_and_the_server_rejoins() {
     cluster["A"].put("/v1/kv/kept", "yes");
     cluster["C"].kill();
     let raft = cluster["C"].data.join("raft");
-    fs::write(raft.join("identity.json"), "{").expect("C has a raft folder");
+    fs::write(raft.join("wal/0000000001.wal"), "").expect("C has a log");
     cluster["C"].start(&["-server", "-hcl=raft_self_heal=false"]);
     let (code, log) = cluster["C"].wait_for_exit();
     assert_eq!(code, Some(1), "{}", log.stderr());
-    assert!(log.stderr().contains("identity.json"), "{}", log.stderr());
+    assert!(log.stderr().contains("0000000001.wal"), "{}", log.stderr());
 
     let a = cluster.address("A");
     let aside = "-hcl=raft_set_aside {\n node_name = \"C\"\n token = \"t1\"\n}";

@@ -266,7 +266,8 @@ fn recovery(
     } else {
         "the latest log that could be read"
     };
-    let text = format!("{condition}: recover on {name}, which has {log} (index {last_index}). {loss}");
+    let text =
+        format!("{condition}: recover on {name}, which has {log} (index {last_index}). {loss}");
     vec![
         Step::agent(text, "operator raft recover", &[]).on(&name),
         Step::manual(format!(
@@ -300,7 +301,10 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
             "Wait a few seconds. If this lasts, run `agent status` on one of these servers."
                 .to_owned(),
         )
-    } else if alive.iter().any(|server| has_cluster(server) && status(observed, server.id).is_none()) {
+    } else if alive
+        .iter()
+        .any(|server| has_cluster(server) && status(observed, server.id).is_none())
+    {
         (
             format!("this agent gets no answer from the servers {}", names(&alive)),
             "Wait a few seconds. If this lasts, allow TCP to their server port (8300 by default), and check the TLS settings in the log of this agent.".to_owned(),

@@ -41,8 +41,11 @@ pub(super) fn load_or_create(env: &Env, config: &Config) -> Result<Uuid, StartEr
             Some(id) => id,
             None => {
                 let pool = agent_gossip::remembered_pool(env, &config.data_dir.join(LAN_SNAPSHOT));
-                let id = pool.id.ok_or_else(|| StartError::NodeId { path: path.clone() })?;
-                write_atomic(&*env.disk, &path, id.to_string().as_bytes()).map_err(failed("write"))?;
+                let id = pool
+                    .id
+                    .ok_or_else(|| StartError::NodeId { path: path.clone() })?;
+                write_atomic(&*env.disk, &path, id.to_string().as_bytes())
+                    .map_err(failed("write"))?;
                 tracing::warn!(target: "agent", "repaired: {} held no node ID, and now has the last one, {id}", path.display());
                 id
             }

@@ -10,7 +10,13 @@ impl Fixture {
     async fn start_speaking(&self, n: u8, (min, max): (u8, u8), more: &str) -> Node {
         let own = VersionRange::new(min, max);
         let runtime = tokio::runtime::Handle::current();
-        let started = start_speaking(own, Env::real(), self.config(n, more), runtime, Default::default());
+        let started = start_speaking(
+            own,
+            Env::real(),
+            self.config(n, more),
+            runtime,
+            Default::default(),
+        );
         started.await.unwrap()
     }
 

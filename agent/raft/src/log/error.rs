@@ -198,7 +198,10 @@ impl Error {
     /// Whether a file is corrupt. Data written by a newer release does not count as corrupt.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
-            Self::Corrupt { .. } | Self::Shortened { .. } | Self::MissingSegment { .. } | Self::Outdated { .. } => true,
+            Self::Corrupt { .. }
+            | Self::Shortened { .. }
+            | Self::MissingSegment { .. }
+            | Self::Outdated { .. } => true,
             Self::ListFolder { source, .. }
             | Self::OpenSegment { source, .. }
             | Self::ReadSegment { source, .. } => is_data_loss(source),

@@ -46,7 +46,10 @@ pub(super) fn entries(
 }
 
 /// Reads entries from disk; adjacent ones in one read. `file` finds a segment by its number.
-pub(super) fn fetch(file: impl Fn(u32) -> Option<Arc<Segment>>, mut locations: &[(u64, EntryLocation)]) -> Result<Vec<Entry>, Error> {
+pub(super) fn fetch(
+    file: impl Fn(u32) -> Option<Arc<Segment>>,
+    mut locations: &[(u64, EntryLocation)],
+) -> Result<Vec<Entry>, Error> {
     let mut entries = Vec::with_capacity(locations.len());
     while let [(_, first), ..] = locations {
         let segment = first.segment;

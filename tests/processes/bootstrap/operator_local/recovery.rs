@@ -133,12 +133,12 @@ fn without_self_healing_unreadable_data_is_moved_aside_only_on_request() {
     put(&cluster.server(0), "before", "1");
     assert_eq!(up.interrupt(), Some(0));
     let raft = cluster.dir().join("demo-server-2/raft");
-    fs::write(raft.join("identity.json"), "{").expect("stopped");
+    fs::write(raft.join("wal/0000000001.wal"), "").expect("stopped");
 
     // The operator names the file and stops. It moves nothing without a request.
     let output = cluster.operator("up", &["--detach"]).failure();
     assert!(output.contains("demo-server-2 exited 3 times"), "{output}");
-    assert!(output.contains("identity.json"), "{output}");
+    assert!(output.contains("0000000001.wal"), "{output}");
     assert!(raft.exists());
     cluster.write(
         "{servers: 3, config: {raft_self_heal: false}, recovery: {moveAside: {server: demo-server-2, token: first}}}",

@@ -302,7 +302,9 @@ fn backup_that_is_unpacked_over_a_newer_log_is_reported_as_such() {
         let backup = segment_files(&disk);
         let mut store = open(&disk, &options(1024)).unwrap();
         for index in 8..20 {
-            append(&mut store, vec![entry(1, index, 100)]).await.unwrap();
+            append(&mut store, vec![entry(1, index, 100)])
+                .await
+                .unwrap();
         }
         store.close().await;
 
