@@ -115,7 +115,7 @@ test: run-tests
 test-e2e: run-tests
 
 ifneq ($(filter test-all,$(MAKECMDGOALS)),)
-# The tests that store the data and names of a release are ignored, too, and so is the long search of `soak`.
+# The tests that store the data of a release are ignored, too, and so is the long search of `soak`.
 export TEST_OPTIONS := --include-ignored --skip=make_the_ --skip=wide_bounds
 export TEST_DEADLINE ?= 3h
 export PROPTEST_RNG_SEED ?= $(shell date +%Y%m%d)

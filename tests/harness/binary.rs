@@ -17,7 +17,7 @@ fn profile_dir() -> PathBuf {
 }
 
 /// The previous release. `make test-e2e` builds it.
-pub const LAST_RELEASE: &str = "0.6.0";
+pub const LAST_RELEASE: &str = "0.7.0";
 
 /// Path of the agent of an earlier release.
 ///

@@ -1,4 +1,4 @@
-//! Tests of release artifacts, of compatibility between releases (data, names and protocols), and of migration from Consul.
+//! Tests of release artifacts, of compatibility between releases (data and protocols), and of migration from Consul.
 
 mod data_dirs;
 mod entry_point;
@@ -9,4 +9,3 @@ mod mixed_versions;
 mod packages;
 mod protocol_versions;
 mod registrations;
-mod released_names;

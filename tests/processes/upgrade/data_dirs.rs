@@ -9,7 +9,7 @@
 //!   to them.
 //! - `client/` (since 0.3.0), `client.json` (since 0.4.0): a killed client's data directory, and its services and checks
 //! - `secondary/` (since 0.5.0): the data directory of a killed server of a secondary datacenter
-//! - `takeover/` (since 0.6.0): records of `agent takeover`, which a unit test of the command line reads
+//! - `takeover/` (0.6.0; 0.7.0 writes the same form): records of `agent takeover`, which a unit test of the command line reads
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -463,9 +463,11 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
         json!({"Kind": "ingress-gateway", "Name": format!("{name}-ingress"), "TLS": {"Enabled": true},
             "Listeners": [{"Port": 8443, "Protocol": "http", "Services": [{"Name": name}]}]}),
         json!({"Kind": "terminating-gateway", "Name": format!("{name}-exit"), "Services": [{"Name": "legacy", "SNI": name}]}),
-        json!({"Kind": "api-gateway", "Name": format!("{name}-api"), "Listeners": [{"Name": "l", "Port": 8080, "Protocol": "http"}]}),
-        json!({"Kind": "http-route", "Name": name, "Parents": [{"Name": format!("{name}-api")}],
-            "Rules": [{"Services": [{"Name": name}]}]}),
+        json!({"Kind": "api-gateway", "Name": format!("{name}-api"), "Listeners": [{"Name": "l", "Port": 8080, "Protocol": "http"},
+            {"Name": "grpc", "Port": 8081, "Protocol": "grpc"}, {"Name": "http2", "Port": 8082, "Protocol": "http2"}]}),
+        json!({"Kind": "http-route", "Name": name, "Parents": [{"Name": format!("{name}-api"), "SectionName": "l"}],
+            "Rules": [{"Services": [{"Name": name}],
+                "Matches": [{"Headers": [{"Match": "exact", "Name": "x-canary", "Value": "1", "Invert": true}]}]}]}),
         json!({"Kind": "jwt-provider", "Name": name, "Issuer": name, "JSONWebKeySet": {"Local": {"JWKS": "eyJrZXlzIjpbXX0="}}}),
     ] {
         put("/v1/config", entry);
@@ -488,7 +490,7 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
 
     let query = json!({"Name": name, "Service": {"Service": name}});
     write("POST", "/v1/query", query);
-    let rules = r#"key_prefix "" { policy = "read" }"#;
+    let rules = r#"{"key_prefix": {"": {"policy": "read"}}, "operator": null}"#;
     put("/v1/acl/policy", json!({"Name": name, "Rules": rules}));
     let same_name = json!([{"Name": name}]);
     put("/v1/acl/role", json!({"Name": name, "Policies": same_name}));

@@ -1,4 +1,5 @@
-//! A manual rolling upgrade from the previous release, a downgrade, and another upgrade, while clients use the cluster.
+//! A manual rolling upgrade from the previous release while clients use the cluster: two servers are upgraded and downgraded, and
+//! then all are upgraded. Once the last server is upgraded, the log may have entries that the previous release cannot read.
 
 use std::fs;
 use std::panic::resume_unwind;
@@ -121,12 +122,12 @@ fn wait_for_change(agent: &Agent, key: &str) -> JoinHandle<String> {
     })
 }
 
-/// Restarts each server with another binary, the leader last. After each restart, waits until autopilot reports all servers
+/// Restarts each of `servers` with another binary, the leader last. After each restart, waits until autopilot reports all servers
 /// healthy.
 #[track_caller]
-fn replace_servers(cluster: &mut Cluster, program: &Path) {
+fn replace_servers(cluster: &mut Cluster, servers: &[&str], program: &Path) {
     let leader = cluster.leader_among(&SERVERS);
-    let mut order = SERVERS;
+    let mut order = servers.to_vec();
     order.sort_by_key(|name| *name == leader);
     for name in order {
         cluster[name].signal(Signal::TERM);
@@ -207,13 +208,19 @@ fn servers_are_upgraded_and_downgraded_manually_under_load() {
 
     let writers = Writers::start(&cluster.http_clients(&SERVERS));
     let released = format!("agent {LAST_RELEASE}");
-    for (program, round) in [(&new, "up"), (&old, "down"), (&new, "up again")] {
+    for (servers, program, round) in [
+        (&SERVERS[..2], &new, "up"),
+        (&SERVERS[..2], &old, "down"),
+        (&SERVERS[..], &new, "up again"),
+    ] {
         cluster["D"].put("/v1/kv/round", "begins");
         let changes = ["D", "E"].map(|name| wait_for_change(&cluster[name], "round"));
-        replace_servers(&mut cluster, program);
-        for name in SERVERS {
-            assert_eq!(version(&cluster[name]) == released, program == &old);
+        replace_servers(&mut cluster, servers, program);
+        for name in servers {
+            assert_eq!(version(&cluster[*name]) == released, program == &old);
         }
+        // The downgraded servers must be able to read what a leader of this version has written.
+        cluster.make_leader("A", &SERVERS);
         cluster["A"].put("/v1/kv/round", round);
         assert_eq!(changes.map(result), [round, round]);
         if round == "up" {
