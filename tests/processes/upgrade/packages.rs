@@ -32,6 +32,15 @@ fn package(folder: &Path) -> PathBuf {
 }
 
 #[test]
+fn systemd_never_gives_up_restarting_the_agent() {
+    let unit = fs::read_to_string(source_path("deploy/debian").join(format!("{NAME}.service")));
+    let unit = unit.expect("the unit");
+    let (general, service) = unit.split_once("[Service]").expect("a service");
+    assert!(general.contains("\nStartLimitIntervalSec=0\n"));
+    assert!(service.contains("\nRestart=on-failure\nRestartSec="));
+}
+
+#[test]
 #[ignore = "make test-e2e"]
 fn the_debian_package_protects_secrets_and_does_not_conflict_with_consuls_paths() {
     let folder = tempfile::tempdir().expect("room");
