@@ -190,6 +190,16 @@ impl Agent {
         self.wait_for_exit()
     }
 
+    /// Runs `agent leave` and waits for the exit. Returns exit code and log.
+    ///
+    /// # Panics
+    /// If it is not running or does not exit.
+    #[track_caller]
+    pub fn leave(&mut self) -> (Option<i32>, Process) {
+        self.cli(&["leave"]).success();
+        self.wait_for_exit()
+    }
+
     /// Waits until the agent exits. Returns its exit code and log.
     ///
     /// # Panics

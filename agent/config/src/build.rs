@@ -249,7 +249,9 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         rejoin_after_leave: layer.rejoin_after_leave.unwrap_or(false),
         join_before_bootstrap: layer.join_before_bootstrap.unwrap_or(false),
         leave_on_terminate: layer.leave_on_terminate.unwrap_or(!server),
-        skip_leave_on_interrupt: layer.skip_leave_on_interrupt.unwrap_or(false),
+        skip_leave_on_interrupt: layer
+            .skip_leave_on_interrupt
+            .unwrap_or(server && bootstrap != Bootstrap::Alone),
         leave_drain_time,
         rpc_hold_timeout,
         raft_multiplier,

@@ -143,7 +143,7 @@ pub struct Config {
     /// Addresses to join at start, retried until one succeeds. Each entry is `HOST` or `HOST:PORT` (with an IPv6 address in
     /// brackets), or the arguments of an auto-join provider, which may contain secrets. Default none.
     pub retry_join: Vec<String>,
-    /// Pause between two attempts of `retry_join`. At least 1 ms. Default 30s.
+    /// Pause between two attempts of `retry_join`; the first pauses are shorter unless `retry_max` is set. At least 1 ms. Default 30s.
     pub retry_interval: Duration,
     /// Number of failed `retry_join` attempts after which the agent exits with code 1; 0 means unlimited. Default 0.
     pub retry_max: u32,
@@ -166,10 +166,9 @@ pub struct Config {
     pub join_before_bootstrap: bool,
     /// Whether SIGTERM triggers a graceful leave. Default true on clients, false on servers. Reloadable.
     pub leave_on_terminate: bool,
-    /// Whether SIGINT stops the agent without a graceful leave. Reloadable. Default false.
+    /// Whether SIGINT stops the agent without a graceful leave. Reloadable. Default false on clients, true on servers.
     ///
-    /// Consul's default is true on servers. Here SIGINT triggers a graceful leave on servers too
-    /// (`docs/operate/configuration.md`).
+    /// Unlike in Consul, the default is false on a server with `-bootstrap`, because the manual bootstrap ends with its leave.
     pub skip_leave_on_interrupt: bool,
     /// How long a leaving server continues to answer requests of other nodes. Key `performance.leave_drain_time`.
     /// Default 5s.

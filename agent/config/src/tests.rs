@@ -38,7 +38,7 @@ fn defaults_match_consul_except_where_documented() {
     assert_eq!(config.raft_multiplier, 5);
     assert_eq!(config.domain, "consul.");
     let server = load_with(r#", "server": true"#).expect("valid").config;
-    assert!(!server.leave_on_terminate && !server.skip_leave_on_interrupt);
+    assert!(!server.leave_on_terminate && server.skip_leave_on_interrupt);
 }
 
 #[test]

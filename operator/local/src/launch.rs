@@ -114,6 +114,10 @@ impl Local {
         if spec.has_mesh() {
             args.push(format!("-hcl=ports {{ grpc = {} }}", names::GRPC_PORT));
         }
+        if launch.server {
+            // The operator removes a server with SIGINT, and restarts it with SIGTERM.
+            args.push("-hcl=skip_leave_on_interrupt = false".to_owned());
+        }
         args.extend(spec.extra_args.iter().cloned());
         Ok(args)
     }

@@ -473,7 +473,7 @@ fn requests_to_an_unreachable_datacenter_fail_with_a_distinct_error_until_it_ret
 fn leaving_server_leaves_lan_and_wan_pools_and_requests_use_the_remaining_servers() {
     let mut both = Federation::joined();
     both.dc2["A"].put("/v1/kv/k", "v");
-    let (code, log) = both.dc2["C"].interrupt();
+    let (code, log) = both.dc2["C"].leave();
     assert_eq!(code, Some(0), "{}", log.stdout());
     both.dc2.wait_for_voters(&["A", "B"]);
     for observer in SERVERS {

@@ -289,7 +289,7 @@ fn watch_servers_follows_membership_and_ends_when_its_server_leaves() {
     let at_b = Client::of(&cluster["B"]);
     let mut leaving = at_b.open(WATCH_SERVERS, "", EMPTY);
     leaving.next().expect("servers");
-    assert_eq!(cluster["B"].interrupt().0, Some(0));
+    assert_eq!(cluster["B"].leave().0, Some(0));
     assert_eq!(leaving.next(), Err(code::UNAVAILABLE));
     assert_eq!(addresses(watch.next().expect("servers")), [a_ip]);
     cluster["A"].signal(tests::Signal::TERM);

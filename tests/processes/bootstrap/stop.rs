@@ -33,3 +33,20 @@ fn an_agent_serves_during_its_shutdown_delay_and_a_second_signal_ends_it() {
     cluster["A"].signal(Signal::TERM);
     assert_eq!(cluster["A"].wait_for_exit().0, Some(1));
 }
+
+#[test]
+fn two_of_three_servers_elect_a_leader_after_ctrl_c_on_all() {
+    let mut cluster = Cluster::formed();
+    cluster["A"].put("/v1/kv/key", "value");
+    for name in SERVERS {
+        cluster[name].interrupt();
+    }
+
+    for name in ["A", "B"] {
+        cluster[name].start(&["-server"]);
+    }
+    cluster["A"].wait_for_leader();
+    let value = cluster["A"].value("key", "consistent");
+    assert_eq!(value.as_deref(), Some("value"));
+    assert_eq!(cluster["A"].voters().map(|voters| voters.len()), Ok(3));
+}

@@ -204,7 +204,7 @@ fn old_voters_that_return_after_a_recovery_elect_no_leader() {
 fn server_without_a_quorum_names_the_missing_server_in_its_log_and_ready_response() {
     let mut cluster = Cluster::formed();
     for name in SERVERS {
-        cluster[name].interrupt();
+        cluster[name].leave();
     }
     cluster["B"].start(&["-server"]);
     let line = cluster["B"].wait_for_line("The state of C is unknown").text;
