@@ -373,17 +373,13 @@ impl<'a> Route<'a> {
     /// Server address of the leader, as known to this server or, on a client, to any server.
     ///
     /// # Errors
-    /// If the request is for another datacenter that is not reachable.
+    /// If no server of the route's datacenter responds.
     pub async fn leader_address(self) -> Result<Option<SocketAddr>, Error> {
         self.check_rate_limit(|| Operation::STATUS)?;
         if let Some(server) = self.local_server() {
             return Ok(server.active_leader_address());
         }
-        match self.call(call::Peers).await {
-            Ok(peers) => Ok(peers.leader),
-            Err(error) if self.scope.remote_datacenter.is_some() => Err(error),
-            Err(_) => Ok(None),
-        }
+        Ok(self.call(call::Peers).await?.leader)
     }
 
     /// Server addresses of the voters.

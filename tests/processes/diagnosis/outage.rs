@@ -356,3 +356,23 @@ fn a_server_with_a_full_disk_is_unhealthy_until_there_is_space() {
     wait_for_kinds(&cluster, "C", &[]);
     cluster["C"].kill();
 }
+
+#[test]
+fn status_endpoints_of_a_client_fail_only_while_no_server_responds() {
+    let codes = |cluster: &Cluster| {
+        ["leader", "peers"].map(|name| cluster["D"].get(&format!("/v1/status/{name}")).status)
+    };
+    let mut cluster = Cluster::new();
+    cluster["D"].start(&[]);
+    cluster["D"].wait_until_up();
+    assert_eq!(codes(&cluster), [500, 500]);
+
+    cluster["A"].start(&["-server"]);
+    cluster["A"].wait_until_up();
+    cluster["D"].cli(&["join", &cluster.address("A")]).success();
+    assert_eq!(codes(&cluster), [200, 200]);
+    assert_eq!(cluster["D"].leader().as_deref(), Ok(""));
+
+    cluster["A"].kill();
+    assert_eq!(codes(&cluster), [500, 500]);
+}

@@ -1,11 +1,10 @@
-//! `/v1/status/`
+//! `/v1/status/`. Both endpoints fail on a client that reaches no server, so that a probe can rely on the status code.
 
 use crate::blocking::check_scope;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
 use crate::{Api, Server};
-use agent_node as node;
 
 /// `GET /v1/status/leader`: the leader's server address, or an empty string.
 pub(crate) async fn leader<A: Api>(
@@ -24,10 +23,6 @@ pub(crate) async fn peers<A: Api>(
     request: &Request,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    // Clients use this endpoint to find out whether a cluster exists, so a missing leader yields an empty list, not an error.
-    let peers = match server.api().peer_addresses().await {
-        Err(error @ (node::Error::NoPath | node::Error::Unreachable)) => return Err(error.into()),
-        peers => peers.unwrap_or_default(),
-    };
+    let peers = server.api().peer_addresses().await?;
     Ok(server.json(&request.params, &peers))
 }

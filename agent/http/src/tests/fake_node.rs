@@ -206,8 +206,10 @@ impl Api for Arc<FakeNode> {
     }
 
     async fn peer_addresses(&self) -> Result<Vec<SocketAddr>, NodeError> {
-        self.led()?;
-        Ok(vec![address("127.0.0.1:8300"), address("127.0.0.2:8300")])
+        match self.led() {
+            Err(NodeError::NoLeader) => Ok(Vec::new()),
+            led => led.map(|()| vec![address("127.0.0.1:8300"), address("127.0.0.2:8300")]),
+        }
     }
 
     async fn raft_configuration(&self, stale: bool) -> Result<(Vec<RaftServer>, u64), NodeError> {

@@ -322,9 +322,11 @@ impl Node {
     /// Returns the health of the servers if there is a leader now. Unlike [`Node::health`], this does not wait for a leader.
     async fn current_health(&self) -> Result<Option<ClusterHealth>, Error> {
         let health = async {
-            match self.route().leader_address().await? {
-                Some(_) => self.health().await.map(Some),
-                None => Ok(None),
+            match self.route().leader_address().await {
+                Ok(Some(_)) => self.health().await.map(Some),
+                Err(error) if self.scope.remote_datacenter.is_some() => Err(error),
+                // The diagnosis explains why no server of this datacenter responds.
+                Ok(None) | Err(_) => Ok(None),
             }
         };
         match timeout(ASK_TIMEOUT, health).await {

@@ -60,8 +60,11 @@ impl CentralConfig {
         let kind = SERVICE_DEFAULTS.to_owned();
         let until_outage = async {
             let api = server.api();
-            let is_outage =
-                api.are_all_servers_silent() || matches!(api.leader_address().await, Ok(None));
+            let is_outage = api.are_all_servers_silent()
+                || matches!(
+                    api.leader_address().await,
+                    Ok(None) | Err(agent_node::Error::NoLeader | agent_node::Error::NoServers)
+                );
             if !is_outage {
                 pending::<()>().await;
             }
