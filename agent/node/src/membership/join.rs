@@ -8,9 +8,13 @@ use futures::future::join_all;
 use crate::Membership;
 use agent_config::Bootstrap;
 use agent_config::discovery;
-use agent_env::with_jitter;
+use agent_env::{doubled, with_jitter};
 use agent_gossip::{Gossip, Status};
 use agent_types::alarm::Alarm;
+
+/// Pause after the first failed join. It is short, because agents are often started together, and one listens a moment later
+/// than another.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A gossip pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,8 +177,10 @@ impl Membership {
         };
         self.retry_join(Pool::Lan, retry, joined, &report).await?;
         // Retry failed provider lookups, which may find an existing cluster that the responding nodes do not know.
+        let mut retries = 0;
         while !*self.join_attempted.borrow() {
-            tokio::time::sleep(config.retry_interval).await;
+            tokio::time::sleep(doubled(FIRST_PAUSE, config.retry_interval, retries)).await;
+            retries += 1;
             report(self.join_all(Pool::Lan, &config.retry_join).await);
         }
         self.join_again().await;
@@ -227,6 +233,11 @@ impl Membership {
             if answers.own && self.has_other_members(pool) {
                 return Ok(());
             }
+            // With `retry_max`, all pauses are equal, because users rely on the total duration of the configured attempts.
+            let interval = match max_attempts {
+                0 => doubled(FIRST_PAUSE, interval, attempts - 1),
+                _ => interval,
+            };
             let is_last = max_attempts > 0 && attempts >= max_attempts;
             match (answers.own, is_last) {
                 // In Consul, joining oneself succeeds, so this agent keeps running.
@@ -249,7 +260,6 @@ impl Membership {
                     tracing::warn!(target: "agent", "({pool}) join failed, will retry: retry_interval={interval:?}");
                 }
             }
-            // Add no jitter if `retry_max` is set, because users rely on the total duration of the configured attempts.
             let pause = match max_attempts {
                 0 => self.join_pause(interval),
                 _ => interval,
