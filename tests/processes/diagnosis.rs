@@ -5,6 +5,7 @@ mod certificates;
 mod command_line;
 mod datacenters;
 mod outage;
+mod rebuild;
 mod secured;
 mod servers;
 

@@ -209,7 +209,7 @@ impl Cluster {
         self.hosts[&number].has_lock_holder.set(true);
     }
 
-    /// Starts a graceful leave of a host, like SIGINT.
+    /// Starts a graceful leave of a host, like `agent leave`.
     pub(crate) fn leave(&self, number: u8) {
         self.send_request(number, Request::Leave);
     }

@@ -54,6 +54,7 @@ mod logs;
 mod net;
 mod other_clusters;
 mod process_faults;
+mod rebuilds;
 mod rollbacks;
 mod scenarios;
 mod server_info;
@@ -118,6 +119,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("server_is_busy", silent_servers::server_is_busy),
     ("bootstrap_expect", scenarios::bootstrap_expect),
     ("restart_before_promise", formation::restart_before_promise),
+    ("first_server_is_late", formation::first_server_is_late),
     (
         "power_loss_during_formation",
         formation::power_loss_during_formation,
@@ -163,6 +165,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ),
     ("wrong_join", other_clusters::wrong_join),
     ("address_reuse", other_clusters::address_reuse),
+    ("wiped_stray_server", rebuilds::wiped_stray_server),
+    ("all_servers_are_lost", rebuilds::all_servers_are_lost),
     ("server_turns_client", process_faults::server_turns_client),
     (
         "exhausted_descriptors",
@@ -208,6 +212,18 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         scenario: "second_bootstrap_server",
         bug: Some("double_bootstrap"),
         message: "too many clusters",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "wiped_stray_server",
+        bug: Some("kept_affiliation"),
+        message: "the voters are [1, 2]",
+        seeds: 0..6,
+    },
+    ExpectedFailure {
+        scenario: "first_server_is_late",
+        bug: Some("slow_first_retry"),
+        message: "the servers form a cluster",
         seeds: 0..3,
     },
     ExpectedFailure {

@@ -269,7 +269,7 @@ impl Clash<'_> {
                     format!("run `agent leave` on '{node}'")
                 };
                 return format!(
-                    "Start the servers of '{node}' again; or, to move it to the other cluster, {how} and start it again."
+                    "Start the servers of '{node}' again, or restore their snapshot into the other cluster. To move '{node}' there without a restore, {how} and start it again."
                 );
             }
             Some(Outsider::Stray { node, .. }) => {

@@ -7,6 +7,7 @@ mod consequences;
 mod damage;
 mod datacenters;
 mod local;
+mod lost_servers;
 mod members;
 mod non_voters;
 pub mod observed;

@@ -67,11 +67,11 @@ fn the_suggested_remedy_moves_a_client_without_servers_to_another_cluster() {
     cluster["D"].cli(&["join", &cluster.address("A")]).failure();
 
     let remedy = wait_for_problem(&cluster, "A", "foreign-cluster", "To move D");
-    remedy.run(&cluster, 2).success();
+    remedy.run(&cluster, 3).success();
     cluster["D"].wait_for_exit();
     cluster["D"].start(&[]);
     cluster["D"].wait_until_up();
-    remedy.run(&cluster, 4).success();
+    remedy.run(&cluster, 5).success();
     wait_for_kinds(&cluster, "A", &[]);
 }
 

@@ -11,7 +11,7 @@ use agent_types::diagnosis::{Problem, Step};
 
 use super::ending::status;
 use super::services::STOP_TIME_MAX;
-use super::topology::{is_remote, name};
+use super::topology::{RECOVERY_TOKEN, is_remote, name};
 use super::{Broken, Swarm};
 
 /// The first round of remedies in which the administrator gives up on voters that are running but still have not rejoined.
@@ -59,6 +59,15 @@ impl Swarm {
             "leave" => return self.run_leave(host),
             "operator raft set-aside" => return self.set_aside(host),
             "operator raft recover" => return self.recover(host).map(|()| true),
+            "force-leave" if step.command.contains("-prune") => {
+                if !self.has_only_empty_servers() {
+                    return Ok(false);
+                }
+                self.call(async move {
+                    let api = api.with_token(RECOVERY_TOKEN)?;
+                    api.force_leave(&argument, true).await
+                })
+            }
             "force-leave" if self.host_named(&argument).is_some() => return Ok(false),
             "force-leave" if step.command.contains("-wan") => return Ok(false),
             "force-leave" => self.call(async move { api.force_leave(&argument, false).await }),
@@ -96,7 +105,7 @@ impl Swarm {
             self.give_up_other_cluster(asked)
         } else if has("remove `serf/local.snapshot`") || has("set-aside -data-dir") {
             self.discard_membership(named)
-        } else if has("stop the clients and all new servers") && self.has_only_empty_servers() {
+        } else if has("restore your latest snapshot") && self.has_only_empty_servers() {
             self.start_over()
         } else if has("Restore a snapshot") && self.snapshot.is_some() && self.losses.is_empty {
             self.restore();
@@ -214,12 +223,8 @@ impl Swarm {
         })
     }
 
-    /// Forms a new cluster while the clients are stopped, and restores the snapshot.
+    /// Forms a new cluster while the clients run, and restores the snapshot.
     fn start_over(&mut self) -> Outcome {
-        for client in self.topology.clients() {
-            self.service(client).is_disabled = true;
-            self.kill(client);
-        }
         self.rebuild();
         self.restore();
         let _ = self.wait(STOP_TIME_MAX, |swarm| {

@@ -141,6 +141,24 @@ impl Driver {
                 self.belong_to(cluster);
             }
         }
+        self.release_lost_cluster();
+    }
+
+    /// Takes a server without Raft data out of its cluster once it lists no server that has data.
+    ///
+    /// Such a server belongs to a cluster only on the word of other members, which may be outdated. For example, a client may
+    /// still list this very server with the data that it has since lost. A failed server counts, as it does for the decision to
+    /// form a cluster, because it may run behind a partition.
+    fn release_lost_cluster(&mut self) {
+        if self.settings.pool == ALL_DATACENTERS || !is_server(&self.settings.tags) {
+            return;
+        }
+        let tags = self.own_tags();
+        let servers = self.view.list().servers().iter();
+        let mut all_tags = servers.map(|server| &server.tags).chain([&tags]);
+        if tags.contains_key(MEMBER_OF) && !all_tags.any(|tags| tags.contains_key(CLUSTER)) {
+            self.replace_tags(tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect());
+        }
     }
 
     /// Sends a join to a live server that turned out to belong to another cluster. The join is refused, which makes both sides

@@ -82,16 +82,21 @@ impl Driver {
             return;
         }
 
-        let cluster = cluster_of(&before);
-        if let Some(cluster) = cluster
+        if let Some(cluster) = cluster_of(&before)
             && cluster_of(&tags).is_none()
         {
             tags.insert(MEMBER_OF, cluster.to_string());
         }
+        self.replace_tags(tags);
+    }
+
+    /// Announces `tags`. Unlike [`Self::update_tags`], this can take this node out of its cluster.
+    pub(super) fn replace_tags(&mut self, tags: Tags) {
+        let before = self.own_tags();
         if tags == before {
             return;
         }
-        if cluster_of(&tags) != cluster {
+        if cluster_of(&tags) != cluster_of(&before) {
             // This node's cluster has changed, so recheck which members belong to a different cluster.
             let known = self.swim.iter_membership_state();
             self.touched.extend(known.map(|member| member.id().id));

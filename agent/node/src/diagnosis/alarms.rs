@@ -70,6 +70,11 @@ fn refused_join(
     let mut steps = vec![Step::manual(
         "If both clusters are meant to exist, correct the join address, and skip the other steps.",
     )];
+    if let Some(Outsider::Orphan { node, .. }) = outsider {
+        steps.push(Step::manual(format!(
+            "If the other cluster replaces the lost servers of {node}, restore their snapshot into it with `agent snapshot restore FILE`, and skip the other steps. Clients then move there at their next join."
+        )));
+    }
     match outsider {
         Some(Outsider::Orphan { node, has_acls: true }) => steps.extend([
             Step::manual(format!(

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use uuid::Uuid;
 
 use super::damage::is_damaged;
-use super::list;
 use super::non_voters::renew_raft_id;
 use super::observed::{member, status};
 use super::quorum::{self, Voters, has_diverged, is_stuck, is_up, silent, survivor, voter_sets};
+use super::{list, lost_servers};
 use crate::{ClusterObservations, Obstacle};
 use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
@@ -310,13 +310,7 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
             "Wait a few seconds. If this lasts, allow TCP to their server port (8300 by default), and check the TLS settings in the log of this agent.".to_owned(),
         )
     } else if down.iter().any(has_cluster) {
-        (
-            format!("no server with data is alive: {}", names(&down)),
-            format!(
-                "Start {} again with their data directories. Only if the data directories are lost: stop the clients and all new servers, form a new cluster with empty data directories, restore a snapshot, and start the clients again with the new servers in `retry_join`.",
-                names(&down)
-            ),
-        )
+        return lost_servers::problem(observed, &alive, &down);
     } else if alive.iter().any(has_cluster) {
         (
             format!("these servers belong to a cluster, but its Raft data is lost on them: {}", names(&alive)),

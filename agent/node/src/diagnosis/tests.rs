@@ -211,6 +211,32 @@ fn diagnosis_explains_why_servers_have_not_formed_a_cluster() {
     }
 }
 
+#[test]
+fn rebuild_is_advised_only_while_no_lost_server_responds() {
+    let mut cluster = Cluster::of(3);
+    cluster.without_leader();
+    cluster.lose(2, Status::Failed);
+    cluster.lose(3, Status::Left);
+    *cluster.member(1) = member_of(1, &[("expect", "3")]);
+    cluster.servers.clear();
+    let commands = |cluster: &Cluster| {
+        let steps = cluster.problems().remove(0).steps.into_iter();
+        let commands = steps.map(|step| step.command);
+        commands.filter(|line| !line.is_empty()).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        commands(&cluster),
+        ["agent force-leave -prune s2", "agent force-leave -prune s3"]
+    );
+
+    cluster.observed.statuses.push(ServerStatus {
+        id: Uuid::from_u128(2),
+        last_index: 900,
+        ..ServerStatus::default()
+    });
+    assert!(commands(&cluster).is_empty());
+}
+
 /// The change to a healthy cluster of three, the severity, and parts of the problem and of its remedy.
 type Row = (fn(&mut Cluster), Severity, &'static str, &'static str);
 

@@ -232,12 +232,23 @@ impl TokenResolver {
             "agent {name:?} {{ policy = \"write\" }}\nnode_prefix \"\" {{ policy = \"read\" }}"
         );
         // If no server with data is alive, no other token can be resolved. Grant `operator:read` in that case, so that `agent
-        // status` can explain the outage.
-        let has_data = |member: &Arc<Member>| {
-            member.status == Status::Alive && member.tags.contains_key(CLUSTER)
-        };
-        if !self.membership.servers().iter().any(has_data) {
-            rules.push_str("\noperator = \"read\"");
+        // status` can explain the outage. A new server that waits for lost servers also needs `agent force-leave`.
+        let servers = self.membership.servers();
+        let has_data = |member: &&Arc<Member>| member.tags.contains_key(CLUSTER);
+        let with_data: Vec<_> = servers.iter().filter(has_data).collect();
+        if with_data
+            .iter()
+            .all(|server| server.status != Status::Alive)
+        {
+            let is_new_server = self.config.server
+                && with_data
+                    .iter()
+                    .all(|server| server.id != self.membership.id);
+            if is_new_server && !with_data.is_empty() {
+                rules.push_str("\noperator = \"write\"");
+            } else {
+                rules.push_str("\noperator = \"read\"");
+            }
         }
         let granted = TokenRules {
             accessor: uuid::Uuid::nil(),
