@@ -8,7 +8,7 @@ use agent::config::Config;
 use agent::dns;
 use agent::http::{self, Build, Parts, Process, Server};
 use agent::metrics::{self, Metrics};
-use agent::node::{Error, Node};
+use agent::node::Node;
 use agent_client::{KvPair, KvPut};
 use agent_env::{Env, Net};
 use bytes::Bytes;
@@ -16,6 +16,8 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+
+use crate::promise::Verdict;
 
 /// Time limit for a request. After it the outcome is unknown.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -242,10 +244,7 @@ struct CreatedSession {
 /// Whether an error guarantees that the request had no effect.
 fn had_no_effect(error: &agent_client::Error) -> bool {
     match error {
-        agent_client::Error::Status { body, .. } => {
-            !body.ends_with("the outcome of the request is unknown")
-                && *body != Error::ShuttingDown.to_string()
-        }
+        agent_client::Error::Status { body, .. } => Verdict::of_error(body) != Verdict::Unknown,
         other => other.is_before_sending(),
     }
 }

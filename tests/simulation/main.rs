@@ -17,7 +17,7 @@
 //! If a fork cannot be prevented, each side is checked separately, and no data may pass between the sides
 //! (`cluster/timelines.rs`).
 //!
-//! The scenarios `swarm`, `damage` and `services` have their own clients and checks, which are described in their modules.
+//! The scenarios `swarm`, `damage`, `services` and `writes` have their own clients and checks, which are described in their modules.
 //!
 //! # Old bugs
 //! `bugs/run`, a part of `make soak`, tests the simulation itself. It builds a copy of the sources with the patches in
@@ -54,6 +54,7 @@ mod logs;
 mod net;
 mod other_clusters;
 mod process_faults;
+mod promise;
 mod rebuilds;
 mod rollbacks;
 mod scenarios;
@@ -62,6 +63,7 @@ mod services;
 mod silent_servers;
 mod swarm;
 mod watchers;
+mod writes;
 
 use std::process::ExitCode;
 
@@ -180,6 +182,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("swarm", swarm::swarm),
     ("damage", swarm::damage),
     ("services", services::services),
+    ("writes", writes::writes),
 ];
 
 /// Scenarios that must fail, so they only run as expected failures or by name.

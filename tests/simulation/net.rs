@@ -18,6 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use self::connection::Connection;
 
 mod connection;
+mod held;
 mod socket;
 
 pub(crate) use socket::{Process, SimNet};
@@ -84,6 +85,8 @@ struct HostState {
     out_of_descriptors: bool,
     /// Whether a firewall drops new connections from other hosts.
     firewalled: bool,
+    /// Whether the host's process receives nothing on the connections that it has opened to servers.
+    holds_replies: bool,
     listeners: BTreeMap<u16, AcceptQueue>,
     udp: BTreeMap<u16, DatagramQueue>,
 }

@@ -10,6 +10,7 @@
 //! | `services.rs` | restarts stopped agents, as a service manager does |
 //! | `probes.rs` | writes and reads through every agent |
 //! | `progress.rs` | checks writes, readiness and status while faults are active |
+//! | `once.rs` | checks that each write is applied once, and answered if a quorum returns in time |
 //! | `losses.rs` | the cases in which the guarantees allow data loss |
 //! | `ending.rs`, `remedies.rs` | check that after the faults the cluster recovers by itself or through the printed remedies |
 //! | `shrink.rs` | minimizes a failing plan |
@@ -32,6 +33,7 @@ use uuid::Uuid;
 use self::damage::Damages;
 use self::faults::Faults;
 use self::losses::Losses;
+use self::once::Once;
 use self::plan::{Action, Plan};
 use self::probes::Probes;
 use self::progress::Progress;
@@ -48,6 +50,7 @@ mod faults;
 mod formation;
 mod losses;
 mod manual_bootstrap;
+mod once;
 mod plan;
 mod probes;
 mod progress;
@@ -107,6 +110,12 @@ enum Broken {
     FalseSuccess,
     /// A restore has lowered an index.
     LowerIndex,
+    /// Rule 28: a write fails although its agent keeps running and a quorum returns in time.
+    FailedWrite,
+    /// Rule 28: a write is applied twice.
+    RepeatedWrite,
+    /// Rule 28: a write is applied although its caller was told that it was not.
+    RefusedButApplied,
 }
 
 /// The state of a swarm run.
@@ -128,6 +137,7 @@ struct Swarm {
     leader: Option<Leader>,
     probes: Probes,
     progress: Progress,
+    once: Once,
     losses: Losses,
     damages: Damages,
     next_check: Duration,
@@ -223,6 +233,7 @@ impl Swarm {
             leader: None,
             probes: Probes::default(),
             progress: Progress::default(),
+            once: Once::default(),
             losses: Losses::default(),
             damages: Damages::default(),
             next_check: Duration::ZERO,

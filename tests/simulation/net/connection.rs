@@ -60,6 +60,8 @@ pub(super) struct End {
     pub(super) shut: bool,
     outgoing: VecDeque<(Duration, Segment)>,
     pub(super) incoming: VecDeque<Bytes>,
+    /// Whether the process reads nothing from this end. The received data stays in the socket's buffer, even after a reset.
+    pub(super) held: bool,
     /// Number of sent bytes that the process at the other end has not read.
     pub(super) unread: usize,
     /// Delivered bytes without an acknowledgement.
@@ -84,6 +86,7 @@ impl End {
             shut: false,
             outgoing: VecDeque::new(),
             incoming: VecDeque::new(),
+            held: false,
             unread: 0,
             unacknowledged: 0,
             stalled: None,
@@ -97,7 +100,7 @@ impl End {
         self.unread < WINDOW_BYTES
     }
 
-    fn wake(&mut self) {
+    pub(super) fn wake(&mut self) {
         for waker in [self.reader.take(), self.writer.take()]
             .into_iter()
             .flatten()
@@ -114,7 +117,9 @@ impl End {
     pub(super) fn reset_and_wake(&mut self) {
         self.reset = true;
         self.outgoing.clear();
-        self.incoming.clear();
+        if !self.held {
+            self.incoming.clear();
+        }
         self.wake();
     }
 }

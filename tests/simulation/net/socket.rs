@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connection::{Connection, End, Segment};
+use super::held::is_rpc;
 use super::{AcceptQueue, DatagramQueue, Network, NetworkState};
 
 /// First port for outgoing connections.
@@ -83,6 +84,7 @@ impl SimNet {
         host_state.next_port = host_state.next_port.wrapping_add(1).max(FIRST_PORT);
         let from = SocketAddr::new(self.host, host_state.next_port);
         let mut connection = Connection::new(from, host_state.boot_id, to);
+        connection.ends[0].held = host_state.holds_replies && is_rpc(from, to);
         let id = state.serial();
         state.send(&mut connection, 0, Segment::Open);
         state.connections.insert(id, connection);
@@ -268,6 +270,10 @@ impl AsyncRead for SimStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.with(|other, end| {
+            if end.held {
+                end.reader = Some(cx.waker().clone());
+                return Poll::Pending;
+            }
             if let Some(data) = end.incoming.front_mut() {
                 let len = data.len().min(buffer.remaining());
                 buffer.put_slice(&data[..len]);

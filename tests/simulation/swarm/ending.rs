@@ -272,6 +272,7 @@ impl Swarm {
         let (keys, has_base) = found.unwrap_or_else(|error| self.fail(Broken::NotBack, error));
 
         let keys: BTreeSet<String> = keys.into_iter().collect();
+        self.check_refused_writes(&keys);
         let lost: Vec<_> = kept
             .iter()
             .filter(|(key, _)| !keys.contains(*key))

@@ -11,6 +11,7 @@ use agent_env::Random as _;
 use super::plan::Action;
 use super::topology::is_remote;
 use super::{Broken, Swarm};
+use crate::promise::{CALLER_TIMEOUT, Ticket};
 
 /// The key that is written when the cluster forms, and never changes.
 pub(super) const BASE_KEY: &str = "/v1/kv/base";
@@ -29,6 +30,7 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 const EAGER_TIME: Duration = Duration::from_millis(1500);
 const EAGER_INTERVAL: Duration = Duration::from_millis(30);
 
+/// Timeout of a read.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
@@ -53,7 +55,11 @@ struct Agent {
 }
 
 enum Probe {
-    Write { key: String, era: u64 },
+    Write {
+        key: String,
+        era: u64,
+        ticket: Ticket,
+    },
     Key,
     Service,
     OtherDatacenter,
@@ -80,18 +86,23 @@ impl Swarm {
         };
         self.probes.agents.insert(host, agent);
         self.probes.read_remote.remove(&host);
+        self.once.promise.excuse(host);
     }
 
     pub(super) fn send_probes(&mut self) {
         let now = self.now();
         let mut due = Vec::new();
         for (&host, agent) in &mut self.probes.agents {
+            let responds = self.cluster.is_up(host) && !self.faults.has(host, Action::Freeze);
             if now >= agent.next_write {
                 agent.next_write = now + INTERVAL;
                 self.probes.serial += 1;
                 let key = format!("{WRITES}{}", self.probes.serial);
                 let era = self.losses.era;
-                due.push((host, Probe::Write { key, era }));
+                if responds {
+                    let ticket = self.once.promise.send(host, key.clone(), now);
+                    due.push((host, Probe::Write { key, era, ticket }));
+                }
                 due.extend((self.topology.remote > 0).then_some((host, Probe::OtherDatacenter)));
             }
             if now >= agent.next_read && self.losses.has_base_data && !is_remote(host) {
@@ -118,7 +129,11 @@ impl Swarm {
         self.outside.spawn(async move {
             let read = async |path: &str| api.with_token(token)?.get(path).await;
             let result = match &probe {
-                Probe::Write { key, .. } => api.put(&format!("/v1/kv/{key}"), "").await,
+                Probe::Write { key, .. } => {
+                    // With check-and-set, a second copy that is applied gets the answer false.
+                    let path = format!("/v1/kv/{key}?cas=0");
+                    api.with_timeout(CALLER_TIMEOUT).put(&path, "").await
+                }
                 Probe::Key => read(&format!("{BASE_KEY}?stale&raw")).await,
                 Probe::Service => read("/v1/health/service/web?stale").await,
                 Probe::OtherDatacenter => {
@@ -145,11 +160,14 @@ impl Swarm {
             if let (Probe::Key | Probe::Service, Ok(response)) = (&probe, &result) {
                 self.check_read(host, &probe, response);
             }
+            if let Probe::Write { key, ticket, .. } = &probe {
+                self.check_creation(host, key, *ticket, &result);
+            }
             match (probe, result.and_then(Response::success)) {
                 (Probe::Key | Probe::Service, _) => {}
                 (_, Err(error)) => drop(self.probes.errors.insert(host, error.to_string())),
                 (Probe::OtherDatacenter, Ok(_)) => drop(self.probes.read_remote.insert(host, now)),
-                (Probe::Write { key, era }, Ok(_)) => {
+                (Probe::Write { key, era, .. }, Ok(_)) => {
                     self.probes.written.insert(host, now);
                     if !is_remote(host) {
                         // The servers that know the index may have been killed since they responded.

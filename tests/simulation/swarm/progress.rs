@@ -14,7 +14,7 @@ use super::{Broken, CHECK_INTERVAL, Leader, Swarm, probes};
 use crate::cluster::RaftView;
 
 /// Time limit for a working majority to accept a write (rule 13).
-const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long a server may stay ready without taking part in a write.
 const READY_TIME_MAX: Duration = Duration::from_secs(15);
@@ -38,12 +38,21 @@ impl Swarm {
     pub(super) fn check_progress(&mut self) {
         self.find_leader();
         self.check_writes();
+        self.check_failed_writes();
         self.check_readiness();
         self.check_status_of_faults();
     }
 
     pub(super) fn is_ready(&self, host: u8) -> bool {
         self.cluster.ask(host, |node| node.own_health().not_ready()) == Some(None)
+    }
+
+    /// Whether a host votes in every configuration of the last leader.
+    pub(super) fn is_voter(&self, host: u8) -> bool {
+        let both = self.leader.as_ref().zip(self.cluster.raft(host));
+        both.is_some_and(|(leader, raft)| {
+            leader.voters.iter().all(|voters| voters.contains(&raft.id))
+        })
     }
 
     /// The highest commit index in the primary datacenter.
@@ -167,14 +176,7 @@ impl Swarm {
         if self.losses.is_forked {
             return;
         }
-        let Some(leader) = &self.leader else {
-            return;
-        };
 
-        let is_voter = |host: &u8| {
-            let raft = self.cluster.raft(*host);
-            raft.is_some_and(|raft| leader.voters.iter().all(|voters| voters.contains(&raft.id)))
-        };
         let missed = self.progress.missed.take();
         for fault in &self.faults.0 {
             use Action::{Crash, Deafen, Freeze, Isolate, Mute, PowerLoss, StallDisk};
@@ -182,7 +184,7 @@ impl Swarm {
                 fault.action,
                 Crash | PowerLoss | Freeze | StallDisk | Isolate | Mute | Deafen
             ) || now - fault.since < NOTICE_TIME
-                || !fault.hosts.iter().any(is_voter)
+                || !fault.hosts.iter().any(|host| self.is_voter(*host))
             {
                 continue;
             }
