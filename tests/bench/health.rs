@@ -49,7 +49,12 @@ fn register(client: &Agent, services: usize) {
     }
 }
 
-fn start_client(cluster: &mut Cluster, name: &str, consul: Option<&str>, flags: &[&str]) {
+pub(crate) fn start_client(
+    cluster: &mut Cluster,
+    name: &str,
+    consul: Option<&str>,
+    flags: &[&str],
+) {
     let server = cluster.address("A");
     choose_program(&mut cluster[name], consul);
     cluster[name].start(&[&["-retry-join", &server], flags].concat());

@@ -6,7 +6,6 @@
 
 mod clients;
 mod datacenter;
-pub(crate) mod namespace;
 mod rest;
 mod storms;
 
@@ -26,12 +25,11 @@ const PERCENT: &str = "BENCH_HOLLOW_PERCENT";
 const MINUTE: Duration = Duration::from_secs(60);
 
 pub(crate) fn measure() -> Vec<Row> {
-    namespace::run_inside()
+    crate::namespace::run_inside("hollow")
 }
 
 /// Runs the measurement inside the network namespace.
 pub(crate) fn inside() -> Vec<Row> {
-    tests::ip("link set lo up");
     let size = setting("BENCH_HOLLOW", 20_000) as usize;
     let steps = std::env::var(STEPS).unwrap_or_else(|_| "rest,restart,outage".to_owned());
     let (mut datacenter, start) = Datacenter::start(size);

@@ -10,7 +10,7 @@ mod requests;
 use std::time::Instant;
 
 use load::{Op, Plan, VALUE_BYTES};
-use peer::{Agents, Etcd, Peer};
+use peer::{Agents, Peer};
 
 use crate::secure::Certificates;
 use crate::servers::{consul, consul_servers, servers};
@@ -18,7 +18,7 @@ use crate::setting;
 use crate::table::{Figure, Row, Who, count, row};
 use crate::usage::memory;
 
-pub(crate) use peer::{build_etcd, etcd_version};
+pub(crate) use peer::{Etcd, build_etcd, etcd_version};
 
 /// The number of keys that the loads cycle through.
 const KEYS: usize = 20_000;

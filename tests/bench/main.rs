@@ -8,6 +8,7 @@ mod catalog;
 mod cluster;
 mod cores;
 mod dns;
+mod failover;
 mod fill;
 mod health;
 mod hollow;
@@ -16,6 +17,7 @@ mod kube;
 mod kv;
 mod large;
 mod mesh;
+mod namespace;
 mod page;
 mod reader;
 mod release;
@@ -46,10 +48,11 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(20);
 type Part = (&'static str, fn() -> Vec<Row>);
 
 /// The parts of the summary table, which run when `BENCH` is not set.
-const SUMMARY: [Part; 7] = [
+const SUMMARY: [Part; 8] = [
     ("cluster", cluster::measure),
     // Runs early, because it fails without permission to trace processes.
     ("disk", slow_disk::measure),
+    ("failover", failover::measure),
     ("secure", kv::measure_secure),
     ("kv", kv::measure),
     ("watchers", waiting::measure),
@@ -79,8 +82,13 @@ fn main() -> anyhow::Result<()> {
     );
     allow_connections();
     cores::take_those_of_servers();
-    if hollow::namespace::is_inside() {
-        println!("{}", serde_json::json!(hollow::inside()));
+    if let Some(part) = namespace::part_inside() {
+        tests::ip("link set lo up");
+        let rows = match part.as_str() {
+            "failover" => failover::inside(),
+            _ => hollow::inside(),
+        };
+        println!("{}", serde_json::json!(rows));
         return Ok(());
     }
 

@@ -6,6 +6,7 @@
 mod address;
 mod agent;
 mod binary;
+mod callers;
 mod cluster;
 mod dns;
 mod envoy;
@@ -25,6 +26,7 @@ mod wait;
 pub use address::AddressBlock;
 pub use agent::{Agent, Output, copy_data, run};
 pub use binary::{LAST_RELEASE, binary, released_agent};
+pub use callers::{Caller, Calls};
 pub use cluster::{Cluster, SERVERS};
 pub use dns::{resolve, resolve_at};
 pub use envoy::{

@@ -8,6 +8,7 @@ mod connect;
 mod cut_off_server;
 mod dns;
 mod exec;
+mod failover;
 mod federation;
 pub(crate) mod grpc;
 mod huge_files;

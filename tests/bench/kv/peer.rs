@@ -1,7 +1,7 @@
 //! The compared clusters: three servers each of this project, of etcd, and of Consul if its binary is given. All run on loopback
 //! with fsync enabled.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -98,40 +98,78 @@ impl Peer for Agents {
 }
 
 /// Three etcd servers.
-pub(super) struct Etcd {
+pub(crate) struct Etcd {
     program: PathBuf,
-    /// Last bytes of their addresses, the leader's first.
-    hosts: Vec<u8>,
+    flags: &'static [&'static str],
+    /// Their addresses, the leader's first.
+    hosts: [Ipv4Addr; 3],
     /// The processes, in the same order as `hosts`.
     processes: Vec<Process>,
     folder: TempDir,
-    block: AddressBlock,
+    /// Reserves the addresses, if they are on loopback.
+    _block: Option<AddressBlock>,
 }
 
 impl Etcd {
     pub(super) fn start() -> Self {
-        let program = build_etcd();
         let block = AddressBlock::take();
+        let hosts = [1, 2, 3].map(|host| block.ip(host));
+        Self {
+            _block: Some(block),
+            ..Self::start_at(hosts, &[])
+        }
+    }
+
+    /// Starts servers at these addresses, with additional flags.
+    pub(crate) fn start_at(hosts: [Ipv4Addr; 3], flags: &'static [&'static str]) -> Self {
         let folder = tempfile::Builder::new().prefix("etcd-").tempdir();
-        let folder = folder.expect("a temporary folder");
-        let mut hosts = vec![1, 2, 3];
-        let mut processes: Vec<_> = hosts
-            .iter()
-            .map(|host| serve(&program, &block, folder.path(), *host))
-            .collect();
+        let mut etcd = Self {
+            program: build_etcd(),
+            flags,
+            hosts,
+            processes: Vec::new(),
+            folder: folder.expect("a temporary folder"),
+            _block: None,
+        };
+        etcd.processes = hosts.map(|host| etcd.serve(host)).into();
         let leader = eventually("etcd has a leader", || {
-            let leads = |host: &u8| leads(&program, &url(&block, *host, 2379));
+            let leads = |host: &Ipv4Addr| leads(&etcd.program, &url(*host, 2379));
             hosts.iter().position(leads).ok_or("none of them leads")
         });
-        processes.swap(0, leader);
-        hosts.swap(0, leader);
-        Self {
-            program,
-            hosts,
-            processes,
-            folder,
-            block,
+        etcd.processes.swap(0, leader);
+        etcd.hosts.swap(0, leader);
+        etcd
+    }
+
+    /// The process ID and the address of the first leader.
+    pub(crate) fn leader(&self) -> (u32, Ipv4Addr) {
+        (self.leader_pid(), self.hosts[0])
+    }
+
+    /// The HTTP gateways of the other servers.
+    pub(crate) fn followers(&self) -> [Http; 2] {
+        [1, 2].map(|place| Http {
+            address: SocketAddr::from((self.hosts[place], 2379)),
+        })
+    }
+
+    /// Starts or restarts a server.
+    fn serve(&self, host: Ipv4Addr) -> Process {
+        let all = self.hosts.map(|host| format!("{host}={}", url(host, 2380)));
+        let mut command = Command::new(&self.program);
+        command
+            .args(["serve", "--name", &host.to_string(), "--log-level=warn"])
+            .args(self.flags)
+            .arg("--data-dir")
+            .arg(self.folder.path().join(host.to_string()))
+            .args(["--initial-cluster", &all.join(",")]);
+        for flag in ["--listen-peer-urls", "--initial-advertise-peer-urls"] {
+            command.args([flag, &url(host, 2380)]);
         }
+        for flag in ["--listen-client-urls", "--advertise-client-urls"] {
+            command.args([flag, &url(host, 2379)]);
+        }
+        Process::start(&format!("etcd {host}"), command)
     }
 }
 
@@ -141,19 +179,19 @@ impl Peer for Etcd {
     }
 
     fn has_lost_leader(&self) -> bool {
-        !leads(&self.program, &url(&self.block, self.hosts[0], 2379))
+        !leads(&self.program, &url(self.hosts[0], 2379))
     }
 
     fn load(&self, plan: &Plan) -> Option<Reached> {
         let host = self.hosts[plan.op.server()];
-        load::etcd(&self.program, &url(&self.block, host, 2379), plan)
+        load::etcd(&self.program, &url(host, 2379), plan)
     }
 
     fn fill(&self, from: usize, to: usize) {
         let range = [format!("-from={from}"), format!("-to={to}")];
         let size = format!("-size={}", load::VALUE_BYTES);
         let status = Command::new(&self.program)
-            .args(["fill", "-endpoint", &url(&self.block, self.hosts[0], 2379)])
+            .args(["fill", "-endpoint", &url(self.hosts[0], 2379)])
             .args(range)
             .arg(size)
             .status();
@@ -166,34 +204,15 @@ impl Peer for Etcd {
     fn restart(&mut self, _keys: usize) {
         let host = self.hosts[1];
         self.processes.remove(1).kill();
-        let process = serve(&self.program, &self.block, self.folder.path(), host);
+        let process = self.serve(host);
         self.processes.insert(1, process);
         // etcd loads all keys before it responds.
-        let address: SocketAddr = self.block.socket(host, 2379);
-        wait_until_found(Http { address }, "/health?serializable=true");
+        wait_until_found(self.followers()[0], "/health?serializable=true");
     }
 }
 
-/// Starts or restarts an etcd server.
-fn serve(program: &Path, block: &AddressBlock, folder: &Path, host: u8) -> Process {
-    let all = [1, 2, 3].map(|host| format!("e{host}={}", url(block, host, 2380)));
-    let mut command = Command::new(program);
-    command
-        .args(["serve", "--name", &format!("e{host}"), "--log-level=warn"])
-        .arg("--data-dir")
-        .arg(folder.join(host.to_string()))
-        .args(["--initial-cluster", &all.join(",")]);
-    for flag in ["--listen-peer-urls", "--initial-advertise-peer-urls"] {
-        command.args([flag, &url(block, host, 2380)]);
-    }
-    for flag in ["--listen-client-urls", "--advertise-client-urls"] {
-        command.args([flag, &url(block, host, 2379)]);
-    }
-    Process::start(&format!("etcd {host}"), command)
-}
-
-fn url(block: &AddressBlock, host: u8, port: u16) -> String {
-    format!("http://{}", block.socket(host, port))
+fn url(host: Ipv4Addr, port: u16) -> String {
+    format!("http://{host}:{port}")
 }
 
 /// Version of etcd that is built.
