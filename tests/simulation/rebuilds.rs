@@ -3,12 +3,19 @@
 use agent_client::{Client, Error};
 use agent_env::Keep;
 use agent_gossip::affiliation::cluster_of;
-use agent_types::diagnosis::{self, Status};
+use agent_types::diagnosis::{self, Problem};
+use serde::Deserialize;
 
 use crate::cluster::Cluster;
 use crate::scenarios::{SERVERS, form, joining, seconds, server_joining};
 
 const SNAPSHOT: &str = "/v1/snapshot";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Status {
+    problems: Vec<Problem>,
+}
 
 /// A server has formed a cluster by mistake, and a client has joined it. Without its Raft data, the server can join the real
 /// cluster, although the client first tells it of the stray one.

@@ -228,7 +228,7 @@ async fn info_lists_both_voter_sets_while_a_removal_cannot_be_committed() {
     };
     tokio::select! {
         removed = server.consensus.remove(id) => panic!("{removed:?}"),
-        repeated = repeated => assert_eq!(repeated.0.err(), Some(Error::Unknown)),
+        repeated = repeated => assert_eq!(repeated.0.err(), Some(Error::TIMEOUT)),
     }
     let raft = raft();
     assert_eq!(raft["voters_incoming"], stays);

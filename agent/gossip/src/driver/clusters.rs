@@ -154,9 +154,12 @@ impl Driver {
             return;
         }
         let tags = self.own_tags();
-        let servers = self.view.list().servers().iter();
-        let mut all_tags = servers.map(|server| &server.tags).chain([&tags]);
-        if tags.contains_key(MEMBER_OF) && !all_tags.any(|tags| tags.contains_key(CLUSTER)) {
+        let servers = self.view.list().servers();
+        let has_data = tags.contains_key(CLUSTER)
+            || servers
+                .iter()
+                .any(|server| server.tags.contains_key(CLUSTER));
+        if tags.contains_key(MEMBER_OF) && !has_data {
             self.replace_tags(tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect());
         }
     }
