@@ -44,7 +44,7 @@ impl Run {
         self.command(|| Kind::Node.creation(SESSION_NODE, ""));
         let session = self.command(|| Kind::Session.creation("locks", ""));
         self.load.session = session["ID"].as_str().expect("an ID").to_owned();
-        // Time for the second datacenter to replicate the token.
+        // Time for the second datacenter to replicate the policy.
         self.pause(Duration::from_secs(2));
     }
 
@@ -93,7 +93,6 @@ impl Run {
             settings["acl"] = json!({
                 "enabled": true,
                 "default_policy": "deny",
-                "enable_token_replication": is_remote(host),
                 "tokens": tokens,
             });
         }

@@ -9,10 +9,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -63,6 +64,8 @@ struct Monitor {
 struct Times {
     last_request: Instant,
     next_ping: Instant,
+    /// Whether a non-blocking request was sent since the last response.
+    has_unanswered_call: bool,
 }
 
 /// A request's handle on a monitor. The server is pinged for as long as one exists.
@@ -198,6 +201,7 @@ impl Monitor {
             times: Mutex::new(Times {
                 last_request: now,
                 next_ping: now + PING_DELAY,
+                has_unanswered_call: false,
             }),
             rescheduled: Notify::new(),
             responded: Notify::new(),
@@ -207,14 +211,19 @@ impl Monitor {
     fn record_request(&self, request: &Request, now: Instant) {
         let mut times = self.times.lock();
         times.last_request = now;
-        if !request.unwrapped().1.is_blocking() && now + PING_DELAY < times.next_ping {
+        let is_call = !request.unwrapped().1.is_blocking();
+        times.has_unanswered_call |= is_call;
+        if is_call && now + PING_DELAY < times.next_ping {
             times.next_ping = now + PING_DELAY;
             self.rescheduled.notify_one();
         }
     }
 
     fn record_response(&self) {
-        self.times.lock().next_ping = Instant::now() + PING_INTERVAL;
+        let mut times = self.times.lock();
+        times.next_ping = Instant::now() + PING_INTERVAL;
+        times.has_unanswered_call = false;
+        drop(times);
         self.responded.notify_waiters();
     }
 
@@ -259,16 +268,32 @@ impl Pinger {
     /// Pings the server, and marks it as silent and then as down if it does not respond. Returns when the monitor has been
     /// removed.
     async fn follow_silence(&self) {
+        let mut report = pin!(self.report_silence().fuse());
         tokio::select! {
             biased;
             () = self.ping_until_unused() => return,
-            () = self.report_silence() => {}
+            () = &mut report => {}
+            () = self.until_call_is_stuck() => {}
         }
 
-        // Replace the connection. After a partition heals, a new connection works sooner than TCP's retransmission on the old
-        // one.
+        // Replace the connection. A firewall may have forgotten it. And after a partition heals, a new connection works sooner than
+        // TCP's retransmission on the old one.
         self.pool.retire_connection(self.server);
-        self.ping_until_unused().await;
+        let mut ping = pin!(self.ping_until_unused());
+        tokio::select! {
+            biased;
+            () = &mut ping => {}
+            () = report => ping.await,
+        }
+    }
+
+    /// Waits until the server is silent and a non-blocking request waits for it. Blocking queries do not count, so that a busy
+    /// server does not get a new connection from every client.
+    async fn until_call_is_stuck(&self) {
+        sleep(SILENCE_TIME).await;
+        while !self.monitor.times.lock().has_unanswered_call {
+            sleep(PING_DELAY).await;
+        }
     }
 
     /// Pings the server until the monitor is unused. Continues for a while after the last request, so that later requests need

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use crate::{Error, Route, Server};
 use agent_acl::login::{
@@ -14,7 +13,9 @@ use agent_acl::login::{
     apply_binding_rules, identity_of, token_name,
 };
 use agent_rpc::{Answer, call};
-use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Outcome, Store, WriteId};
+use agent_state::{
+    ANONYMOUS_ACCESSOR, AclCommand, AclMethod, AclToken, Command, Outcome, Store, WriteId,
+};
 
 mod error;
 mod key_sets;
@@ -146,21 +147,14 @@ impl Server {
             return Err(refused(method, why));
         }
         self.propose_acl(step, write, deadline).await?;
-        self.login_response(token.accessor)
+        let stored = self.shared.load().acl().token(&token.accessor);
+        Ok(self.login_response(stored.map_or(token, Arc::unwrap_or_clone)))
     }
 
-    /// The answer to the login that has created a token.
-    pub(crate) fn login_response(&self, accessor: Uuid) -> Result<Answer, Error> {
-        let store = self.shared.load();
-        let Some(token) = store.acl().token(&accessor).map(Arc::unwrap_or_clone) else {
-            let why = "Permission denied: the new token was deleted during the login, log in again";
-            return Err(Error::Denied(why.into()));
-        };
-        let names = store.acl().names_of(&token);
-        Ok(Answer::LoginResponse(Box::new(LoginResponse {
-            token,
-            names,
-        })))
+    /// The answer to the login that has created `token`.
+    pub(crate) fn login_response(&self, token: AclToken) -> Answer {
+        let names = self.shared.load().acl().names_of(&token);
+        Answer::LoginResponse(Box::new(LoginResponse { token, names }))
     }
 
     /// Answers [`call::Logout`], as the leader.

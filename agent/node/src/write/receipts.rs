@@ -60,7 +60,10 @@ impl Server {
                 Err(Error::Refused(text))
             }
             (WriteKind::Logout, _) => Ok(Answer::Done),
-            (WriteKind::Login, _) => self.login_response(receipt.token.unwrap_or_default()),
+            (WriteKind::Login, _) => {
+                let token = receipt.token().ok_or(Error::UNEXPECTED_RESPONSE)?;
+                Ok(self.login_response(token))
+            }
         }
     }
 }

@@ -128,7 +128,7 @@ pub enum Error {
     },
     /// A segment is an earlier version of itself, and newer segments follow it. Nothing was changed.
     #[error(
-        "corrupt log: {} is older than the log files after it. Files of two ages are mixed, as when a backup is unpacked over a data directory: unpack the backup into an empty directory",
+        "{} is older than the log files after it. Files of two ages are mixed, as when a backup is unpacked over a data directory: unpack the backup into an empty directory",
         .path.display()
     )]
     Outdated {

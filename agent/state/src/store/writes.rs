@@ -14,7 +14,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{AclCommand, Command, Outcome, Refusal, Stamped, Store};
+use super::{AclCommand, AclToken, Command, Outcome, Refusal, Stamped, Store};
 
 /// The era of a state that has seen no write with an ID.
 const FIRST_ERA: u64 = 1;
@@ -46,8 +46,16 @@ pub enum WriteCommand {
 pub struct Receipt {
     /// The outcome of the first copy.
     pub outcome: Outcome,
-    /// Accessor ID of the token that the write stored. A login needs it, because the leader generates a token for each copy.
-    pub token: Option<Uuid>,
+    /// The token that the write stored, and apart from it its name, which the encoding of a token lacks.
+    token: Option<Box<(AclToken, String)>>,
+}
+
+impl Receipt {
+    /// The token that the write stored. A login needs it, because the leader generates a token for each copy.
+    pub fn token(&self) -> Option<AclToken> {
+        let (token, name) = self.token.as_deref()?.clone();
+        Some(AclToken { name, ..token })
+    }
 }
 
 /// What the state knows about a write.
@@ -126,12 +134,15 @@ impl Store {
             Command::Ca(_) if outcome == Outcome::Bool(false) => return outcome,
             Command::Acl(
                 AclCommand::SetToken { token, .. } | AclCommand::SetNamedToken { token, .. },
-            ) => Some(token.accessor),
+            ) => self.acl().token(&token.accessor),
             _ => None,
         };
         let receipt = Receipt {
             outcome: outcome.clone(),
-            token,
+            token: token.map(Arc::unwrap_or_clone).map(|mut token| {
+                let name = std::mem::take(&mut token.name);
+                Box::new((token, name))
+            }),
         };
         self.tables.writes.record(id, Some(Arc::new(receipt)));
         outcome
