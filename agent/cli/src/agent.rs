@@ -535,12 +535,13 @@ pub(crate) mod tests {
         ] {
             assert!(diff.restart.contains(&key), "{key}");
         }
-        // A server does not leave on SIGTERM by default.
+        // A server does not leave on a signal by default.
         assert_eq!(
             diff.live,
             [
                 "node_meta",
                 "leave_on_terminate",
+                "skip_leave_on_interrupt",
                 "dns_config and recursors",
                 "log_level"
             ]

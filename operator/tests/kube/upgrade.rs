@@ -1,4 +1,4 @@
-//! An upgrade of the operator continues a rollout that release 0.6.0 has stored. That release wrote the files in `upgrade/`.
+//! An upgrade of the operator continues a rollout that an earlier release has stored. Each release wrote its files in `upgrade/`.
 
 use serde_json::{Value, json};
 
@@ -11,20 +11,28 @@ use crate::timeline::Timeline;
 
 const ROLLOUT: &str = "consulcluster.dev/rollout";
 
-/// Replaces the stored rollout by a trial of release 0.6.0 with the same change and time.
-fn store_trial(world: &mut World, mut trial: Value) {
+/// Replaces the stored rollout by a record of an earlier release, with the same change and time.
+fn store(world: &mut World, mut old: Value) {
     let note = &mut world.edit("statefulsets", "demo-server")["metadata"]["annotations"][ROLLOUT];
     let record: Value = serde_json::from_str(note.as_str().unwrap()).unwrap();
-    trial["target"]["template"] = record["rollout"]["change"]["template"].clone();
-    trial["since"] = record["since"].clone();
-    *note = json!(trial.to_string());
+    let change = match old.get_mut("rollout") {
+        Some(rollout) => &mut rollout["change"],
+        None => &mut old["target"],
+    };
+    change["template"] = record["rollout"]["change"]["template"].clone();
+    old["since"] = record["since"].clone();
+    *note = json!(old.to_string());
 }
 
 #[tokio::test]
 async fn rollout_begun_by_an_older_operator_continues_without_restarting_updated_servers() {
+    assert_continues(include_str!("upgrade/0.6.0/second-turn.json")).await;
+    assert_continues(include_str!("upgrade/0.7.0/second-turn.json")).await;
+}
+
+async fn assert_continues(record: &str) {
     let (platform, _) = in_the_second_turn().await;
-    let trial = serde_json::from_str(include_str!("upgrade/second-turn.json")).unwrap();
-    store_trial(&mut platform.world(), trial);
+    store(&mut platform.world(), serde_json::from_str(record).unwrap());
     let before = server_uids(&platform.world());
     let failing = platform.fork();
 
@@ -49,11 +57,14 @@ async fn rollout_that_failed_under_an_older_operator_restarts_nothing_until_a_re
     let (start, mut timeline) = edited(json!({"env": Flaw::Exits(5).env()})).await;
     timeline.until("the rollback", 180, is_rolled_back).await;
 
-    for retry in ["never", "afterProbe"] {
+    let trial = include_str!("upgrade/0.6.0/failed.json");
+    for (record, last_words) in [
+        (trial, "-no-such-flag"),
+        (&trial.replace("never", "afterProbe"), "-no-such-flag"),
+        (include_str!("upgrade/0.7.0/failed.json"), "Request finished"),
+    ] {
         let platform = start.fork();
-        let mut trial: Value = serde_json::from_str(include_str!("upgrade/failed.json")).unwrap();
-        trial["failure"]["retry"] = json!(retry);
-        store_trial(&mut platform.world(), trial);
+        store(&mut platform.world(), serde_json::from_str(record).unwrap());
         let before = server_uids(&platform.world());
 
         let mut timeline = Timeline::new(&platform);
@@ -63,7 +74,7 @@ async fn rollout_that_failed_under_an_older_operator_restarts_nothing_until_a_re
             platform
                 .world()
                 .condition("Stalled")
-                .contains("-no-such-flag")
+                .contains(last_words)
         );
 
         annotate(&platform, RETRY, "1");
