@@ -97,6 +97,11 @@ impl FeatureGate {
     }
 }
 
+/// A feature that the state uses, and that a server lacks.
+pub(crate) fn unreadable_feature(store: &Store, server: &Member) -> Option<Feature> {
+    Feature::all().find(|feature| store.uses(*feature) && !server.tags.contains_key(feature.tag()))
+}
+
 /// Whether all servers that are alive have a gossip tag.
 pub fn all_servers_support(members: &[Arc<Member>], tag: &str) -> bool {
     members

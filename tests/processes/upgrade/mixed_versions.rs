@@ -248,3 +248,22 @@ fn servers_are_upgraded_and_downgraded_manually_under_load() {
     }
     assert_no_alarms(&cluster);
 }
+
+#[test]
+#[ignore = "make test-e2e"]
+fn server_that_cannot_read_the_data_becomes_a_peer_only_after_its_upgrade() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    cluster["A"].put("/v1/kv/key", "value");
+
+    let join = format!("-retry-join={}", cluster.address("A"));
+    cluster["B"].set_program(&released_agent(LAST_RELEASE));
+    cluster["B"].start(&["-server", &join]);
+    cluster["A"].wait_for_line("cannot read this cluster's data: upgrade it");
+
+    cluster["B"].kill();
+    cluster["B"].set_program(&binary("agent"));
+    cluster["B"].start(&["-server", &join]);
+    cluster.wait_for_voters(&["A", "B"]);
+}

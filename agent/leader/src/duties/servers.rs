@@ -4,6 +4,7 @@ use tokio::time::Instant;
 
 use super::{Duties, LeadershipState};
 use crate::backoff::Subject;
+use crate::feature_gate::unreadable_feature;
 use crate::peers::{Change, Policy, View, next_change};
 use agent_raft::Consensus;
 
@@ -34,6 +35,18 @@ impl Duties {
         if state.backoff.is_paused(&subject, Instant::now()) {
             return false;
         }
+        if let Change::AddLearner { node, .. } = &change
+            && let Some(member) = view.members.iter().find(|member| member.id == node.node_id)
+            && let Some(feature) = unreadable_feature(&self.shared.load(), member)
+        {
+            let why = format!(
+                "its version lacks the feature {}, and cannot read this cluster's data: upgrade it",
+                feature.tag()
+            );
+            state.record(subject, Some(&why));
+            return true;
+        }
+
         state.history.note(&change, view.last_index, view.matched);
         state.backoff.set_in_progress(&subject, true);
         let change = apply(self.consensus.clone(), change);
