@@ -536,6 +536,8 @@ pub enum Refusal {
     AclChanged,
     /// This copy of a write came too late to be applied.
     ExpiredWrite,
+    /// An earlier copy of this transaction was applied, and its results were too large to keep.
+    ResultsDropped,
 }
 
 /// Why a command or a snapshot cannot be deserialised.

@@ -14,10 +14,17 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::size::encoded_len;
 use super::{AclCommand, AclToken, Command, Outcome, Refusal, Stamped, Store};
 
 /// The era of a state that has seen no write with an ID.
 const FIRST_ERA: u64 = 1;
+
+/// An outcome up to this size is always kept. Only a transaction that reads can have a larger one.
+const SMALL_OUTCOME_BYTES: u64 = 64 << 10;
+
+/// Maximum total size of the larger outcomes. The quota does not count them, but every snapshot has them.
+const LARGE_OUTCOMES_BYTES_MAX: u64 = 32 << 20;
 
 /// Identifies a write and all its copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +53,8 @@ pub enum WriteCommand {
 pub struct Receipt {
     /// The outcome of the first copy.
     pub outcome: Outcome,
+    /// The size of the outcome if it is large, and otherwise 0.
+    large_bytes: u64,
     /// The token that the write stored, and apart from it its name, which the encoding of a token lacks.
     token: Option<Box<(AclToken, String)>>,
 }
@@ -137,8 +146,10 @@ impl Store {
             ) => self.acl().token(&token.accessor),
             _ => None,
         };
+        let (kept, large_bytes) = self.tables.writes.outcome_to_keep(&outcome);
         let receipt = Receipt {
-            outcome: outcome.clone(),
+            outcome: kept,
+            large_bytes,
             token: token.map(Arc::unwrap_or_clone).map(|mut token| {
                 let name = std::mem::take(&mut token.name);
                 Box::new((token, name))
@@ -186,6 +197,25 @@ impl Writes {
         } else {
             WriteStatus::Expired
         }
+    }
+
+    /// The outcome for a new receipt, and its size if that is large.
+    fn outcome_to_keep(&self, outcome: &Outcome) -> (Outcome, u64) {
+        let bytes = match outcome {
+            Outcome::Txn(results) => encoded_len(results),
+            _ => 0,
+        };
+        if bytes <= SMALL_OUTCOME_BYTES {
+            return (outcome.clone(), 0);
+        }
+
+        let receipts = self.slots.values().filter_map(|last| last.receipt.as_ref());
+        let kept: u64 = receipts.map(|receipt| receipt.large_bytes).sum();
+        if kept + bytes <= LARGE_OUTCOMES_BYTES_MAX {
+            return (outcome.clone(), bytes);
+        }
+        let text = "the transaction was applied, but its results were lost in a failover: read the data again";
+        (Outcome::refuse(Refusal::ResultsDropped, text), 0)
     }
 
     fn record(&mut self, id: WriteId, receipt: Option<Arc<Receipt>>) {

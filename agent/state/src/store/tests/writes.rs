@@ -144,3 +144,32 @@ fn receipts_are_hashed_and_survive_a_restore_but_are_not_saved() {
     assert_eq!(create(&mut f, "k", "", id(0, 1, 1)), CREATED);
     assert_eq!(f.get("k"), None);
 }
+
+#[test]
+fn large_results_are_kept_up_to_a_limit_and_their_transactions_are_still_applied_once() {
+    let mut f = Fixture::new();
+    for number in 0..24 {
+        f.set(&format!("tree/{number}"), &"v".repeat(500_000));
+    }
+    let mut read_and_write = |slot| {
+        let key = "tree/".to_owned();
+        let read = KvRead::GetTree;
+        let set = KvCommand {
+            key: "written".to_owned(),
+            op: KvOp::Set(write("1")),
+        };
+        let command = Command::Txn(vec![TxnOp::KvRead { key, read }, TxnOp::Kv(set)]);
+        let stamped = Stamped {
+            unix_ms: 1,
+            command,
+        };
+        let index = f.store.last_index() + 1;
+        f.store.apply_once(index, &stamped, Some(id(slot, 1, 1)))
+    };
+
+    let first = [0, 1, 2].map(&mut read_and_write);
+    assert!(matches!(first[2], Outcome::Txn(_)));
+    let repeated = [0, 1, 2].map(&mut read_and_write);
+    assert!(repeated[..2] == first[..2]);
+    assert_eq!(refusal(&repeated[2]).0, Refusal::ResultsDropped);
+}
