@@ -80,8 +80,7 @@ pub(crate) fn two_leaders_crash(seed: u64) -> u64 {
     cluster.digest()
 }
 
-/// The leader's process is frozen for 4 s. Watchers and new writes move to another server within 3 s, and the writes in flight
-/// succeed.
+/// The leader's process is frozen for 4 s. Watchers, new writes and the writes in flight move to another server within 3 s.
 pub(crate) fn leader_pauses(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
@@ -98,19 +97,14 @@ pub(crate) fn leader_pauses(seed: u64) -> u64 {
     cluster.run(Duration::from_millis(600));
     change(&cluster, CLIENT, "key", &later);
     wait_for_all(&mut cluster, Duration::from_millis(2400), &later);
-    cluster.run(end - cluster.now());
-    assert_eq!(
-        in_flight.get(),
-        2,
-        "a write completed although the leader was frozen"
-    );
+    assert_eq!(in_flight.get(), 0, "a write waits for the frozen leader");
 
+    cluster.run(end - cluster.now());
     cluster.set_frozen(leader, false);
-    wait_for_all(&mut cluster, seconds(3), &in_flight);
     cluster.finish(&SERVERS)
 }
 
-/// An idle client sends a write immediately, unless gossip suspects the leader.
+/// An idle client sends a write immediately, and the write succeeds although the leader has died.
 pub(crate) fn client_is_idle(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
@@ -137,8 +131,7 @@ pub(crate) fn client_is_idle(seed: u64) -> u64 {
 
     let (leader, _) = roles(&cluster);
     cluster.crash(leader, Keep::Nothing);
-    // Probes are sent in random order, so suspicion may take longer than the usual 3 s. Declaring a failure takes at least 5 s.
-    cluster.run(Duration::from_millis(4800));
+    cluster.run_up_to(seconds(8));
     write(&cluster, CLIENT, "later".to_owned(), &writes);
     wait_for_all(&mut cluster, seconds(3), &writes);
     cluster.digest()

@@ -163,6 +163,7 @@ impl<'a> Route<'a> {
                     return Err(UnknownCause::LeaderLost);
                 }
                 Err(Error::Unknown(cause)) => cause,
+                Err(Error::Busy | Error::NoRoom(_)) => UnknownCause::LeaderUnable,
                 Err(_) => UnknownCause::NoLeader,
             };
             self.router.wait_for_leader(deadline).await;

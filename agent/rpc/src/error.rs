@@ -119,6 +119,9 @@ pub enum UnknownCause {
     /// A write got no result, and no leader could be asked for it before the deadline.
     #[error("the write was sent, but no leader could be reached afterwards")]
     NoLeader,
+    /// A write got no result, and the leader could not look it up before the deadline.
+    #[error("the write was sent, but afterwards the leader was overloaded or had a full disk")]
+    LeaderUnable,
     /// A write got no result, and the servers no longer know it.
     #[error("the servers no longer remember the write")]
     Forgotten,

@@ -130,7 +130,8 @@ pub(super) fn draw(seed: u64) -> (Setup, Vec<Episode>) {
         episodes.iter().any(|episode| episode.twist == twist)
     };
     let mut kinds: Vec<Kind> = (0..3).map(|_| pick(random, &Kind::SMALL)).collect();
-    kinds.extend(has(Obstacle::Quota).then_some(Kind::LargeKey));
+    let needs_large_keys = has(Obstacle::Quota) || faults.contains(&Fault::ForgottenConnections);
+    kinds.extend(needs_large_keys.then_some(Kind::LargeKey));
     kinds.sort_unstable();
     kinds.dedup();
 

@@ -165,15 +165,22 @@ impl Caller {
     /// Ends the connection, unless the server responds to a ping within `time`, or a large response is still being received. The
     /// ping gets more time if it may be queued behind large requests.
     pub(super) async fn end_if_silent(&self, time: Duration) {
-        let queued_bytes: usize = (self.waiters.lock().iter())
-            .flat_map(BTreeMap::values)
-            .map(|waiter| waiter.request_bytes)
-            .sum();
-        let upload_time = Duration::from_secs((queued_bytes / UPLOAD_BYTES_PER_SECOND_MIN) as u64);
-
-        let deadline = Instant::now() + time + upload_time;
-        let response = self.call(PING_METHOD, Bytes::new(), deadline).await;
-        if response.is_err() && !self.is_receiving.load(Ordering::Relaxed) {
+        let patience = async {
+            sleep(time).await;
+            let queued_bytes: usize = (self.waiters.lock().iter())
+                .flat_map(BTreeMap::values)
+                .map(|waiter| waiter.request_bytes)
+                .sum();
+            let seconds = queued_bytes / UPLOAD_BYTES_PER_SECOND_MIN;
+            sleep(Duration::from_secs(seconds as u64)).await;
+        };
+        let deadline = Instant::now() + CANCELLED_TIME_MIN;
+        let has_responded = tokio::select! {
+            biased;
+            response = self.call(PING_METHOD, Bytes::new(), deadline) => response.is_ok(),
+            () = patience => false,
+        };
+        if !has_responded && !self.is_receiving.load(Ordering::Relaxed) {
             self.end();
         }
     }
