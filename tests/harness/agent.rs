@@ -317,6 +317,9 @@ impl Agent {
             .http()
             .get("/v1/agent/self")
             .map_err(|e| e.to_string())?;
+        if reply.status == 503 {
+            return Err(reply.text());
+        }
         reply.json()["Stats"][block][key]
             .as_str()
             .map(str::to_owned)

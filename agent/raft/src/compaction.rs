@@ -6,6 +6,8 @@
 //!
 //! Both decisions consider the size of the log besides the number of its entries: ten thousand entries can have one
 //! megabyte or four gigabytes.
+//!
+//! No other server can replace a damaged snapshot of the only server. So that server keeps the log since its previous snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +42,8 @@ struct Log<'a> {
     snapshot_bytes: u64,
     /// Index of the last purged entry.
     purged: Option<u64>,
+    /// On the only server, the index of the last entry in the previous snapshot, or 0 if there is none.
+    fallback: Option<u64>,
     /// Whether the disk has no space for the next file.
     disk_full: bool,
 }
@@ -58,7 +62,9 @@ impl Log<'_> {
     fn needs_snapshot(&self, options: &Options) -> bool {
         let index = |index: Option<u64>| index.unwrap_or(0);
         let entries = index(self.applied).saturating_sub(index(self.snapshot));
-        let bytes: u64 = self.files.iter().map(|file| file.bytes).sum();
+        let is_fallback = |file: &&LogFile| self.fallback.is_some() && file.last <= self.snapshot;
+        let counted = self.files.iter().filter(|file| !is_fallback(file));
+        let bytes: u64 = counted.map(|file| file.bytes).sum();
         let freed: u64 = self
             .removable(self.applied)
             .filter(|file| file.last > self.snapshot)
@@ -91,9 +97,12 @@ impl Log<'_> {
                 bytes > limit
             })
             .and_then(|file| file.last.min(snapshot.checked_sub(TRAILING_ENTRIES_MIN)));
-        by_number
-            .max(by_size)
-            .filter(|upto| Some(*upto) > self.purged)
+        let upto = match self.fallback {
+            Some(0) if !self.disk_full => None,
+            Some(previous) if !self.disk_full => by_number.max(by_size).min(Some(previous)),
+            Some(_) | None => by_number.max(by_size),
+        };
+        upto.filter(|upto| Some(*upto) > self.purged)
     }
 }
 
@@ -107,7 +116,7 @@ pub(super) async fn follow(
 ) {
     let mut metrics = raft.metrics();
     loop {
-        let (applied, snapshot, purged, leads) = {
+        let (applied, snapshot, purged, leads, is_alone) = {
             let metrics = metrics.borrow_watched();
             let leads = metrics.state == ServerState::Leader;
             (
@@ -115,6 +124,7 @@ pub(super) async fn follow(
                 metrics.snapshot,
                 metrics.purged,
                 leads,
+                metrics.membership_config.nodes().count() == 1,
             )
         };
         let index = |id: Option<LogId>| id.map(|id| id.index);
@@ -126,6 +136,7 @@ pub(super) async fn follow(
             snapshot: index(snapshot),
             snapshot_bytes: snapshots.latest_bytes(),
             purged: index(purged),
+            fallback: is_alone.then(|| snapshots.previous_index()),
             disk_full,
         };
 
@@ -185,6 +196,7 @@ mod tests {
             snapshot: Some(0),
             snapshot_bytes: 1000,
             purged: None,
+            fallback: None,
             disk_full: false,
         };
         let big = Log {
@@ -260,10 +272,15 @@ mod tests {
             snapshot: Some(105),
             snapshot_bytes: 1000,
             purged: None,
+            fallback: None,
             disk_full: false,
         };
         let full = Log {
             disk_full: true,
+            ..log
+        };
+        let alone = |log, previous| Log {
+            fallback: Some(previous),
             ..log
         };
         let limit = Some(3000);
@@ -303,6 +320,11 @@ mod tests {
                 limit,
                 None,
             ),
+            // The only server keeps what its previous snapshot lacks, unless its disk is full.
+            (alone(log, 0), limit, None),
+            (alone(log, 40), limit, Some(40)),
+            (alone(log, 90), limit, Some(70)),
+            (alone(full, 40), limit, Some(89)),
             // On a full disk, everything in the snapshot is purged except the minimum of trailing entries.
             (full, limit, Some(89)),
             (full, None, Some(89)),

@@ -62,7 +62,7 @@ pub(super) use changes::LogCursor;
 pub(crate) use disk_wait::DiskWait;
 pub use error::Error;
 pub(crate) use found::FoundLog;
-pub(crate) use salvage::SalvagedLog;
+pub(crate) use salvage::{SalvagedLog, entries_before_damage};
 pub(crate) use segment::VERSION;
 pub use space::DiskSpace;
 pub(crate) use spares::Spares;

@@ -22,7 +22,7 @@ use super::epochs::store::EpochStore;
 use super::epochs::{Epochs, RECOVERY_TERMS};
 use super::identity::Identity;
 use super::known_peers::KnownPeers;
-use super::log::LogStore;
+use super::log::{LogStore, entries_before_damage};
 use super::snapshot::{SnapshotFile, SnapshotStore};
 use super::state_machine::{load, save};
 use super::types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
@@ -261,6 +261,45 @@ pub fn write_peers(
 /// Whether `directory` has a `peers.json`.
 pub(super) fn is_requested(env: &Env, directory: &Path) -> bool {
     env.disk.exists(&directory.join(FILE))
+}
+
+/// Whether there is a valid `peers.json` that applies to any log, as one that is written by hand does.
+pub(super) fn is_forced(env: &Env, directory: &Path) -> bool {
+    let content = env.disk.read(&directory.join(FILE));
+    content.is_ok_and(|bytes| log_condition(&bytes).is_none() && parse(bytes).is_ok())
+}
+
+/// Replaces the damaged log in `log_directory` with a snapshot of its entries before the damage. Returns false, and changes nothing,
+/// if no entry is left.
+pub(super) fn cut_at_damage(
+    env: &Env,
+    log_directory: &Path,
+    snapshots: &SnapshotStore,
+) -> Result<bool, Error> {
+    let keep = || {
+        let snapshot = snapshots.latest()?;
+        let mut replayed = Replayed::of_snapshot(snapshot.as_ref(), snapshots.wants_threads())?;
+        replayed.apply(entries_before_damage(
+            &*env.disk,
+            log_directory,
+            replayed.last,
+        )?)?;
+        if let Some(last) = replayed.last {
+            replayed.save(last, snapshots)?;
+        }
+        Ok(replayed.last)
+    };
+    let Some(last) = keep().map_err(Error::Storage)? else {
+        return Ok(false);
+    };
+
+    move_aside(env, log_directory, "damaged")?;
+    tracing::warn!(
+        target: "consul",
+        "peers.json: keeping the damaged log up to entry {}, and renaming {}: later writes are lost",
+        last.index, log_directory.display()
+    );
+    Ok(true)
 }
 
 /// The lost servers listed in a file written by [`write_peers`]. Empty if there is no such file.
@@ -561,12 +600,16 @@ impl Replayed {
         log: &mut LogStore,
         snapshots: &SnapshotStore,
     ) -> io::Result<()> {
+        self.save(last, snapshots)?;
+        log.purge(last).await
+    }
+
+    fn save(&self, last: LogId, snapshots: &SnapshotStore) -> io::Result<()> {
         let meta = SnapshotMeta {
             last_log_id: Some(last),
             last_membership: self.membership.clone(),
         };
-        save(snapshots, &meta, &self.store, &AtomicBool::new(false))?;
-        log.purge(last).await
+        save(snapshots, &meta, &self.store, &AtomicBool::new(false)).map(drop)
     }
 }
 

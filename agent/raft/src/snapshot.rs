@@ -135,6 +135,8 @@ struct Inner {
     next_sequence: AtomicU64,
     /// Size of the newest snapshot opened or saved.
     latest_bytes: AtomicU64,
+    /// Index of the last entry in the snapshot before the newest one.
+    previous_index: AtomicU64,
     /// Notified when the sections of a snapshot cannot be read.
     read_failure: Arc<Notify>,
     /// The newest snapshot that was found or saved, even if its file has since disappeared.
@@ -170,6 +172,7 @@ impl SnapshotStore {
             keep: keep.max(1),
             next_sequence: AtomicU64::new(1),
             latest_bytes: AtomicU64::new(0),
+            previous_index: AtomicU64::new(0),
             read_failure: Arc::default(),
             newest: Mutex::default(),
             removable: OnceLock::new(),
@@ -182,6 +185,7 @@ impl SnapshotStore {
         }
         let snapshots = inner.snapshots()?;
         *inner.newest.lock() = snapshots.last().copied();
+        inner.note_previous(&snapshots);
         let last = snapshots.iter().map(|name| name.sequence).max();
         inner.next_sequence.store(
             last.map_or(1, |last| last.saturating_add(1)),
@@ -248,6 +252,11 @@ impl SnapshotStore {
     /// Size in bytes of the newest snapshot that was opened or saved here; 0 if there is none.
     pub fn latest_bytes(&self) -> u64 {
         self.inner.latest_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Index of the last entry in the snapshot before the newest one; 0 if there is none.
+    pub(crate) fn previous_index(&self) -> u64 {
+        self.inner.previous_index.load(Ordering::Relaxed)
     }
 
     /// Wakes [`Self::read_failure`].
@@ -381,7 +390,14 @@ impl Inner {
         for old in &snapshots[..snapshots.len().saturating_sub(self.keep)] {
             self.remove(&self.folder.join(old.file_name()))?;
         }
+        self.note_previous(&snapshots);
         Ok(())
+    }
+
+    fn note_previous(&self, snapshots: &[Name]) {
+        let previous = snapshots.iter().rev().nth(1);
+        let index = previous.map_or(0, |name| name.index);
+        self.previous_index.store(index, Ordering::Relaxed);
     }
 
     fn remove(&self, path: &Path) -> Result<(), Error> {

@@ -7,7 +7,8 @@
 //! | the identity or its checksum | the IDs in the Raft configuration and the state |
 //! | the epochs | an empty list, which fills from the log and from other servers |
 //!
-//! The whole directory is verified before anything is written, so data that cannot be repaired is never modified.
+//! The whole directory is verified before anything is written, so data that cannot be repaired is never modified. Only a
+//! `peers.json` that is written by hand gives up the entries after other damage to the log.
 
 use std::io;
 use std::path::Path;
@@ -76,7 +77,16 @@ impl Storage {
 
         let mut repaired = Vec::new();
         let snapshots = SnapshotStore::open(env.disk.clone(), &directory.join(SNAPSHOTS))?;
-        let entries = Entries::read(env, directory, &snapshots, &mut repaired)?;
+        let entries = match Entries::read(env, directory, &snapshots, &mut repaired) {
+            Err(StartError::Log(damage))
+                if may_salvage(&damage)
+                    && recovery::is_forced(env, directory)
+                    && recovery::cut_at_damage(env, &directory.join(LOG), &snapshots)? =>
+            {
+                Entries::read(env, directory, &snapshots, &mut repaired)?
+            }
+            read => read?,
+        };
         entries.check_complete(env, directory)?;
 
         let has_data =
@@ -159,10 +169,13 @@ impl Entries {
             (Some(name), Ok(snapshot), Err(damage)) if may_salvage(&damage) => {
                 let covered = name.last_entry();
                 let log = SalvagedLog::read(env.disk.clone(), &log_directory, options, covered)?;
+                let Some(log) = log else {
+                    return Err(damage.into());
+                };
                 repaired.push(damage.to_string());
                 Ok(Self {
                     snapshot,
-                    log: Log::Salvaged(log.ok_or(damage)?),
+                    log: Log::Salvaged(log),
                     damaged_snapshot: None,
                 })
             }
@@ -200,8 +213,7 @@ impl Entries {
             });
         }
 
-        // A missing log is allowed if `peers.json` exists: the last resort for a damaged log is to delete it and recover from the
-        // snapshot.
+        // A missing log is allowed if `peers.json` exists: a damaged log is then replaced by a snapshot.
         if meta.is_some() && !log.exists() && !recovery::is_requested(env, directory) {
             return Err(StartError::MissingLog(directory.join(LOG)));
         }

@@ -33,7 +33,7 @@ use agent_env::{Env, Listener};
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The response of a server that waits to heal.
-const DAMAGED_RESPONSE: &str = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\n\
+const DAMAGED_RESPONSE: &str = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 106\r\n\r\n\
     This server has damaged Raft data, and waits for a leader. Use another server, and read this server's log.";
 
 /// Sockets that are bound but not served yet. Incoming connections wait in the backlog.

@@ -251,8 +251,7 @@ fn only_server_that_has_lost_its_log_says_so_and_can_start_over() {
 }
 
 #[test]
-#[ignore = "make test-all"]
-fn single_server_with_a_damaged_log_refuses_to_start_but_is_recoverable_from_its_snapshot() {
+fn single_server_with_a_damaged_log_refuses_to_start_but_is_recoverable_up_to_the_damage() {
     let mut cluster = Cluster::new();
     let flags = ["-server", "-bootstrap"];
     cluster["A"].start(&flags);
@@ -263,6 +262,7 @@ fn single_server_with_a_damaged_log_refuses_to_start_but_is_recoverable_from_its
     write(&cluster, &["A"], "early");
     damage_value(&cluster["A"], "early");
     cluster["A"].cli(&VERIFY).success();
+    write(&cluster, &["A"], "middle");
     write(&cluster, &["A"], "late");
     cluster["A"].kill();
     damage_value(&cluster["A"], "late");
@@ -270,17 +270,14 @@ fn single_server_with_a_damaged_log_refuses_to_start_but_is_recoverable_from_its
     assert!(message.contains("docs/operate/recovery.md"), "{message}");
 
     let raft = cluster["A"].data.join("raft");
-    fs::rename(raft.join("wal"), cluster.path("wal.damaged")).expect("a log");
-    let message = refused_start(&mut cluster["A"], &flags);
-    assert!(message.contains("has no segment"), "{message}");
-
     let address = cluster["A"].server_address();
     let peers = format!(r#"[{{"id": "{id}", "address": "{address}", "non_voter": false}}]"#);
     fs::write(raft.join("peers.json"), peers).expect("a writable directory");
     cluster["A"].start(&flags);
     cluster["A"].wait_for_leader();
-    let value = cluster["A"].value("early", "");
-    assert_eq!(value.as_deref(), Some("value-of-early"));
+    for key in ["early", "middle"] {
+        assert_eq!(cluster["A"].value(key, ""), Some(format!("value-of-{key}")));
+    }
     cluster["A"].put("/v1/kv/after", "1");
 }
 

@@ -1,4 +1,4 @@
-//! Salvages a log whose damage a snapshot covers.
+//! Salvages a log whose damage a snapshot covers, or reads the entries before other damage.
 //!
 //! Entries are appended in order. So if an entry that the snapshot includes, or the first entry after the snapshot, follows the
 //! damage, then the damage has hidden no entry that is still needed. The entries after the snapshot are copied to a new segment,
@@ -17,7 +17,7 @@ use super::replay::{self, RecoveredLog, Replay, ResumePoint};
 use super::segment::{self, HEADER_BYTES, Header, LogState, Segment, Window};
 use super::{Error, FoundLog, Options};
 use crate::RaftId;
-use crate::types::{LogId, Vote};
+use crate::types::{Entry, LogId, Vote};
 use agent_env::Disk;
 
 /// Number of bytes to skip after a read error: one page.
@@ -186,12 +186,7 @@ fn find_resume_point(
     header: &Header,
     covered: u64,
 ) -> Result<Option<ResumePoint>, Error> {
-    let mut records = ValidRecords {
-        segment,
-        window: Window::new(segment)?,
-        offset: HEADER_BYTES,
-        batch: 0,
-    };
+    let mut records = ValidRecords::new(segment)?;
     let mut vote = header.state.vote;
     let mut point = None;
     let mut has_skipped = false;
@@ -220,6 +215,54 @@ fn find_resume_point(
     Ok(point)
 }
 
+/// Reads the entries that follow the entry `snapshot`, up to the first one that is damaged. Changes nothing.
+pub(crate) fn entries_before_damage(
+    disk: &dyn Disk,
+    folder: &Path,
+    snapshot: Option<LogId>,
+) -> Result<Vec<Entry>, Error> {
+    let first = snapshot.map_or(0, |id| id.index + 1);
+    let mut entries: Vec<Entry> = Vec::new();
+    let mut has_skipped = false;
+    let mut end = None;
+    for number in replay::list(disk, folder)? {
+        let (segment, header) = match replay::open(disk, folder, number) {
+            Err(error) if error.is_damage() => continue,
+            opened => opened?,
+        };
+        has_skipped |= header.previous.map(|previous| (number - 1, previous.end)) != end;
+
+        let mut records = ValidRecords::new(&segment)?;
+        let mut expected_offset = HEADER_BYTES;
+        while let Some((offset, record)) = records.next()? {
+            has_skipped |= offset != expected_offset;
+            expected_offset = records.offset;
+            match record {
+                Record::Truncate(after) => entries.retain(|entry| Some(entry.log_id) <= after),
+                Record::Entry(entry) => {
+                    let id = entry.log_id;
+                    entries.truncate(id.index.saturating_sub(first) as usize);
+                    if id.index < first || Some(id) < snapshot {
+                        continue;
+                    }
+                    // Skipped records may have replaced the entries before this one, unless those are of the same leader.
+                    let is_same_leader = |last: &Entry| last.log_id.leader_id == id.leader_id;
+                    let follows = id.index == first + entries.len() as u64
+                        && (!has_skipped || entries.last().is_none_or(is_same_leader));
+                    if !follows {
+                        return Ok(entries);
+                    }
+                    entries.push(entry);
+                    has_skipped = false;
+                }
+                _ => {}
+            }
+        }
+        end = Some((number, expected_offset));
+    }
+    Ok(entries)
+}
+
 /// Reads the records of a segment, and skips what is invalid or unreadable.
 struct ValidRecords<'a> {
     segment: &'a Segment,
@@ -230,7 +273,16 @@ struct ValidRecords<'a> {
     batch: u64,
 }
 
-impl ValidRecords<'_> {
+impl<'a> ValidRecords<'a> {
+    fn new(segment: &'a Segment) -> Result<Self, Error> {
+        Ok(Self {
+            segment,
+            window: Window::new(segment)?,
+            offset: HEADER_BYTES,
+            batch: 0,
+        })
+    }
+
     /// The next valid record and its offset.
     fn next(&mut self) -> Result<Option<(u64, Record)>, Error> {
         loop {

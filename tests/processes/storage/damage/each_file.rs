@@ -84,17 +84,20 @@ fn damage_each_file(cluster: &mut Cluster, servers: &[&str], flags: &[&str]) {
 }
 
 #[test]
-#[ignore = "make test-all"]
 fn only_server_keeps_all_writes_whichever_file_is_damaged() {
     let mut cluster = Cluster::new();
-    let flags = [&FLAGS[..], &["-bootstrap"]].concat();
+    let flags = [&FLAGS[..], &["-bootstrap", "-hcl=raft_trailing_logs=5"]].concat();
     cluster["A"].start(&flags);
     cluster["A"].wait_for_leader();
+    eventually("the server has an earlier snapshot", || {
+        cluster["A"].put("/v1/kv/filler", "1");
+        let snapshots = files(&cluster["A"].data.join("raft/snapshots"));
+        (snapshots.len() > 1).then_some(()).ok_or("not yet")
+    });
     damage_each_file(&mut cluster, &["A"], &flags);
 }
 
 #[test]
-#[ignore = "make test-all"]
 fn one_of_three_servers_keeps_its_vote_whichever_file_is_damaged() {
     let mut cluster = Cluster::new();
     let first = cluster.address("A");

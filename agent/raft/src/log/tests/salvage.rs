@@ -134,3 +134,21 @@ fn salvage_survives_a_power_loss_at_any_step() {
         }
     });
 }
+
+#[test]
+fn entries_before_the_damage_are_read_and_none_after_it() {
+    for segment_bytes in [1024, 8192] {
+        run(async {
+            let intact = closed_log(segment_bytes).await;
+            for (snapshot, first) in [(None, 0), (Some(id(2, COVERED)), COVERED + 1)] {
+                for index in first..10 {
+                    let disk = intact.copy();
+                    let (path, offset) = locate(&disk, index);
+                    disk.corrupt(&path, offset).unwrap();
+                    let read = entries_before_damage(&disk, Path::new(FOLDER), snapshot);
+                    assert_eq!(read.unwrap(), entries()[first as usize..index as usize]);
+                }
+            }
+        });
+    }
+}
