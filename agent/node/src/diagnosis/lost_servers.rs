@@ -49,7 +49,7 @@ fn rebuild(new: &[&Member], lost: &[&str]) -> Vec<Step> {
         )),
     }
     steps.push(Step::manual(
-        "Once the new servers have a leader, restore your latest snapshot with `agent snapshot restore FILE`. Each client then moves to the new cluster if its `retry_join` leads there. On other clients, run `agent join` with a new server's address.",
+        "Once the new servers have a leader, restore your latest snapshot with `agent snapshot restore FILE`. Each client then moves to the new cluster if its `retry_join` leads there. On other clients, run `agent join` with a new server's address and, with ACLs, that client's `acl.tokens.agent_recovery`. Restart no client before the restore.",
     ));
     steps
 }
