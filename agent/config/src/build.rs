@@ -251,7 +251,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         leave_on_terminate: layer.leave_on_terminate.unwrap_or(!server),
         skip_leave_on_interrupt: layer
             .skip_leave_on_interrupt
-            .unwrap_or(server && bootstrap != Bootstrap::Alone),
+            .unwrap_or(server && !layer.bootstrap.unwrap_or(dev)),
         leave_drain_time,
         rpc_hold_timeout,
         raft_multiplier,

@@ -50,7 +50,7 @@ fn signal_triggers_leave_stop_or_reload_as_configured() {
     let leaves = "-data-dir=/d -bind=127.0.0.1 -server -hcl=leave_on_terminate=true";
     let skips = "-data-dir=/d -bind=127.0.0.1 -hcl=skip_leave_on_interrupt=true";
     let first = "-data-dir=/d -bind=127.0.0.1 -server -bootstrap";
-    let expects = "-data-dir=/d -bind=127.0.0.1 -server -bootstrap-expect=3";
+    let expects = "-data-dir=/d -bind=127.0.0.1 -server -bootstrap-expect=1";
     let never_skips = "-data-dir=/d -bind=127.0.0.1 -server -hcl=skip_leave_on_interrupt=false";
     for (line, signal, leaving, wanted) in [
         (client, Interrupt, false, GracefulLeave),

@@ -61,7 +61,10 @@ async fn rollout_that_failed_under_an_older_operator_restarts_nothing_until_a_re
     for (record, last_words) in [
         (trial, "-no-such-flag"),
         (&trial.replace("never", "afterProbe"), "-no-such-flag"),
-        (include_str!("upgrade/0.7.0/failed.json"), "Request finished"),
+        (
+            include_str!("upgrade/0.7.0/failed.json"),
+            "Request finished",
+        ),
     ] {
         let platform = start.fork();
         store(&mut platform.world(), serde_json::from_str(record).unwrap());
@@ -70,12 +73,7 @@ async fn rollout_that_failed_under_an_older_operator_restarts_nothing_until_a_re
         let mut timeline = Timeline::new(&platform);
         let stays = |world: &World| is_rolled_back(world) && server_uids(world) == before;
         timeline.during("no restart", 200, stays).await;
-        assert!(
-            platform
-                .world()
-                .condition("Stalled")
-                .contains(last_words)
-        );
+        assert!(platform.world().condition("Stalled").contains(last_words));
 
         annotate(&platform, RETRY, "1");
         let has_restarted = |world: &World| server_uids(world) != before;
