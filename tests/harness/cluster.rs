@@ -117,6 +117,16 @@ impl Cluster {
         cluster.wait_for_voters(&SERVERS);
     }
 
+    /// Forms a cluster with `-bootstrap-expect`, so that no server ever leads without the others.
+    #[track_caller]
+    pub fn form_at_once(&mut self) {
+        let join = format!("-retry-join={}", self.address("A"));
+        for name in SERVERS {
+            self[name].start(&["-server", "-bootstrap-expect=3", &join]);
+        }
+        self.wait_for_voters(&SERVERS);
+    }
+
     /// The address of an agent, without a port.
     pub fn address(&self, name: &str) -> String {
         self[name].ip.to_string()

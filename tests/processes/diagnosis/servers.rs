@@ -166,7 +166,7 @@ fn the_suggested_remedy_restarts_the_first_server_without_the_bootstrap_flag() {
 fn status_reports_mixed_releases_during_an_upgrade() {
     let mut cluster = Cluster::new();
     cluster["C"].set_program(&released_agent(LAST_RELEASE));
-    cluster.form();
+    cluster.form_at_once();
     let own = env!("CARGO_PKG_VERSION");
     let older = format!("{LAST_RELEASE} on C");
     let remedy = wait_for_problem(&cluster, "A", "mixed-releases", &older);

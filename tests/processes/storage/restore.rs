@@ -104,7 +104,7 @@ fn server_of_the_last_release_restores_a_snapshot_that_has_an_index_offset() {
     cluster["E"].cli(&["snapshot", "save", &file]).success();
 
     cluster["C"].set_program(&released_agent(LAST_RELEASE));
-    cluster.form();
+    cluster.form_at_once();
     cluster["A"].cli(&["snapshot", "restore", &file]).success();
     cluster.wait_until_equal(&SERVERS);
     assert_eq!(cluster["C"].value("k", "stale").as_deref(), Some("saved"));

@@ -70,6 +70,8 @@ impl Run {
         candidates.retain(|host| *host != leader && *host != follower);
         let origin = match episode.fault {
             Fault::Leader(_) | Fault::LeaderFromSnapshot => CLIENT,
+            // A restarted secondary that cannot reach the primary resolves no token, which is outside of rule 28.
+            Fault::LostReplies if episode.twist == Some(Twist::Restart) => CLIENT,
             _ => pick(&self.random, &candidates),
         };
 
@@ -155,7 +157,10 @@ impl Run {
         match blow {
             Blow::Kill => self.cluster.crash(host, Keep::Everything),
             Blow::PowerLoss => self.cluster.crash(host, Keep::Torn(&self.random)),
-            Blow::Pause => self.cluster.set_frozen(host, true),
+            Blow::Pause => {
+                self.cluster.set_frozen(host, true);
+                self.load.paused.push(host);
+            }
             Blow::CutOff => others.for_each(|other| net.cut(ip(host), ip(other))),
             Blow::Mute => others.for_each(|other| net.cut_oneway(ip(host), ip(other))),
             Blow::Deafen => others.for_each(|other| net.cut_oneway(ip(other), ip(host))),
@@ -188,6 +193,7 @@ impl Run {
         self.cluster.net.heal_all();
         self.cluster.net.drop_held_replies();
         self.cluster.net.release_held_requests();
+        self.load.paused.clear();
         for host in self.setup.hosts() {
             self.cluster.set_frozen(host, false);
             if !self.cluster.has_process(host) {

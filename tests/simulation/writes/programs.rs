@@ -36,6 +36,7 @@ pub(super) struct Load {
     pub(super) is_on: bool,
     /// The session that holds all locks.
     pub(super) session: String,
+    pub(super) paused: Vec<u8>,
     /// The hosts whose agents take requests. Each program holds a clone of its host's value.
     agents: BTreeMap<u8, Rc<Agent>>,
     next_starts: BTreeMap<u8, Duration>,
@@ -118,7 +119,8 @@ impl Run {
     }
 
     fn start_program(&mut self, host: u8, kind: Kind) {
-        if !self.cluster.is_up(host) {
+        // A paused agent would take the request only when it resumes, as a new write.
+        if !self.cluster.is_up(host) || self.load.paused.contains(&host) {
             return;
         }
         let agent = self.load.agents.entry(host).or_insert_with(|| {

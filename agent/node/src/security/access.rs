@@ -450,6 +450,21 @@ impl Server {
             return Ok(());
         }
 
+        // Only a server that is up to date may refuse these, because this one may lack a new token.
+        let is_checked_later = if let Request::InDatacenter { datacenter, .. } = request {
+            let inner = request.unwrapped().1;
+            *datacenter == self.config.datacenter
+                && (inner.write_kind().is_some() || matches!(inner, Request::Read(..)))
+        } else {
+            matches!(
+                request,
+                Request::Propose(_) | Request::Identified { .. } | Request::Logout
+            )
+        };
+        if is_checked_later {
+            return Ok(());
+        }
+
         let store = self.shared.load();
         let permissions = self.permissions(&store, caller)?;
         if matches!(permissions, Permissions::Unrestricted { .. }) {

@@ -60,7 +60,13 @@ impl Server {
             }
             Some(_) | None => None,
         };
-        let (command, is_bootstrap) = match self.admit(caller, command)? {
+        let mut admitted = self.admit(caller, command.clone());
+        if matches!(admitted, Err(Error::Denied(_)) | Ok(Admitted::Refused(_))) {
+            // A new leader may not yet have applied the caller's token or permission.
+            Box::pin(self.up_to_date(deadline)).await?;
+            admitted = self.admit(caller, command);
+        }
+        let (command, is_bootstrap) = match admitted? {
             Admitted::Command(command) => (command, false),
             Admitted::Bootstrap(command) => (command, true),
             Admitted::Refused(outcome) => return Ok(self.filter_outcome(caller, outcome)),

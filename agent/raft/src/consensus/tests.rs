@@ -124,6 +124,13 @@ async fn log_with_few_but_large_entries_is_compacted() {
         };
         consensus.propose(stamped.encode(), None).await.unwrap();
     }
+    // The only server keeps the log until it has a second snapshot.
+    consensus.wait_until(|status| status.snapshot).await;
+    consensus
+        .set_node(consensus.identity().raft_id(), peer(2))
+        .await
+        .unwrap();
+    consensus.raft.trigger().snapshot().await.unwrap();
     let purged = consensus.wait_until(|status| status.purged);
     let purged = tokio::time::timeout(Duration::from_secs(60), purged).await;
     purged.expect("the log grows for ever");

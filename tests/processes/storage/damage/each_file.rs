@@ -16,7 +16,8 @@ const FLAGS: [&str; 3] = [
 fn fill(cluster: &Cluster, servers: &[&str]) {
     let server = &cluster[servers[servers.len() - 1]];
     let service = r#"{"Name": "web", "Check": {"TTL": "1h"}}"#;
-    server.put("/v1/agent/service/register", service);
+    let registered = server.http().put("/v1/agent/service/register", service);
+    assert_eq!(registered.expect("a response").status, 200);
 
     write(cluster, servers, "early");
     eventually("a snapshot has the early key", || {
