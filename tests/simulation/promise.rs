@@ -15,15 +15,23 @@ const HOLD_TIME: Duration = Duration::from_secs(7);
 /// How long an origin keeps trying if a copy may have been applied.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
+/// Maximum time between two calls of [`Promise::check`].
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(50);
+
 /// Timeout of a caller that leaves the decision to the origin.
 pub(crate) const CALLER_TIMEOUT: Duration = Duration::from_secs(40);
 
+/// The error for another datacenter of which no server responds. An origin returns it without waiting.
+const UNREACHABLE: &str = "Remote DC has no server currently reachable";
+
 /// The errors with which an origin says that it has reached no leader.
-const UNAVAILABLE: [&str; 4] = [
+const UNAVAILABLE: [&str; 5] = [
     "No cluster leader",
     "No known Consul servers",
     "No path to datacenter",
-    "Remote DC has no server currently reachable",
+    UNREACHABLE,
+    // `acl.down_policy` has denied a token that no server could resolve.
+    "AccessorID '00000000-0000-0000-0000-000000000000' lacks",
 ];
 
 /// What a response tells the caller about a write.
@@ -62,6 +70,8 @@ struct Write {
     origin: u8,
     what: String,
     sent: Duration,
+    /// The earliest time at which a quorum must have answered.
+    earliest: Duration,
     /// The first time at which a quorum had been within reach for long enough to answer.
     due: Option<Duration>,
     failure: Option<Failure>,
@@ -124,6 +134,7 @@ impl Promise {
             origin,
             what,
             sent: now,
+            earliest: now + self.allowance.after_start,
             due: None,
             failure: None,
         };
@@ -146,10 +157,18 @@ impl Promise {
             Verdict::Unavailable => HOLD_TIME,
             Verdict::Unknown => DEADLINE,
         };
+        let text = describe(result);
+        let horizon = if text.contains(UNREACHABLE) {
+            // The write is judged by the next check alone.
+            write.earliest = now;
+            now + CHECK_INTERVAL_MAX
+        } else {
+            now.clamp(write.sent + patience, write.sent + DEADLINE)
+        };
         write.failure = Some(Failure {
             at: now,
-            horizon: now.clamp(write.sent + patience, write.sent + DEADLINE),
-            text: describe(result),
+            horizon,
+            text,
         });
         self.writes.insert(ticket, write);
     }
@@ -186,8 +205,7 @@ impl Promise {
 
         for write in self.writes.values_mut() {
             let is_due = |since: Duration| {
-                now >= since + self.allowance.after_return
-                    && now >= write.sent + self.allowance.after_start
+                now >= since + self.allowance.after_return && now >= write.earliest
             };
             if served_since(write.origin).is_some_and(is_due) {
                 write.due.get_or_insert(now);

@@ -70,8 +70,6 @@ impl Run {
         candidates.retain(|host| *host != leader && *host != follower);
         let origin = match episode.fault {
             Fault::Leader(_) | Fault::LeaderFromSnapshot => CLIENT,
-            // A restarted secondary that cannot reach the primary resolves no token, which is outside of rule 28.
-            Fault::LostReplies if episode.twist == Some(Twist::Restart) => CLIENT,
             _ => pick(&self.random, &candidates),
         };
 

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::silence::Liveness;
-use super::{CALL_TIMEOUT, Failure, moves_to_new_leader};
+use super::{CALL_TIMEOUT, Failure, is_repeatable, moves_to_new_leader};
 use crate::{Error, Route};
 use agent_rpc::{Call as _, Request, Response, call};
 
@@ -202,7 +202,13 @@ impl Route<'_> {
             forwarded: false,
             request: Box::new(request.clone()),
         };
-        self.ask(follower, &request, deadline).await
+        match self.ask(follower, &request, deadline).await {
+            // The follower waits for a leader itself, and may do so beyond the deadline.
+            Response(Err(error)) if error == Error::TIMEOUT && is_repeatable(&request) => {
+                Response(Err(Error::NoLeader))
+            }
+            response => response,
+        }
     }
 
     /// Returns when a leader other than `old` is known.
