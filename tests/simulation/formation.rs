@@ -73,17 +73,18 @@ pub(crate) fn restart_before_promise(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
-/// All servers join the first one with the default `retry_interval`, and the first one starts a moment after the others.
+/// All servers join the first one with the default `retry_interval`, and the first one starts just after their first attempt has
+/// timed out.
 pub(crate) fn first_server_is_late(seed: u64) -> u64 {
     let settings = r#""server": true, "bootstrap_expect": 3, "retry_join": ["10.0.0.1"]"#;
     let mut cluster = Cluster::new(seed, 3);
     cluster.start(2, settings);
     cluster.start(3, settings);
-    cluster.run(Duration::from_millis(500));
+    cluster.run(seconds(11));
     cluster.run_up_to(seconds(2));
 
     cluster.start(1, settings);
-    cluster.wait_until_within(seconds(15), "the servers form a cluster", |cluster| {
+    cluster.wait_until_within(seconds(12), "the servers form a cluster", |cluster| {
         cluster.check_leader(&SERVERS)
     });
     cluster.wait_for_voters(&SERVERS);

@@ -200,6 +200,48 @@ const EXPECTED_FAILURES: &[ExpectedFailure] = &[ExpectedFailure {
 /// Old bugs that `bugs/run` reintroduces.
 const OLD_BUGS: &[ExpectedFailure] = &[
     ExpectedFailure {
+        scenario: "writes",
+        bug: Some("sent_once"),
+        message: "broken: failed-write",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "writes",
+        bug: Some("trusted_refusal"),
+        message: "broken: refused-but-applied",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "writes",
+        bug: Some("ignored_receipt"),
+        message: "broken: repeated-write",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "writes",
+        bug: Some("endless_era"),
+        message: "broken: late-write",
+        seeds: 24..27,
+    },
+    ExpectedFailure {
+        scenario: "writes",
+        bug: Some("unsaved_receipts"),
+        message: "broken: wrong-answer",
+        seeds: 20..21,
+    },
+    ExpectedFailure {
+        scenario: "writes",
+        bug: Some("kept_connection"),
+        message: "broken: slow-write",
+        seeds: 6..7,
+    },
+    ExpectedFailure {
+        scenario: "writes",
+        bug: Some("lagging_denial"),
+        message: "broken: wrong-answer",
+        seeds: 15..16,
+    },
+    ExpectedFailure {
         scenario: "power_loss",
         bug: Some("early_ack"),
         message: "which is not on the disks of a quorum",

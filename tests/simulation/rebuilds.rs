@@ -33,8 +33,8 @@ pub(crate) fn wiped_stray_server(seed: u64) -> u64 {
 
     cluster.crash(2, Keep::Everything);
     cluster.move_raft_folder_aside(2);
-    cluster.start(2, &server_joining(&[3]));
-    cluster.run(seconds(1));
+    cluster.start(2, r#""server": true"#);
+    cluster.run(seconds(5));
 
     cluster.join(2, 1);
     cluster.wait_for_voters(&[1, 2]);

@@ -18,11 +18,13 @@ impl Network {
         self.hold(host, 1);
     }
 
-    /// Lets the servers read what [`Network::hold_requests`] has held, even if the sender has closed the connection since.
+    /// Lets the servers read what [`Network::hold_requests`] has held. If the sender has closed the connection since, that news is
+    /// lost, because a server drops the requests of a closed connection.
     pub(crate) fn release_held_requests(&self) {
         for connection in self.state().connections.values_mut() {
             let server = &mut connection.ends[1];
             if std::mem::take(&mut server.held) {
+                server.ended = false;
                 server.wake();
             }
         }
