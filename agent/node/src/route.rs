@@ -545,9 +545,6 @@ impl<'a> Route<'a> {
             () = monitor.wait_for(|now| now == Liveness::Down), if can_repeat => {
                 return Err(Failure::Unreachable);
             }
-            () = monitor.until_reconnected(), if request.is_identified() => {
-                return Err(Failure::ConnectionLost);
-            }
         };
 
         let cause = match result {

@@ -23,7 +23,7 @@ const ED25519_PREFIX: [u8; 12] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Key,
-    /// A key that a full quota refuses, and that would take a second on a slow link.
+    /// A key that a full quota refuses, and that fills a connection's buffer.
     LargeKey,
     /// A key that is created with check-and-set.
     Cas,

@@ -37,10 +37,6 @@ const SILENCE_TIME: Duration = Duration::from_secs(1);
 /// Minimum interval at which the leader is asked about a silent server.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(400);
 
-/// Minimum interval at which writes move to a new connection. On a slow link, a large write silences each connection in turn, and
-/// must be allowed to finish on one.
-const MOVE_INTERVAL: Duration = Duration::from_secs(30);
-
 /// Whether a server responds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Liveness {
@@ -63,8 +59,6 @@ struct Monitor {
     /// Notified when the next ping has been moved forward.
     rescheduled: Notify,
     responded: Notify,
-    /// Notified when the server responds on a new connection while the old one is silent.
-    reconnected: Notify,
 }
 
 struct Times {
@@ -72,7 +66,6 @@ struct Times {
     next_ping: Instant,
     /// Whether a non-blocking request was sent since the last response.
     has_unanswered_call: bool,
-    last_move: Option<Instant>,
 }
 
 /// A request's handle on a monitor. The server is pinged for as long as one exists.
@@ -192,11 +185,6 @@ impl Subscription {
         let _ = self.liveness.clone().wait_for(|now| condition(*now)).await;
     }
 
-    /// Waits until a pending write should be sent again, on a new connection to the same server.
-    pub(super) async fn until_reconnected(&self) {
-        self.monitor.reconnected.notified().await;
-    }
-
     pub(super) fn liveness(&self) -> Liveness {
         *self.liveness.borrow()
     }
@@ -214,11 +202,9 @@ impl Monitor {
                 last_request: now,
                 next_ping: now + PING_DELAY,
                 has_unanswered_call: false,
-                last_move: None,
             }),
             rescheduled: Notify::new(),
             responded: Notify::new(),
-            reconnected: Notify::new(),
         }
     }
 
@@ -239,14 +225,6 @@ impl Monitor {
         times.has_unanswered_call = false;
         drop(times);
         self.responded.notify_waiters();
-    }
-
-    fn record_reconnect(&self) {
-        let last_move = &mut self.times.lock().last_move;
-        if last_move.is_none_or(|at| at.elapsed() >= MOVE_INTERVAL) {
-            *last_move = Some(Instant::now());
-            self.reconnected.notify_waiters();
-        }
     }
 
     fn set(&self, liveness: Liveness) {
@@ -293,7 +271,7 @@ impl Pinger {
         let mut report = pin!(self.report_silence().fuse());
         tokio::select! {
             biased;
-            () = self.ping_until_unused(|| ()) => return,
+            () = self.ping_until_unused() => return,
             () = &mut report => {}
             () = self.until_call_is_stuck() => {}
         }
@@ -301,7 +279,7 @@ impl Pinger {
         // Replace the connection. A firewall may have forgotten it. And after a partition heals, a new connection works sooner than
         // TCP's retransmission on the old one.
         self.pool.retire_connection(self.server);
-        let mut ping = pin!(self.ping_until_unused(|| self.monitor.record_reconnect()));
+        let mut ping = pin!(self.ping_until_unused());
         tokio::select! {
             biased;
             () = &mut ping => {}
@@ -320,11 +298,10 @@ impl Pinger {
 
     /// Pings the server until the monitor is unused. Continues for a while after the last request, so that later requests need
     /// not detect the silence again.
-    async fn ping_until_unused(&self, on_response: impl Fn()) {
+    async fn ping_until_unused(&self) {
         loop {
             // If the ping times out, the pool replaces the connection.
             if self.pool.ping(self.server, CALL_TIMEOUT).await.is_ok() {
-                on_response();
                 self.monitor.record_response();
             }
             sleep(SILENCE_TIME).await;

@@ -3,14 +3,16 @@
 //! A request frame is `u64` call number, `u8` method, `u32` milliseconds until the caller's timeout, body. A response
 //! frame is `u64` call number, body. A request whose timeout has expired is neither sent nor processed. A request with 0
 //! milliseconds cancels the call with its number: the caller no longer waits. A response with the number 0 asks the
-//! caller to use another connection for its next calls. A request with method 0 and no body is a ping.
+//! caller to use another connection for its next calls. A response with the highest number says that a request is still
+//! arriving. A request with method 0 and no body is a ping.
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
@@ -69,8 +71,11 @@ pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(40);
 /// soon end by themselves. Only blocking queries have such long timeouts, so a write is never cancelled.
 const CANCELLED_TIME_MIN: Duration = Duration::from_secs(30);
 
-/// The speed of the slowest link on which a large request is not mistaken for a dead connection.
-const UPLOAD_BYTES_PER_SECOND_MIN: usize = 64 << 10;
+/// Call number of the response that shows a connection to be alive while a large request holds up the pings behind it.
+const STILL_RECEIVING: u64 = u64::MAX;
+
+/// Interval of these responses.
+const STILL_RECEIVING_INTERVAL: Duration = Duration::from_millis(300);
 
 struct Outgoing {
     number: u64,
@@ -85,12 +90,7 @@ enum Kind {
 }
 
 /// Callers that wait for a response, by call number. `None` once the connection has ended.
-type Waiters = Arc<Mutex<Option<BTreeMap<u64, Waiter>>>>;
-
-struct Waiter {
-    answer: oneshot::Sender<Bytes>,
-    request_bytes: usize,
-}
+type Waiters = Arc<Mutex<Option<BTreeMap<u64, oneshot::Sender<Bytes>>>>>;
 
 /// The client side of one connection.
 pub struct Caller {
@@ -98,8 +98,8 @@ pub struct Caller {
     version: u8,
     queue: mpsc::Sender<Outgoing>,
     waiters: Waiters,
-    /// Whether a part of a response has arrived.
-    is_receiving: Arc<AtomicBool>,
+    /// Incremented at the start and at the end of each response, so it is odd while a response arrives.
+    progress: Arc<AtomicU64>,
     next: AtomicU64,
     replaced: CancellationToken,
     _tasks: [AbortOnDropHandle<()>; 2],
@@ -124,20 +124,15 @@ impl Caller {
         let (queue, outgoing) = mpsc::channel(QUEUE);
         let waiters: Waiters = Arc::new(Mutex::new(Some(BTreeMap::new())));
         let writer = tokio::spawn(write_loop(write, outgoing));
-        let is_receiving = Arc::new(AtomicBool::new(false));
-        let responses = read_responses(
-            read,
-            waiters.clone(),
-            is_receiving.clone(),
-            replaced.clone(),
-        );
+        let progress = Arc::new(AtomicU64::new(0));
+        let responses = read_responses(read, waiters.clone(), progress.clone(), replaced.clone());
         let reader = tokio::spawn(responses);
         Ok(Self {
             address,
             version,
             queue,
             waiters,
-            is_receiving,
+            progress,
             next: AtomicU64::new(REPLACE + 1),
             replaced,
             _tasks: [
@@ -162,25 +157,12 @@ impl Caller {
         self.waiters.lock().take();
     }
 
-    /// Ends the connection, unless the server responds to a ping within `time`, or a large response is still being received. The
-    /// ping gets more time if it may be queued behind large requests.
+    /// Pings the server, and ends the connection unless something arrives within `time` or a large response is still arriving.
     pub(super) async fn end_if_silent(&self, time: Duration) {
-        let patience = async {
-            sleep(time).await;
-            let queued_bytes: usize = (self.waiters.lock().iter())
-                .flat_map(BTreeMap::values)
-                .map(|waiter| waiter.request_bytes)
-                .sum();
-            let seconds = queued_bytes / UPLOAD_BYTES_PER_SECOND_MIN;
-            sleep(Duration::from_secs(seconds as u64)).await;
-        };
-        let deadline = Instant::now() + CANCELLED_TIME_MIN;
-        let has_responded = tokio::select! {
-            biased;
-            response = self.call(PING_METHOD, Bytes::new(), deadline) => response.is_ok(),
-            () = patience => false,
-        };
-        if !has_responded && !self.is_receiving.load(Ordering::Relaxed) {
+        let before = self.progress.load(Ordering::Relaxed);
+        let pong = self.call(PING_METHOD, Bytes::new(), Instant::now() + time);
+        let is_silent = pong.await.is_err() && self.progress.load(Ordering::Relaxed) == before;
+        if is_silent && before.is_multiple_of(2) {
             self.end();
         }
     }
@@ -200,14 +182,7 @@ impl Caller {
             if waiters.len() >= MAX_WAITING {
                 return Err(Error::Busy(self.address));
             }
-            let request_bytes = body.len();
-            waiters.insert(
-                number,
-                Waiter {
-                    answer,
-                    request_bytes,
-                },
-            );
+            waiters.insert(number, answer);
         }
         let _guard = PendingCall {
             caller: self,
@@ -307,17 +282,17 @@ fn remaining_ms(deadline: Instant) -> u32 {
 async fn read_responses(
     read: ReadHalf<BoxStream>,
     waiters: Waiters,
-    is_receiving: Arc<AtomicBool>,
+    progress: Arc<AtomicU64>,
     replaced: CancellationToken,
 ) {
     let responses = async {
         let mut read = BufReader::with_capacity(BUFFER_BYTES, read);
         while read.fill_buf().await.is_ok() {
-            is_receiving.store(true, Ordering::Relaxed);
+            progress.fetch_add(1, Ordering::Relaxed);
             let Ok(Some(mut frame)) = read_frame(&mut read).await else {
                 break;
             };
-            is_receiving.store(false, Ordering::Relaxed);
+            progress.fetch_add(1, Ordering::Relaxed);
             if frame.len() < 8 {
                 break;
             }
@@ -331,7 +306,7 @@ async fn read_responses(
                 .and_then(|waiters| waiters.remove(&number));
             if let Some(waiter) = waiter {
                 // The caller may have timed out.
-                let _ = waiter.answer.send(frame);
+                let _ = waiter.send(frame);
             }
         }
     };
@@ -413,6 +388,29 @@ pub async fn serve<H: Handler>(
 }
 
 /// Starts a task for each request, until the caller closes the connection.
+/// Reads the next frame, and tells the caller if that takes long.
+async fn read_request(
+    read: &mut BufReader<ReadHalf<BoxStream>>,
+    queue: &mpsc::Sender<Outgoing>,
+) -> io::Result<Option<Bytes>> {
+    read.fill_buf().await?;
+    let mut frame = pin!(read_frame(read));
+    loop {
+        tokio::select! {
+            biased;
+            frame = &mut frame => return frame,
+            // The timer starts only if the frame is incomplete. It is boxed, to keep the future of an idle connection small.
+            () = async { Box::pin(sleep(STILL_RECEIVING_INTERVAL)).await } => {}
+        }
+        // If the queue is full, other responses show that the connection is alive.
+        let _ = queue.try_send(Outgoing {
+            number: STILL_RECEIVING,
+            kind: Kind::Response,
+            body: Bytes::new(),
+        });
+    }
+}
+
 async fn serve_requests<H: Handler>(
     read: ReadHalf<BoxStream>,
     version: u8,
@@ -432,7 +430,7 @@ async fn serve_requests<H: Handler>(
             is_enlarged = true;
         }
         let frame = tokio::select! {
-            frame = read_frame(&mut read) => frame.map_err(Error::Lost)?,
+            frame = read_request(&mut read, queue) => frame.map_err(Error::Lost)?,
             // A partly read frame is lost, which does not matter: the connection ends.
             Some(error) = violations.recv() => return Err(error),
         };
@@ -573,6 +571,23 @@ mod tests {
         assert_eq!(answer, "in time");
         drop(near);
         serving.await.unwrap().unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn server_reports_that_a_slow_request_is_still_arriving() {
+        let (mut near, far) = tokio::io::duplex(1024);
+        tokio::spawn(serve(connection(far), Arc::new(Echo), pending()));
+        let mut bytes = Vec::new();
+        let sent = request(1, 60_000, b"slow");
+        write_frame(&mut bytes, &[&sent]).await.unwrap();
+        let (start, end) = bytes.split_at(bytes.len() - 1);
+
+        near.write_all(start).await.unwrap();
+        let mut report = read_frame(&mut near).await.unwrap().unwrap();
+        assert_eq!(report.get_u64_le(), STILL_RECEIVING);
+        near.write_all(end).await.unwrap();
+        let mut answer = read_frame(&mut near).await.unwrap().unwrap();
+        assert_eq!(answer.get_u64_le(), 1);
     }
 
     #[tokio::test(start_paused = true)]
