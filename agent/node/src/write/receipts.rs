@@ -10,7 +10,10 @@ use agent_state::{Command, Feature, Outcome, Receipt, WriteCommand, WriteId, Wri
 impl Server {
     /// Answers [`Request::WriteEra`](agent_rpc::Request::WriteEra).
     pub(crate) async fn write_era(&self, deadline: Instant) -> Result<Answer, Error> {
-        self.up_to_date(deadline).await?;
+        // An outdated era is harmless, because the write is then refused and starts over. An outdated refusal is not.
+        if !self.leads() || !self.shared.load().uses(Feature::WriteIds) {
+            self.up_to_date(deadline).await?;
+        }
 
         let store = self.shared.load();
         if !self.features.allows(&store, Feature::WriteIds) {
