@@ -158,6 +158,7 @@ impl Run {
             Blow::Pause => {
                 self.cluster.set_frozen(host, true);
                 self.load.paused.push(host);
+                self.ledger.borrow_mut().pause(host);
             }
             Blow::CutOff => others.for_each(|other| net.cut(ip(host), ip(other))),
             Blow::Mute => others.for_each(|other| net.cut_oneway(ip(host), ip(other))),

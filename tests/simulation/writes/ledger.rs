@@ -50,6 +50,8 @@ struct Object {
     removal: Told,
     /// Whether its program is done with it, so that the rival may remove it.
     is_abandoned: bool,
+    /// Whether its origin may not have read the request yet.
+    may_be_unread: bool,
     /// Whether the rival may have removed it.
     is_swept: bool,
     /// The identity in the first list that had the object.
@@ -91,6 +93,7 @@ impl Ledger {
             creation: Told::Nothing,
             removal: Told::NotSent,
             is_abandoned: false,
+            may_be_unread: false,
             is_swept: false,
             identity: None,
             missed_at: Duration::ZERO,
@@ -101,6 +104,13 @@ impl Ledger {
 
     pub(super) fn begin_removal(&mut self, name: &str) {
         self.object(name).removal = Told::Nothing;
+    }
+
+    /// Records that an origin is paused. A request in its socket's buffer becomes a write only when it resumes.
+    pub(super) fn pause(&mut self, origin: u8) {
+        for object in self.objects.values_mut() {
+            object.may_be_unread |= object.origin == origin && object.creation == Told::Nothing;
+        }
     }
 
     /// Lets the rival remove an object.
@@ -233,7 +243,7 @@ impl Object {
         if matches!(self.creation, Told::NotApplied(_)) {
             return broken(Broken::RefusedButApplied, "it exists");
         }
-        if self.identity.is_none() && self.missed_at > self.sent + LATE {
+        if self.identity.is_none() && !self.may_be_unread && self.missed_at > self.sent + LATE {
             return broken(Broken::LateWrite, "it appears only now");
         }
         for listed in identities {

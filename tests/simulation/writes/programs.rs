@@ -16,6 +16,7 @@ use super::plan::{SERVERS, pick};
 use super::setup::{PROGRAM_TOKEN, ROOT_TOKEN};
 use super::{Broken, Run};
 use crate::cluster::elapsed;
+use crate::promise::describe;
 
 /// Maximum time between the starts of two programs on a host.
 const START_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -219,6 +220,7 @@ impl Program {
         };
         let result = send(&self.api, request).await;
 
+        tracing::info!(target: "writes", "the {step:?} of {}: {}", self.name, describe(&result));
         let mut ledger = self.ledger.borrow_mut();
         ledger.promise.finish(ticket, &result, elapsed());
         if !ledger.record(&self.name, step, &result, elapsed()) {

@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -41,6 +41,8 @@ pub(crate) struct LeaderHint {
 #[derive(Default)]
 struct HintState {
     address: Option<SocketAddr>,
+    /// The address that was forgotten last.
+    former: Option<SocketAddr>,
     /// When another server was last asked for a new leader.
     searched_at: Option<Instant>,
     failures: Option<Failures>,
@@ -85,10 +87,10 @@ impl LeaderHint {
 
     /// Stops sending requests to a leader at `address`.
     pub(crate) fn forget(&self, address: SocketAddr) {
-        self.state
-            .lock()
-            .address
-            .take_if(|leader| *leader == address);
+        let mut state = self.state.lock();
+        if state.address.take_if(|leader| *leader == address).is_some() {
+            state.former = Some(address);
+        }
     }
 
     /// Records a failed connection to `leader`. Returns true when the leader first counts as unreachable.
@@ -139,14 +141,7 @@ impl Route<'_> {
             let hint = &self.router.leader_hint;
             let leader = match hint.address() {
                 Some(leader) => Some(leader),
-                None => {
-                    let by = deadline.min(Instant::now() + CALL_TIMEOUT);
-                    let servers = self.router.membership.alive_servers();
-                    let response = self.ask_any(servers, &Request::Peers, by).await;
-                    call::Peers::result(response)
-                        .ok()
-                        .and_then(|peers| peers.leader)
-                }
+                None => self.find_leader(deadline).await,
             };
             let Some(leader) = leader else {
                 return Response(Err(self.router.no_server_error()));
@@ -170,6 +165,24 @@ impl Route<'_> {
             }
             answered.unwrap_or(Response(Err(Error::NoLeader)))
         })
+    }
+
+    /// Asks any server for the leader. That may be the former leader, which may never respond, so the others are asked as well if
+    /// the response is slow.
+    async fn find_leader(&self, deadline: Instant) -> Option<SocketAddr> {
+        let hint = &self.router.leader_hint;
+        let former = hint.state.lock().former;
+        let replaced = OptionFuture::from(former.map(|former| self.until_replaced(former)));
+
+        let deadline = deadline.min(Instant::now() + CALL_TIMEOUT);
+        let servers = self.router.membership.alive_servers();
+        tokio::select! {
+            biased;
+            response = self.ask_any(servers, &Request::Peers, deadline) => {
+                call::Peers::result(response).ok()?.leader
+            }
+            Some(()) = replaced => hint.address(),
+        }
     }
 
     async fn ask_or_relay(
