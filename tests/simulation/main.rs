@@ -242,6 +242,12 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         seeds: 15..16,
     },
     ExpectedFailure {
+        scenario: "writes",
+        bug: Some("shared_denial"),
+        message: "broken: wrong-answer",
+        seeds: 104..105,
+    },
+    ExpectedFailure {
         scenario: "power_loss",
         bug: Some("early_ack"),
         message: "which is not on the disks of a quorum",

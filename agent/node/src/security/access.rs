@@ -431,10 +431,12 @@ impl Server {
     /// Checks the caller's permissions for a request other than a read or a proposal.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn check_request(&self, caller: &Caller, request: &Request) -> Result<(), Error> {
-        // These requests need no token. Clients use them to find the leader, even while their token cannot be resolved.
+        // These requests need no token. Clients use them to find the leader, even while their token cannot be resolved. One read
+        // index serves the readers of many tokens.
         if matches!(
             request,
             Request::Peers
+                | Request::ReadIndex { .. }
                 | Request::Status { catalog: false }
                 | Request::ServerLimits
                 | Request::SilentServers
