@@ -486,6 +486,7 @@ impl<'a> Route<'a> {
                 Err(Error::AclDisabled) => fallback = Some(answered),
                 _ => return answered,
             }
+            servers.append(&mut attempts.reconnecting);
             // Servers may have failed or moved during the attempt.
             let alive = self.router.membership.alive_servers();
             servers.retain(|server| alive.contains(server));

@@ -13,7 +13,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout};
 
 use super::silence::{Liveness, Subscription};
-use super::{CALL_TIMEOUT, is_repeatable};
+use super::{CALL_TIMEOUT, Failure, is_repeatable};
 use crate::{Route, Router};
 use agent_rpc::{Request, Response};
 
@@ -21,11 +21,15 @@ use agent_rpc::{Request, Response};
 /// within this period.
 const BLOCKING_SPREAD_TIME: Duration = Duration::from_secs(10);
 
+type Attempt<'a> = BoxFuture<'a, (SocketAddr, Result<Response, Failure>)>;
+
 /// The open attempts of one request.
 pub(super) struct Attempts<'a> {
     route: Route<'a>,
     deadline: Instant,
-    open: FuturesUnordered<BoxFuture<'a, (SocketAddr, Option<Response>)>>,
+    open: FuturesUnordered<Attempt<'a>>,
+    /// Silent servers whose connection has ended since. They may respond on a new one.
+    pub(super) reconnecting: Vec<SocketAddr>,
 }
 
 impl<'a> Attempts<'a> {
@@ -34,6 +38,7 @@ impl<'a> Attempts<'a> {
             route,
             deadline,
             open: FuturesUnordered::new(),
+            reconnecting: Vec::new(),
         }
     }
 
@@ -50,7 +55,7 @@ impl<'a> Attempts<'a> {
         let is_blocking = request.unwrapped().1.is_blocking();
         let monitor = route.router.monitor(server, &request);
         self.open.push(Box::pin(async move {
-            (server, route.try_ask(server, &request, deadline).await.ok())
+            (server, route.try_ask(server, &request, deadline).await)
         }));
 
         let mut may_go_on = pin!(route.router.until_silent(&monitor, is_blocking));
@@ -58,8 +63,11 @@ impl<'a> Attempts<'a> {
             tokio::select! {
                 biased;
                 Some((from, answered)) = self.open.next() => {
-                    if answered.is_some() || from == server {
-                        return answered.map(|response| (from, response));
+                    match answered {
+                        Ok(response) => return Some((from, response)),
+                        Err(_) if from == server => return None,
+                        Err(Failure::ConnectionLost) => self.reconnecting.push(from),
+                        Err(Failure::Unreachable) => {}
                     }
                 }
                 () = &mut may_go_on, if may_repeat => return None,
@@ -70,7 +78,7 @@ impl<'a> Attempts<'a> {
     /// Waits for a late response from the silent servers, once no other server is left to try.
     pub(super) async fn late_response(&mut self) -> Option<Response> {
         loop {
-            if let (_, Some(response)) = self.open.next().await? {
+            if let (_, Ok(response)) = self.open.next().await? {
                 return Some(response);
             }
         }
