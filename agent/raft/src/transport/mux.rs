@@ -387,7 +387,6 @@ pub async fn serve<H: Handler>(
     Ok(())
 }
 
-/// Starts a task for each request, until the caller closes the connection.
 /// Reads the next frame, and tells the caller if that takes long.
 async fn read_request(
     read: &mut BufReader<ReadHalf<BoxStream>>,
@@ -411,6 +410,7 @@ async fn read_request(
     }
 }
 
+/// Starts a task for each request, until the caller closes the connection.
 async fn serve_requests<H: Handler>(
     read: ReadHalf<BoxStream>,
     version: u8,
