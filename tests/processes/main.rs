@@ -6,6 +6,7 @@
 mod accidents;
 mod api;
 mod bootstrap;
+mod defaults;
 mod diagnosis;
 mod security;
 mod situations;

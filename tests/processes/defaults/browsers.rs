@@ -1,0 +1,1 @@
+//! The API refuses pages of other sites, and serves programs and proxies.

@@ -1,0 +1,1 @@
+//! The catalog shows the true health of every instance.

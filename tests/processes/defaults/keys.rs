@@ -1,0 +1,1 @@
+//! A key has one meaning in every interface.

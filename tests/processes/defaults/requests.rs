@@ -1,0 +1,1 @@
+//! A mistyped request changes nothing.

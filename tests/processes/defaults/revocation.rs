@@ -1,0 +1,1 @@
+//! A revoked permission ends promptly, also after a failover.

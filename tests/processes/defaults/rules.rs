@@ -1,0 +1,1 @@
+//! A mistyped ACL rule grants nothing.

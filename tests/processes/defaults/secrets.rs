@@ -1,0 +1,1 @@
+//! No output contains a secret of a user's definitions or values.
