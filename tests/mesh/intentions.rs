@@ -1,6 +1,7 @@
 //! Tests intentions with clients that present the certificates of different services.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 
 use serde_json::{Value, json};
 use tests::{Api, Client, DEADLINE, Instance, Mesh, eventually};
@@ -59,6 +60,43 @@ fn the_most_specific_intention_applies_to_a_connection() {
         wait_for(["api", "closed"]);
         agent.delete_entry("service-intentions", "*");
         wait_for([by_default; 2]);
+    }
+}
+
+#[test]
+fn only_an_allowed_service_receives_what_the_destination_sends_first() {
+    if !unless_consul("checks a connection only when the client sends data") {
+        return;
+    }
+    let mut mesh = Mesh::new();
+    let agent = mesh.start_server();
+    let application = TcpListener::bind((mesh.new_ip(), 0)).expect("a free port");
+    let address = application.local_addr().expect("an address");
+    std::thread::spawn(move || {
+        for mut stream in application.incoming().flatten() {
+            let _ = stream.write_all(b"hello");
+        }
+    });
+    let proxy = json!({"LocalServiceAddress": address.ip(), "LocalServicePort": address.port()});
+    let _db = mesh.instance(&agent, "db", "db", json!({"Proxy": proxy}));
+    let web = mesh.instance(&agent, "web", "web", upstreams(&["db"]));
+    web.envoy.wait_until_ready();
+
+    for (sources, wanted) in [
+        (json!([deny("web2")]), "hello"),
+        (json!([deny("web")]), ""),
+        (json!([deny("*"), allow("web")]), "hello"),
+        (json!([deny("*")]), ""),
+    ] {
+        agent.intentions("db", sources);
+        wait_until(&format!("web receives {wanted:?}"), || {
+            let mut received = String::new();
+            if let Ok(mut stream) = TcpStream::connect((web.ip, 9000)) {
+                stream.set_read_timeout(Some(DEADLINE)).expect("a socket");
+                let _ = stream.read_to_string(&mut received);
+            }
+            received == wanted
+        });
     }
 }
 

@@ -261,6 +261,19 @@ filter_chains:
     typed_config:
       '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext
       common_tls_context:
+        combined_validation_context:
+          default_validation_context:
+            match_typed_subject_alt_names:
+            - matcher:
+                safe_regex:
+                  regex: ^spiffe://td\.consul/ns/default/dc/[^/]+/svc/web$
+              san_type: URI
+          validation_context_sds_secret_config:
+            name: connect_roots
+            sds_config:
+              ads: {}
+              initial_fetch_timeout: 0s
+              resource_api_version: V3
         tls_certificate_sds_secret_configs:
         - name: connect_leaf
           sds_config:
@@ -269,12 +282,6 @@ filter_chains:
             resource_api_version: V3
         tls_params:
           tls_maximum_protocol_version: TLSv1_3
-        validation_context_sds_secret_config:
-          name: connect_roots
-          sds_config:
-            ads: {}
-            initial_fetch_timeout: 0s
-            resource_api_version: V3
       require_client_certificate: true
 - filter_chain_match:
     destination_port: 8080

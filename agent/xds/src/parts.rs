@@ -6,6 +6,7 @@ pub(crate) mod inbound;
 pub(crate) mod listener;
 pub(crate) mod log_format;
 pub(crate) mod mistakes;
+mod patterns;
 pub(crate) mod rbac;
 pub(crate) mod route;
 pub(crate) mod tls;

@@ -28,14 +28,16 @@ pub(crate) struct Inbound<'a> {
 impl Builder<'_> {
     /// The filter chain of a service. For HTTP it adds the route configuration.
     pub(crate) fn inbound_chain(&mut self, inbound: Inbound<'_>) -> Value {
-        let tls = self.incoming_tls(inbound.certificate, inbound.protocol);
         if !inbound.protocol.is_http() {
+            let tls =
+                self.connection_tls(inbound.certificate, inbound.protocol, inbound.intentions);
             let filters = [
                 self.connection_filter(inbound.intentions),
                 self.tcp_proxy(inbound.stat_prefix, inbound.cluster, inbound.options),
             ];
             return json!({"filters": filters, "transport_socket": tls});
         }
+        let tls = self.incoming_tls(inbound.certificate, inbound.protocol, None);
         // Name the chain after the rules, so that new rules drain its connections. A WebSocket or gRPC stream is only authorized
         // when it opens.
         let name = chain_name(inbound.routes, &inbound.intentions.rules(Layer::Requests));
@@ -58,6 +60,17 @@ impl Builder<'_> {
             remove_telemetry(&mut fallback);
             fallback
         })
+    }
+
+    /// The transport socket that refuses denied services in the TLS handshake. The RBAC filter alone is too late: it acts on
+    /// the client's first data, and until then the client receives whatever the application sends.
+    pub(crate) fn connection_tls(
+        &self,
+        certificate: &str,
+        protocol: Protocol,
+        intentions: &Intentions<'_>,
+    ) -> Value {
+        self.incoming_tls(certificate, protocol, intentions.allowed_identities())
     }
 
     /// The network filter that enforces intentions on connections.

@@ -3,10 +3,12 @@
 //! The rules are always an allow list, regardless of the default policy. So anything that is omitted or cannot be enforced is
 //! denied.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 
-use super::mistakes;
 use super::route::{header_matchers, regex};
+use super::{mistakes, patterns};
 use crate::config::Builder;
 use crate::facts::Need;
 use crate::model::{Action, Extension, HttpMatch, Permission, ServiceIntentions, Source};
@@ -63,7 +65,7 @@ impl<'a> Builder<'a> {
         // Precedence: the service's own entry comes before the entry for all destinations, and a named source before the wildcard
         // source.
         let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.name == ANY);
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for entry in own.into_iter().chain(wild) {
             if entry.jwt.is_required() && entry.sources.is_empty() {
                 self.warn_of_jwt(service);
@@ -189,6 +191,33 @@ impl Intentions<'_> {
         json!({"action": "ALLOW", "policies": policies})
     }
 
+    /// Matchers for the certificates of the services that may open a TCP connection; `None` if every service may.
+    pub(crate) fn allowed_identities(&self) -> Option<Vec<Value>> {
+        let names = |allowed: bool| -> BTreeSet<String> {
+            let named = self.named.iter();
+            named
+                .filter(|(_, access)| matches!(access, Access::Allow) == allowed)
+                .map(|(name, _)| encode(name, SEGMENT).into_owned())
+                .collect()
+        };
+        let denied = names(false);
+        let mut services = match self.others {
+            Access::Allow if denied.is_empty() => return None,
+            Access::Allow => patterns::names_except(&denied),
+            _ => names(true)
+                .iter()
+                .map(|name| regex_lite::escape(name))
+                .collect(),
+        };
+        // An empty list would accept every certificate. No service has an empty name.
+        if services.is_empty() {
+            services.push(String::new());
+        }
+        let matcher =
+            |service: &String| json!({"san_type": "URI", "matcher": self.identity(service)});
+        Some(services.iter().map(matcher).collect())
+    }
+
     /// Whether a source has permissions for HTTP requests.
     pub(crate) fn has_permissions(&self) -> bool {
         let mut all = self
@@ -201,11 +230,16 @@ impl Intentions<'_> {
 
     /// The RBAC principal that matches this service in any datacenter. `None` matches all services.
     fn principal(&self, service: Option<&str>) -> Value {
-        let domain = regex_lite::escape(self.trust_domain);
         let service = service.map(|name| regex_lite::escape(&encode(name, SEGMENT)));
         let service = service.as_deref().unwrap_or("[^/]+");
+        json!({"authenticated": {"principal_name": self.identity(service)}})
+    }
+
+    /// Matches the SPIFFE IDs, in any datacenter, of the services whose percent-encoded names match a pattern.
+    fn identity(&self, service: &str) -> Value {
+        let domain = regex_lite::escape(self.trust_domain);
         let id = format!("^spiffe://{domain}/ns/default/dc/[^/]+/svc/{service}$");
-        json!({"authenticated": {"principal_name": {"safe_regex": regex(&id)}}})
+        json!({"safe_regex": regex(&id)})
     }
 
     /// Converts ordered permissions to allow rules. Envoy's rules have no order, so each allow rule excludes the deny permissions

@@ -81,11 +81,19 @@ impl Builder<'_> {
         }
     }
 
-    /// The transport socket of a listener that accepts members of the mesh only.
-    pub(crate) fn incoming_tls(&self, certificate: &str, protocol: Protocol) -> Value {
+    /// The transport socket of a listener that accepts members of the mesh only, and of these only `identities`, if given.
+    pub(crate) fn incoming_tls(
+        &self,
+        certificate: &str,
+        protocol: Protocol,
+        identities: Option<Vec<Value>>,
+    ) -> Value {
         let settings = &self.mesh.tls.incoming;
         let mut common = common_context(settings, &[secret(certificate)], protocol);
-        common["validation_context_sds_secret_config"] = secret(ROOTS);
+        match identities {
+            Some(identities) => common["combined_validation_context"] = roots_and(&identities),
+            None => common["validation_context_sds_secret_config"] = secret(ROOTS),
+        }
         downstream(json!({"common_tls_context": common, "require_client_certificate": true}))
     }
 
@@ -94,12 +102,8 @@ impl Builder<'_> {
         let settings = &self.mesh.tls.outgoing;
         let mut common = common_context(settings, &[secret(OWN_CERTIFICATE)], Protocol::Tcp);
         let id = spiffe::of_service(self.trust_domain, datacenter, service);
-        common["combined_validation_context"] = json!({
-            "default_validation_context": {
-                "match_typed_subject_alt_names": [{"san_type": "URI", "matcher": {"exact": id}}],
-            },
-            "validation_context_sds_secret_config": secret(ROOTS),
-        });
+        common["combined_validation_context"] =
+            roots_and(&[json!({"san_type": "URI", "matcher": {"exact": id}})]);
 
         // Envoy rejects a cluster whose server name is too long. Only gateways need the server name, so omit it.
         let excess = sni.len().saturating_sub(SERVER_NAME_BYTES_MAX);
@@ -151,6 +155,14 @@ pub(crate) fn upstream(context: Value) -> Value {
         "transport_sockets.tls.v3.UpstreamTlsContext",
         context,
     )
+}
+
+/// Validates that a certificate is from the mesh's CA, and has one of these identities.
+fn roots_and(identities: &[Value]) -> Value {
+    json!({
+        "default_validation_context": {"match_typed_subject_alt_names": identities},
+        "validation_context_sds_secret_config": secret(ROOTS),
+    })
 }
 
 fn downstream(context: Value) -> Value {

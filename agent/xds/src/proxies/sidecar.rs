@@ -174,7 +174,6 @@ fn add_custom_public_listener(
     };
 
     let mut guard = |chain: &mut Value, id: &str, layer: Layer| {
-        chain["transport_socket"] = builder.incoming_tls(OWN_CERTIFICATE, protocol);
         let mut filters = chain["filters"].as_array_mut().into_iter().flatten();
         // A connection manager with its own filters for upgrades would bypass the RBAC filter that is added here.
         let manager = filters.find(|filter| {
@@ -189,8 +188,13 @@ fn add_custom_public_listener(
                 let manager = &mut manager["typed_config"];
                 builder.move_routes(manager, &format!("{PUBLIC_LISTENER}~{id}"), intentions);
                 builder.guard_requests(manager, intentions.rules(layer));
+                chain["transport_socket"] = builder.incoming_tls(OWN_CERTIFICATE, protocol, None);
             }
-            _ => prepend_filter(chain, builder.connection_filter(intentions)),
+            _ => {
+                prepend_filter(chain, builder.connection_filter(intentions));
+                chain["transport_socket"] =
+                    builder.connection_tls(OWN_CERTIFICATE, protocol, intentions);
+            }
         }
     };
 

@@ -37,6 +37,18 @@ fn allow(rules: &Value, source: &str, path: &str) -> bool {
     policies.any(|(_, policy)| any(policy.list("principals")) && any(policy.list("permissions")))
 }
 
+/// Whether the public listener completes a TLS handshake with a service.
+fn completes_handshake(served: &Served, source: &str) -> bool {
+    let socket = &served.get(Kind::Listener, "public")["filter_chains"][0]["transport_socket"];
+    let context = &socket["typed_config"]["common_tls_context"]["combined_validation_context"];
+    let names = context["default_validation_context"].list("match_typed_subject_alt_names");
+    let id = format!("spiffe://td.consul/ns/default/dc/dc2/svc/{source}");
+    let mut patterns = names
+        .iter()
+        .map(|name| name["matcher"]["safe_regex"].text("regex"));
+    names.is_empty() || patterns.any(|pattern| Regex::new(pattern).unwrap().is_match(&id))
+}
+
 fn of_route(route: &Value) -> &Value {
     &route["virtual_hosts"][0]["typed_per_filter_config"]["envoy.filters.http.rbac"]["rbac"]["rules"]
 }
@@ -62,7 +74,7 @@ fn api(world: &World) -> Served {
 }
 
 #[test]
-fn rbac_rules_agree_with_authorize_for_every_combination_of_wildcards() {
+fn rbac_rules_and_tls_handshakes_agree_with_authorize_for_every_combination_of_wildcards() {
     for mut case in 0..2 * 3_usize.pow(4) {
         let mut digit = |base: usize| {
             let digit = case % base;
@@ -95,8 +107,11 @@ fn rbac_rules_agree_with_authorize_for_every_combination_of_wildcards() {
                 intention.action() == "allow"
             });
             assert_eq!(
-                allow(rules(&served), source, "/"),
-                expected,
+                [
+                    allow(rules(&served), source, "/"),
+                    completes_handshake(&served, source)
+                ],
+                [expected; 2],
                 "{source}: {stored:?}"
             );
         }
@@ -137,6 +152,7 @@ fn source_names_match_literally_in_their_percent_encoded_form() {
     let served = api(&world);
     let allowed = ["a.b", "axb", "a.bc", "c%20d"].map(|source| allow(rules(&served), source, "/"));
     assert_eq!(allowed, [true, false, false, true]);
+    assert!(completes_handshake(&served, "c%20d") && !completes_handshake(&served, "axb"));
 }
 
 #[test]
