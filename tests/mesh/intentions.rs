@@ -149,10 +149,17 @@ fn paths_are_normalised_before_permissions_apply() {
     for path in ["/a/../admin", "/./admin", "/a/%2e%2e/admin", "/%61dmin"] {
         assert_eq!(web.outcome(path), "403", "{path}");
     }
+    for path in ["//admin", "/%2Fadmin", "/a/..%2Fadmin"] {
+        assert_eq!(web.outcome(path), "403", "{path}");
+    }
     assert_eq!(echo(&web, "/a/../b")["path"], "/b");
+    assert_eq!(echo(&web, "/a//b%2Fc")["path"], "/a//b%2Fc");
     let incoming = json!({"RequestNormalization": {"MergeSlashes": true}});
     agent.entry(json!({"Kind": "mesh", "HTTP": {"Incoming": incoming}}));
-    web.wait_for("//admin", "403");
+    wait_until("slashes are merged", || {
+        web.get("/a//b")
+            .is_ok_and(|reply| reply.json()["path"] == "/a/b")
+    });
 }
 
 #[test]

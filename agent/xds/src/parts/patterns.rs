@@ -10,6 +10,22 @@ const PATTERNS_MAX: usize = 256;
 /// Length of the longest name that [`names_except`] excludes, because the patterns grow with the square of that length.
 const NAME_BYTES_MAX: usize = 255;
 
+/// A slash, or an escaped slash or backslash. Envoy does not decode these, but many applications do.
+const SLASH: &str = "(?:/|%2[Ff]|%5[Cc])";
+
+/// Matches a path whichever way its slashes are written: repeated, escaped, or both.
+pub(super) fn any_slashes(path: &str) -> String {
+    let segments: Vec<String> = path.split('/').map(escape).collect();
+    segments.join(&format!("{SLASH}+"))
+}
+
+/// Matches the paths with a `.` or `..` segment that an escaped slash hides from Envoy's normalisation.
+pub(super) fn hidden_dot_segment() -> String {
+    let dots = r"(?:\.|%2[Ee]){1,2}";
+    let escaped = "%(?:2[Ff]|5[Cc])";
+    format!(".*(?:{escaped}{dots}(?:/.*)?|{SLASH}{dots}{escaped}.*)")
+}
+
 /// Patterns that together match every name except these, which must be ASCII.
 ///
 /// Envoy's regular expressions have no negation. So there is a pattern for each prefix of an excluded name, which matches the

@@ -19,6 +19,10 @@ use agent_types::percent::{SEGMENT, encode};
 /// permissions before it.
 const PERMISSIONS_MAX: usize = 256;
 
+/// The methods of HTTP and its common extensions. Any other method is taken for a typo.
+pub(crate) const METHODS: &str = "\
+    GET HEAD POST PUT PATCH DELETE CONNECT OPTIONS TRACE QUERY PURGE PROPFIND PROPPATCH MKCOL COPY MOVE LOCK UNLOCK REPORT SEARCH";
+
 /// The sources that may connect to a service.
 pub(crate) struct Intentions<'a> {
     /// Sources with an intention of their own.
@@ -247,6 +251,13 @@ impl Intentions<'_> {
     fn allowed_requests(&self, permissions: &[Permission]) -> Vec<Value> {
         let mut allowed = Vec::new();
         let mut denied = Vec::new();
+        // The application may resolve `/public/..%2Fadmin` to another path than the one that the permissions were matched with.
+        if permissions
+            .iter()
+            .any(|permission| depends_on_path(&permission.http))
+        {
+            denied.push(path_pattern(&patterns::hidden_dot_segment()));
+        }
         let mut allow = |rule: Value, denied: &[Value]| {
             let not_denied = json!({"not_rule": {"or_rules": {"rules": denied}}});
             allowed.push(match denied {
@@ -275,8 +286,28 @@ fn request_rule(http: &HttpMatch, allows: bool) -> Value {
     let path = (http.path_exact.as_ref().map(|path| json!({"exact": path})))
         .or_else(|| Some(json!({"prefix": http.path_prefix.as_ref()?})))
         .or_else(|| Some(json!({"safe_regex": regex(http.path_regex.as_ref()?)})));
-    let path = path.map(|path| json!({"url_path": {"path": path}}));
-    let headers = header_matchers(http).into_iter().map(|mut header| {
+    let mut path = path.map(|path| json!({"url_path": {"path": path}}));
+    let mut http = http.clone();
+    if !allows {
+        // Many applications serve `//admin` and `/%2Fadmin` as `/admin`.
+        let spellings = (http.path_exact.as_deref().map(patterns::any_slashes))
+            .or_else(|| Some(patterns::any_slashes(http.path_prefix.as_ref()?) + ".*"));
+        if let Some(spellings) = spellings {
+            // Keep the literal matcher too, because a pattern matches no path with invalid UTF-8.
+            path = Some(json!({"or_rules": {"rules": [path, path_pattern(&spellings)]}}));
+        }
+        // A misspelt method must not let the intended one through, so deny all methods.
+        let is_known = |method: &String| {
+            METHODS
+                .split(' ')
+                .any(|known| known.eq_ignore_ascii_case(method))
+        };
+        if !http.methods.iter().all(is_known) {
+            http.methods.clear();
+        }
+    }
+
+    let headers = header_matchers(&http).into_iter().map(|mut header| {
         // Otherwise a request could bypass "deny unless the header has this value" by omitting the header.
         if !allows && header["invert_match"] == true && header.get("string_match").is_some() {
             header["treat_missing_header_as_empty"] = true.into();
@@ -292,4 +323,16 @@ fn request_rule(http: &HttpMatch, allows: bool) -> Value {
         1 => rules.remove(0),
         _ => json!({"and_rules": {"rules": rules}}),
     }
+}
+
+fn path_pattern(pattern: &str) -> Value {
+    json!({"url_path": {"path": {"safe_regex": regex(pattern)}}})
+}
+
+fn depends_on_path(http: &HttpMatch) -> bool {
+    let has_prefix = http
+        .path_prefix
+        .as_deref()
+        .is_some_and(|prefix| prefix != "/");
+    has_prefix || http.path_exact.is_some() || http.path_regex.is_some()
 }

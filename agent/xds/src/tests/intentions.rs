@@ -21,7 +21,12 @@ fn matches(rule: &Value, id: &str, path: &str) -> bool {
         "authenticated" => Regex::new(inner["principal_name"]["safe_regex"].text("regex"))
             .unwrap()
             .is_match(id),
-        "url_path" => path.starts_with(inner["path"]["prefix"].as_str().unwrap()),
+        "url_path" => match inner["path"]["safe_regex"]["regex"].as_str() {
+            Some(pattern) => Regex::new(&format!("^(?:{pattern})$"))
+                .unwrap()
+                .is_match(path),
+            None => path.starts_with(inner["path"]["prefix"].as_str().unwrap()),
+        },
         other => panic!("{other}"),
     }
 }
@@ -137,6 +142,46 @@ fn first_matching_permission_applies_and_unmatched_requests_get_the_default_poli
         let allowed = ["/a/b/c", "/a/b", "/a", "/z"].map(|path| allow(rules(&served), "web", path));
         assert_eq!(allowed, [true, false, true, !denies_by_default]);
         assert!(allow(rules(&served), "other", "/a/b"));
+    }
+}
+
+#[test]
+fn repeated_and_escaped_slashes_do_not_bypass_a_permission() {
+    let permissions = [
+        prefix("deny", "/a/admin"),
+        prefix("allow", "/a"),
+        prefix("deny", "/"),
+    ];
+    let entry = to_api(json!([{"Name": "web", "Permissions": permissions}]));
+    let served = api(World::default().http().entry(entry));
+    for path in [
+        "/a//admin",
+        "/a%2fadmin/x",
+        "/a/%2Fadmin",
+        "/a/.%2Fadmin",
+        "/a/..%2Fb",
+        "/a%2F%2e%2e/b",
+        "/a%5C..",
+    ] {
+        assert!(!allow(rules(&served), "web", path), "{path}");
+    }
+    for path in ["/a//b", "/a/group%2Fadmin", "/a/b%2F.git", "/a/b..%2Fc"] {
+        assert!(allow(rules(&served), "web", path), "{path}");
+    }
+}
+
+#[test]
+fn a_deny_permission_with_a_misspelt_method_denies_all_methods() {
+    let rules_for = |action: &str, method: &str| {
+        let permission =
+            json!({"Action": action, "HTTP": {"PathPrefix": "/a", "Methods": [method]}});
+        let entry = to_api(json!([{"Name": "web", "Permissions": [permission]}]));
+        rules(&api(World::default().http().entry(entry))).clone()
+    };
+    let misspelt = rules_for("deny", "DELTE");
+    assert!(!allow(&misspelt, "web", "/a") && allow(&misspelt, "web", "/b"));
+    for (action, method) in [("deny", "PROPFIND"), ("allow", "DELTE")] {
+        assert!(rules_for(action, method).to_string().contains(method));
     }
 }
 

@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::places;
+use crate::parts::rbac::METHODS;
 
 /// Envoy's retry conditions for HTTP and gRPC.
 const RETRY_ON: &str = "\
@@ -24,7 +25,7 @@ const CHOICES: &[(&str, &str, &str)] = &[
     ("http-route", "Rules.*.Filters.RetryFilter.RetryOn.*", RETRY_ON),
     ("http-route", "Rules.*.Services.*.Filters.RetryFilter.RetryOn.*", RETRY_ON),
     ("service-resolver", "LoadBalancer.HashPolicies.*.Field", "header cookie query_parameter"),
-    ("service-intentions", "Sources.*.Permissions.*.HTTP.Methods.*", "GET HEAD POST PUT PATCH DELETE CONNECT OPTIONS TRACE"),
+    ("service-intentions", "Sources.*.Permissions.*.HTTP.Methods.*", METHODS),
 ];
 
 /// Whether the other settings in a block make one of its fields ineffective.
