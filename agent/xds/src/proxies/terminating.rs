@@ -151,9 +151,9 @@ pub(crate) fn tls_problem(ca_file: &str, sni: &str) -> Option<&'static str> {
     match (ca_file, sni) {
         ("", "") => None,
         ("", _) => Some("is not served, because it has SNI but would not get TLS: set CAFile, too"),
-        (_, "") => {
-            Some("may present any certificate issued by its CA: set SNI to the expected name")
-        }
+        (_, "") => Some(
+            "must have a certificate for its host name, but at an IP address may present any certificate of its CA: set SNI to the expected name",
+        ),
         _ => None,
     }
 }
@@ -176,7 +176,12 @@ fn onward_tls(linked: &GatewayService) -> Option<Value> {
         "tls_certificates": own,
         "validation_context": {"trusted_ca": {"filename": linked.ca_file}, "match_typed_subject_alt_names": names},
     });
-    Some(tls::upstream(
-        json!({"common_tls_context": common, "sni": name}),
-    ))
+    // Without `SNI`, expect the host name that the gateway dials. Envoy checks no name for an endpoint that has none.
+    let uses_host = name.is_none();
+    Some(tls::upstream(json!({
+        "common_tls_context": common,
+        "sni": name,
+        "auto_host_sni": uses_host,
+        "auto_sni_san_validation": uses_host,
+    })))
 }

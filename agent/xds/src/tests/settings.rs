@@ -232,6 +232,19 @@ fn a_terminating_gateway_does_not_serve_a_service_with_sni_but_no_ca_file() {
 }
 
 #[test]
+fn a_terminating_gateway_verifies_the_host_name_of_a_service_without_sni() {
+    let services = json!([{"Name": "bank", "CAFile": "/ca"}, {"Name": "shop", "CAFile": "/ca", "SNI": "shop.example"}]);
+    let mut world = World::default();
+    world.entry(json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services}));
+    let served = world.serve(&gateway("terminating-gateway", "exit", json!({})));
+    for (service, uses_host) in [("bank", true), ("shop", false)] {
+        let tls = &served.get(Kind::Cluster, service)["transport_socket"]["typed_config"];
+        assert_eq!(tls["auto_host_sni"] == true, uses_host);
+        assert_eq!(tls["auto_sni_san_validation"] == true, uses_host);
+    }
+}
+
+#[test]
 fn a_registration_can_make_mutual_tls_strict_but_not_permissive() {
     for (own, central, is_permissive) in [
         ("permissive", "", false),
