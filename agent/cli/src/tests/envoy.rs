@@ -140,6 +140,27 @@ fn envoy_bootstrap_for_tls_needs_a_ca_and_never_contains_a_private_key() {
 }
 
 #[test]
+fn plaintext_to_another_host_despite_a_grpc_ca_must_be_requested() {
+    let directory = tempfile::tempdir().unwrap();
+    let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
+    let path = directory.path().join("ca.pem");
+    std::fs::write(&path, ca.cert.pem()).unwrap();
+    let line = |address: &str| {
+        format!(
+            "{SIDECAR} -grpc-ca-file {} -grpc-addr {address}",
+            path.display()
+        )
+    };
+
+    let error = bad(&line("192.0.2.1:8502"), &[]);
+    assert!(error.contains("or to http://192.0.2.1:8502"), "{error}");
+    for address in ["http://192.0.2.1:8502", "127.0.0.1:8502"] {
+        let ran = run_with(&line(address), "", &[], &[answer(sidecar(Value::Null))]);
+        assert_eq!(ran.code, 0, "{}", ran.err);
+    }
+}
+
+#[test]
 fn bootstrap_template_supports_only_field_substitution() {
     let with = |template: &str| {
         let mut proxy = sidecar(json!({"envoy_bootstrap_json_tpl": template}));

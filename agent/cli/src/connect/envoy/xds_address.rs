@@ -51,6 +51,19 @@ pub(super) async fn find(
     let address = host_port::resolve(host, port).await;
     let address = address.map_err(Failure::because("Invalid gRPC address"))?;
 
+    // The stream carries the token and private keys. Where TLS is expected, only `-grpc-addr http://` sends them to another host
+    // without it.
+    let has_scheme = url.contains("://");
+    let is_guess = flags.grpc_addr.is_none() && !has_scheme;
+    let is_chosen = flags.grpc_addr.is_some() && has_scheme;
+    let expects_tls =
+        own_ca.is_some() || is_guess && matches!(client.address(), Address::Tls { .. });
+    if scheme == "http" && expects_tls && !is_chosen && !address.ip().is_loopback() {
+        return Err(Failure::Usage(format!(
+            "Envoy would send its token to {address} without TLS, although a CA for gRPC or HTTPS is set: set -grpc-addr to https://HOST:PORT, or to http://{address} for plaintext"
+        )));
+    }
+
     let ca_pem = match (scheme.as_str(), own_ca) {
         ("https", Some(ca)) => Some(ca),
         ("https", None) => Some(http_ca(flags, io)?),
@@ -90,7 +103,7 @@ fn http_ca(flags: &Flags, io: &Io<'_>) -> Result<String, Failure> {
     })
 }
 
-/// Asks the agent for the URL of its gRPC port.
+/// Asks the agent for the URL of its gRPC port. If the token may not ask, guesses an address, which has no scheme.
 async fn discover(client: &Client, io: &mut Io<'_>) -> Result<String, Failure> {
     let host = match client.address() {
         Address::Tcp { host, .. } | Address::Tls { host, .. } => host.as_str(),
