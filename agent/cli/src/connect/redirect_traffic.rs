@@ -17,7 +17,7 @@ use crate::api::ApiFlags;
 use crate::{CommandResult, Failure, Io, flags};
 use agent_client::api::service::Registration;
 use agent_client::{Client, api};
-use rules::{Family, Ports, Redirection, User};
+use rules::{Ports, Redirection, User};
 
 /// The port of a transparent proxy's outbound listener, unless it is configured. Source: Consul.
 const OUTBOUND_PORT: u16 = 15001;
@@ -61,7 +61,7 @@ pub(crate) struct Flags {
     /// Further user whose traffic is not redirected; can be repeated
     #[arg(long)]
     exclude_uid: Vec<User>,
-    /// Also redirect IPv6, which otherwise bypasses the proxy
+    /// Also redirect outbound IPv6 traffic; inbound IPv6 traffic is always redirected
     #[arg(long)]
     ipv6: Option<bool>,
     /// Path of the network namespace, such as /var/run/netns/web [default: that of this process]
@@ -82,15 +82,15 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             redirection.excluded_inbound_ports.extend(ports);
         }
     }
-    let families = if flags::on(flags.ipv6) {
-        &[Family::V4, Family::V6][..]
-    } else {
-        &[Family::V4]
-    };
     let namespace = (!flags.netns.is_empty()).then(|| Path::new(&flags.netns));
-    iptables::apply(&redirection, families, namespace).map_err(Failure::because(
+    let skipped = iptables::apply(&redirection, namespace).map_err(Failure::because(
         "Error setting up traffic redirection rules",
     ))?;
+    if let Some(error) = skipped {
+        io.warn(format!(
+            "Connections to link-local IPv6 addresses bypass the proxy, until you disable IPv6 or make ip6tables work: {error}"
+        ));
+    }
     writeln!(io.out, "Successfully applied traffic redirection rules")?;
     Ok(0)
 }
@@ -132,6 +132,7 @@ fn from_flags(flags: &Flags) -> Result<Redirection, Failure> {
     Ok(Redirection {
         inbound_port: flags.proxy_inbound_port,
         outbound_port,
+        has_outbound_ipv6: flags::on(flags.ipv6),
         dns_ip,
         dns_port: Some(flags.consul_dns_port).filter(|port| *port != 0),
         excluded_inbound_ports: flags.exclude_inbound_port.clone(),

@@ -220,5 +220,8 @@ fn traffic_of_a_network_namespace_is_redirected() {
         assert_eq!(in_pod(|| arrives_at("10.9.0.1:81")), "81");
         assert_eq!(in_pod(|| arrives_at("127.0.0.1:22")), "22");
         assert_eq!(arrives_at("10.9.0.2:22"), "21000");
+        // Without `-ipv6`, only inbound IPv6 is redirected.
+        assert_eq!(arrives_at("[fd00::2]:22"), "21000");
+        assert_eq!(in_pod(|| arrives_at("[fd00::1]:80")), "80");
     }
 }

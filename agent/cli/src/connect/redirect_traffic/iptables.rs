@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::net::Ipv6Addr;
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -22,40 +23,82 @@ pub(super) enum Error {
     Run { program: String, source: io::Error },
     #[error("{program} failed: {stderr}")]
     Exit { program: String, stderr: String },
+    #[error(
+        "connections to {address} would bypass the proxy, so make ip6tables work or disable IPv6: {source}"
+    )]
+    OpenIpv6 {
+        address: Ipv6Addr,
+        source: Box<Error>,
+    },
 }
 
 /// Applies the rules in a network namespace, by default that of this process. The rules of each address family are applied
-/// atomically.
+/// atomically. Returns the error of ip6tables if link-local addresses are left without rules.
 pub(super) fn apply(
     redirection: &Redirection,
-    families: &[Family],
     namespace: Option<&Path>,
-) -> Result<(), Error> {
-    let work = || {
+) -> Result<Option<Error>, Error> {
+    let work = || -> Result<Option<Error>, Error> {
         if let Some(path) = namespace {
             enter(path).map_err(|source| Error::EnterNamespace {
                 path: path.to_owned(),
                 source,
             })?;
         }
-        // Read all tables before changing any, so that nothing changes if an address family is not available.
-        let mut plans = Vec::new();
-        for family in families {
-            let current = run(program(*family), &["-t", "nat", "-S"], "")?;
-            plans.push((*family, rules::plan(redirection, *family, &current)));
-        }
-        for (family, plan) in plans {
-            run(
-                &format!("{}-restore", program(family)),
-                &["--noflush"],
-                &plan,
-            )?;
-        }
-        Ok(())
+        // Read IPv4 first and write it last, so that nothing changes if an address family is not available.
+        let ipv4 = plan(redirection, Family::V4)?;
+        let ipv6 = plan(redirection, Family::V6).and_then(|rules| restore(Family::V6, &rules));
+        let skipped = match ipv6 {
+            Ok(()) => None,
+            Err(error) if redirection.has_outbound_ipv6 => return Err(error),
+            Err(error) => {
+                // A kernel without IPv6 lacks this file.
+                let addresses = std::fs::read_to_string("/proc/thread-self/net/if_inet6");
+                without_ip6tables(error, &addresses.unwrap_or_default())?
+            }
+        };
+        restore(Family::V4, &ipv4)?;
+        Ok(skipped)
     };
     // Use a separate thread, so that only that thread and the processes that it starts enter the namespace.
     let result = std::thread::scope(|scope| scope.spawn(work).join());
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Decides what a failure of ip6tables means for a namespace with the addresses in `if_inet6`. Link-local addresses only cause
+/// a warning, because the kernel also assigns them on hosts that do not use IPv6.
+fn without_ip6tables(error: Error, if_inet6: &str) -> Result<Option<Error>, Error> {
+    let addresses: Vec<Ipv6Addr> = if_inet6
+        .lines()
+        .filter_map(|line| u128::from_str_radix(line.split(' ').next()?, 16).ok())
+        .map(Ipv6Addr::from)
+        .filter(|address| !address.is_loopback())
+        .collect();
+    match addresses
+        .iter()
+        .find(|address| !address.is_unicast_link_local())
+    {
+        Some(&address) => Err(Error::OpenIpv6 {
+            address,
+            source: Box::new(error),
+        }),
+        None if addresses.is_empty() => Ok(None),
+        None => Ok(Some(error)),
+    }
+}
+
+fn plan(redirection: &Redirection, family: Family) -> Result<String, Error> {
+    let current = run(program(family), &["-t", "nat", "-S"], "")?;
+    Ok(rules::plan(redirection, family, &current))
+}
+
+fn restore(family: Family, rules: &str) -> Result<(), Error> {
+    run(
+        &format!("{}-restore", program(family)),
+        &["--noflush"],
+        rules,
+    )
+    .map(drop)
 }
 
 fn program(family: Family) -> &'static str {
@@ -103,4 +146,28 @@ fn run(program: &str, args: &[&str], input: &str) -> Result<String, Error> {
     }
     written.transpose().map_err(cannot_run)?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ip6tables_is_required_only_with_a_routable_ipv6_address() {
+        let decide = |if_inet6: &str| {
+            let error = Error::Run {
+                program: "ip6tables".to_owned(),
+                source: io::ErrorKind::NotFound.into(),
+            };
+            without_ip6tables(error, if_inet6)
+        };
+        let loopback = "00000000000000000000000000000001 01 80 10 80       lo\n";
+        let link_local = "fe800000000000000000000000000001 02 40 20 80     eth0\n";
+        let routable = "fd000000000000000000000000000002 02 40 00 80     eth0\n";
+        assert!(matches!(decide(""), Ok(None)));
+        assert!(matches!(decide(loopback), Ok(None)));
+        assert!(matches!(decide(link_local), Ok(Some(_))));
+        let error = decide(&[link_local, routable].concat()).unwrap_err();
+        assert!(error.to_string().contains("fd00::2"), "{error}");
+    }
 }

@@ -18,6 +18,8 @@ const CHAINS: [&str; 5] = [INBOUND, INBOUND_REDIRECT, OUTBOUND, OUTBOUND_REDIREC
 pub(super) struct Redirection {
     pub(super) inbound_port: u16,
     pub(super) outbound_port: u16,
+    /// Whether outbound IPv6 traffic is redirected. Inbound traffic always is, or it would bypass the intentions.
+    pub(super) has_outbound_ipv6: bool,
     pub(super) dns_ip: Option<IpAddr>,
     /// The port to redirect DNS queries to. If it is set, only the queries that are sent to `dns_ip` are redirected.
     pub(super) dns_port: Option<u16>,
@@ -106,7 +108,9 @@ pub(super) fn plan(redirection: &Redirection, family: Family, current: &str) -> 
     lines.extend(jumps.map(|rule| format!("-D {rule}")));
     // Put the DNS rules first, so that DNS queries over TCP are not redirected to the proxy.
     lines.extend(dns(redirection, family));
-    lines.extend(outbound(redirection, family));
+    if family == Family::V4 || redirection.has_outbound_ipv6 {
+        lines.extend(outbound(redirection, family));
+    }
     lines.extend(inbound(redirection));
     lines.push("COMMIT\n".to_owned());
     lines.join("\n")
@@ -190,6 +194,7 @@ mod tests {
         Redirection {
             inbound_port: 21000,
             outbound_port: 15001,
+            has_outbound_ipv6: true,
             dns_ip: Some([10, 0, 0, 53].into()),
             dns_port: None,
             excluded_inbound_ports: vec!["9000:9002".parse().unwrap()],
@@ -237,6 +242,17 @@ COMMIT
         let rules = plan(&sample(), Family::V6, "");
         assert!(rules.contains("-d ::1/128 ") && rules.contains("-d fd00::1/128 "));
         assert!(!rules.contains('.'), "{rules}");
+    }
+
+    #[test]
+    fn inbound_ipv6_is_redirected_even_if_outbound_ipv6_is_not() {
+        let redirection = Redirection {
+            has_outbound_ipv6: false,
+            ..sample()
+        };
+        let rules = plan(&redirection, Family::V6, "");
+        assert!(rules.contains("-A PREROUTING ") && rules.contains("--dport 9000:9002 -j RETURN"));
+        assert!(!rules.contains("-A OUTPUT "), "{rules}");
     }
 
     #[test]
