@@ -220,7 +220,7 @@ impl Route<'_> {
             let read = tokio::select! {
                 biased;
                 read = route.read_for_entry(query, known.as_ref(), REFRESH_WAIT) => read,
-                reply = route.recheck(query, known.as_ref()) => Ok(reply),
+                read = route.recheck(query, known.as_ref()) => read,
             };
             let now = Instant::now();
             let next = match (read, &known) {
@@ -255,16 +255,15 @@ impl Route<'_> {
         }
     }
 
-    /// Reads the result once more after [`RECHECK_DELAY`]. Returns only if ACLs now filter it differently.
-    async fn recheck(&self, query: &Query, known: Option<&Known>) -> Arc<Reply> {
+    /// Reads the result once more after [`RECHECK_DELAY`]. Returns only if that fails, or if ACLs now filter it differently.
+    async fn recheck(&self, query: &Query, known: Option<&Known>) -> Result<Arc<Reply>, Error> {
         if let Some(known) = known {
             sleep(RECHECK_DELAY).await;
             // A short blocking query transfers only the changes of a list. Boxed, to keep the task of every entry small.
             let read = self.read_for_entry(query, Some(known), Duration::from_millis(1));
-            if let Ok(reply) = Box::pin(read).await
-                && known.is_refiltered_by(&reply)
-            {
-                return reply;
+            let reply = Box::pin(read).await?;
+            if known.is_refiltered_by(&reply) {
+                return Ok(reply);
             }
         }
         std::future::pending().await

@@ -1,13 +1,21 @@
 //! Routes a read: to this server's own state, to the leader, or to any server.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use futures::future::{Either, ready};
 use tokio::time::Instant;
 
 use super::{CALL_TIMEOUT, CacheControl, read_index};
 use crate::limits::Operation;
 use crate::{Consistency, Error, Found, ReadOptions, Reply, Route};
+use agent_gossip::Member;
 use agent_rpc::{Answer, Call as _, Request, call};
 use agent_state::Query;
+
+/// Time after the start of a blocking query within which a further attempt still waits for a change. It covers the servers that
+/// refuse the query at once.
+const RESUME_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl<'a> Route<'a> {
     /// See [`Node::read`](crate::Node::read).
@@ -103,7 +111,7 @@ impl<'a> Route<'a> {
                             Err(Error::NoLeader) if !server.leads() => {
                                 self.find_at_leader(query, options, until).await
                             }
-                            reply => reply.map(|reply| Found::from(std::sync::Arc::new(reply))),
+                            reply => reply.map(|reply| Found::from(Arc::new(reply))),
                         }
                     },
                 ))
@@ -120,6 +128,7 @@ impl<'a> Route<'a> {
 
             self.router
                 .retry_local_read(until + CALL_TIMEOUT, || async move {
+                    let until = self.end_of_attempt(options, until);
                     if server.leads() {
                         server.read(&self.scope.caller, query, options, until).await
                     } else if read_index::is_worthwhile(query, options) {
@@ -140,7 +149,7 @@ impl<'a> Route<'a> {
         until: Instant,
     ) -> Result<Found, Error> {
         let reply = self.forward_read(query, options, until).await?;
-        Ok(std::sync::Arc::new(reply).into())
+        Ok(Arc::new(reply).into())
     }
 
     /// Forwards a read to another server, which waits for a change until `until`.
@@ -154,13 +163,45 @@ impl<'a> Route<'a> {
         if self.router.server.is_none() && any_server {
             return Box::pin(self.read_preferring_current(query, options, until)).await;
         }
-        let options = ReadOptions {
-            wait: until.saturating_duration_since(Instant::now()),
-            ..options.clone()
-        };
-        let request = Request::Read(query.clone(), options);
+        let request = self.read_request(query, options, until);
         let response = self.ask_leader(&request, until + CALL_TIMEOUT).await;
         call::Read::result(response)
+    }
+
+    /// The request for one attempt of a read that ends at `until`.
+    pub(super) fn read_request(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+    ) -> Request {
+        let end = self.end_of_attempt(options, until);
+        let options = ReadOptions {
+            wait: end.saturating_duration_since(Instant::now()),
+            ..options.clone()
+        };
+        Request::Read(query.clone(), options)
+    }
+
+    /// The time until which one attempt of a read may wait for a change.
+    ///
+    /// With ACLs, a blocking query that is repeated after a failure returns at once. A change of permissions does not raise the
+    /// query's index, so a server notices only the changes that it applies while the query waits there.
+    fn end_of_attempt(&self, options: &ReadOptions, until: Instant) -> Instant {
+        if options.min_index == 0 {
+            return until;
+        }
+
+        let now = Instant::now();
+        let waited = options
+            .wait
+            .saturating_sub(until.saturating_duration_since(now));
+        let has_acls = |server: &Arc<Member>| server.tags.get("acls") == Some("1");
+        if waited > RESUME_TIME_MAX && self.router.membership.servers().iter().any(has_acls) {
+            until.min(now)
+        } else {
+            until
+        }
     }
 }
 

@@ -143,14 +143,7 @@ impl Route<'_> {
         options: &ReadOptions,
         until: Instant,
     ) -> Result<Reply, Error> {
-        let request = |options: &ReadOptions| {
-            let wait = until.saturating_duration_since(Instant::now());
-            let options = ReadOptions {
-                wait,
-                ..options.clone()
-            };
-            Request::Read(query.clone(), options)
-        };
+        let request = |options: &ReadOptions| self.read_request(query, options, until);
         let deadline = until + CALL_TIMEOUT + REMOTE_LEADER_TIMEOUT;
         let accepts_any_age =
             options.consistency == Consistency::Stale && options.max_stale.is_none();

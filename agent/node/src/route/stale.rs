@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::CALL_TIMEOUT;
 use super::cut_off::LEADERLESS_TIME_MAX;
 use crate::{Caller, Consistency, Error, ReadOptions, Reply, Route};
-use agent_rpc::{Call as _, Request, call};
+use agent_rpc::{Call as _, call};
 use agent_state::Query;
 
 /// Timeout of the retry after a reply from a server without a leader. Far below the timeout of DNS clients.
@@ -81,13 +81,7 @@ impl Route<'_> {
         until: Instant,
         deadline: Instant,
     ) -> Result<Reply, Error> {
-        let request = || {
-            let options = ReadOptions {
-                wait: until.saturating_duration_since(Instant::now()),
-                ..options.clone()
-            };
-            Cow::Owned(Request::Read(query.clone(), options))
-        };
+        let request = || Cow::Owned(self.read_request(query, options, until));
         call::Read::result(
             Box::pin(self.ask_any_with(self.router.membership.alive_servers(), request, deadline))
                 .await,
@@ -95,7 +89,7 @@ impl Route<'_> {
     }
 
     /// Waits until a search finds a server of this datacenter that has a leader. Results from before this call do not count.
-    pub(super) async fn wait_for_current_server(&self) {
+    pub(crate) async fn wait_for_current_server(&self) {
         let began = Instant::now();
         // Send the query without the caller's token, which the servers may not know. This query needs no token.
         let agent = self.scope.with_caller(Caller::Agent);

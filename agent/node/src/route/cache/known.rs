@@ -22,7 +22,8 @@ pub(super) struct Known {
 }
 
 impl Known {
-    /// The cached result after a reply. A reply from a server without a leader never replaces a newer result.
+    /// The cached result after a reply. A reply from a server without a leader never replaces a newer result. At the same index,
+    /// it can only hide rows: that server may have applied a revocation, or may have missed one.
     pub(super) fn after_reply(before: Option<&Self>, reply: Arc<Reply>, now: Instant) -> Self {
         let refilterings = before.map_or(0, |before| {
             before.refilterings + u64::from(before.is_refiltered_by(&reply))
@@ -36,7 +37,9 @@ impl Known {
         }
         let confirmed = Some(earlier(now, reply.last_contact));
         match before.map(|before| before.after_failure(now)) {
-            Some(before) if reply.index <= before.reply.index => before,
+            Some(before) if reply.index <= before.reply.index && !before.is_narrowed_by(&reply) => {
+                before
+            }
             before => {
                 let confirmed = confirmed.max(before.and_then(|before| before.confirmed));
                 Self {
@@ -52,6 +55,12 @@ impl Known {
     pub(super) fn is_refiltered_by(&self, reply: &Reply) -> bool {
         reply.index == self.reply.index
             && (reply.answer != self.reply.answer || reply.filtered != self.reply.filtered)
+    }
+
+    fn is_narrowed_by(&self, reply: &Reply) -> bool {
+        reply.index == self.reply.index
+            && reply.filtered
+            && reply.answer.rows() < self.reply.answer.rows()
     }
 
     /// The cached result after a failed refresh. Its age is counted from `LEADERLESS_TIME_MAX` ago, because the server may have
@@ -98,6 +107,22 @@ mod tests {
             last_contact: Duration::from_secs(silence),
             filtered: false,
         })
+    }
+
+    #[test]
+    fn leaderless_server_can_hide_cached_rows_but_cannot_reveal_them() {
+        let now = Instant::now();
+        let filtered = |keys: &[&str], silence| {
+            Arc::new(Reply {
+                answer: Answer::Keys(keys.iter().map(|key| (*key).into()).collect()),
+                filtered: true,
+                ..Reply::clone(&reply(9, silence))
+            })
+        };
+        let current = Known::after_reply(None, filtered(&["a", "b"], 0), now);
+        let narrowed = Known::after_reply(Some(&current), filtered(&["a"], 5), now);
+        let last = Known::after_reply(Some(&narrowed), filtered(&["a", "b"], 5), now);
+        assert_eq!((last.reply.answer.rows(), last.refilterings), (1, 1));
     }
 
     #[test]
