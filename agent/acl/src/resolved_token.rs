@@ -90,6 +90,8 @@ pub struct ResolvedToken {
     expires_ms: Option<u64>,
     /// Whether listing keys needs the `list` access level (`enable_key_list_policy`).
     key_list_policy: bool,
+    /// Whether this stands in for a token that no server could resolve.
+    is_of_outage: bool,
 }
 
 impl ResolvedToken {
@@ -127,6 +129,7 @@ impl ResolvedToken {
             authorizer,
             expires_ms: granted.expires_ms,
             key_list_policy,
+            is_of_outage: false,
         })
     }
 
@@ -138,6 +141,15 @@ impl ResolvedToken {
             authorizer,
             expires_ms: None,
             key_list_policy: false,
+            is_of_outage: false,
+        }
+    }
+
+    /// Stands in for a token that no server could resolve. It has no permissions, and its denials name the outage.
+    pub fn during_outage() -> Self {
+        Self {
+            is_of_outage: true,
+            ..Self::without_permissions()
         }
     }
 
@@ -268,6 +280,8 @@ impl ResolvedToken {
         };
         let hint = if is_anonymous {
             ". The anonymous token is used implicitly when a request does not specify a token."
+        } else if self.is_of_outage {
+            ". No server could resolve the token: try again when the servers are reachable, or run `agent status` with the agent recovery token."
         } else {
             ""
         };

@@ -315,6 +315,12 @@ impl Node {
                 node.answer_read(server, &query, found, context).await
             }
             Request::Peers => node.peers().await,
+            // See `Route::token_rules_of_current_server`.
+            Request::TokenRules(_)
+                if datacenter == own && !forwarded && !server.keeps_up_with_leader() =>
+            {
+                Err(Error::NoLeader)
+            }
             Request::TokenRules(_) => node.route().token_rules().await.map(Answer::TokenRules),
             Request::RaftConfiguration(led) => {
                 let found = node.route().raft_configuration(!led).await;

@@ -63,7 +63,7 @@ impl Server {
 
     /// Whether this server's state is recent. Receiving heartbeats does not prove that, because a follower with a stalled disk
     /// receives them too.
-    fn keeps_up_with_leader(&self) -> bool {
+    pub(crate) fn keeps_up_with_leader(&self) -> bool {
         let age = self.consensus.state_age();
         self.consensus.has_active_leader() && age.is_some_and(|age| age <= LEADERLESS_TIME_MAX)
     }

@@ -12,11 +12,16 @@ use tokio::time::{Instant, sleep};
 use super::CALL_TIMEOUT;
 use super::cut_off::LEADERLESS_TIME_MAX;
 use crate::{Caller, Consistency, Error, ReadOptions, Reply, Route};
-use agent_rpc::{Call as _, call};
+use agent_acl::TokenRules;
+use agent_rpc::{Call as _, Request, call};
 use agent_state::Query;
+use agent_types::Secret;
 
 /// Timeout of the retry after a reply from a server without a leader. Far below the timeout of DNS clients.
 const SECOND_ATTEMPT_TIME: Duration = Duration::from_millis(250);
+
+/// How long a token lookup insists on a current server. Long enough to pass over one silent server.
+const CURRENT_RULES_TIME: Duration = Duration::from_secs(2);
 
 /// Interval and timeout of the search for a current server.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +76,27 @@ impl Route<'_> {
                 () = Box::pin(self.wait_for_current_server()) => {}
             }
         }
+    }
+
+    /// The rules of a token or its denial, from a server that has a leader; `None` if no such server answers. A server that is cut
+    /// off would confirm permissions that the others have revoked.
+    pub(crate) async fn token_rules_of_current_server(
+        &self,
+        secret: &str,
+    ) -> Option<Result<TokenRules, Error>> {
+        // Only a current server answers this form of the request. It resolves the caller's token.
+        let request = Request::InDatacenter {
+            datacenter: self.router.config.datacenter.clone(),
+            forwarded: false,
+            request: Box::new(Request::TokenRules(Secret::default())),
+        };
+        let scope = self.scope.with_secret(secret);
+        let route = self.with(&scope);
+        let servers = self.router.membership.alive_servers();
+        let asked = route.ask_any(servers, &request, Instant::now() + CURRENT_RULES_TIME);
+
+        let rules = call::TokenRules::result(Box::pin(asked).await);
+        matches!(rules, Ok(_) | Err(Error::Denied(_))).then_some(rules)
     }
 
     /// Tries the servers in turn, each with the remaining wait time.

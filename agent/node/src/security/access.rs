@@ -456,7 +456,8 @@ impl Server {
         let is_checked_later = if let Request::InDatacenter { datacenter, .. } = request {
             let inner = request.unwrapped().1;
             *datacenter == self.config.datacenter
-                && (inner.write_kind().is_some() || matches!(inner, Request::Read(..)))
+                && (inner.write_kind().is_some()
+                    || matches!(inner, Request::Read(..) | Request::TokenRules(_)))
         } else {
             matches!(
                 request,

@@ -16,6 +16,7 @@ use super::{Authorizer, Caller, UNKNOWN_TTL_MAX, allow_all_rules};
 use crate::{Error, ReadOptions, Route, query_result};
 use agent_acl::{SharedResolvedToken, TokenRules};
 use agent_config::{self as config, DownPolicy};
+use agent_env::with_jitter;
 use agent_rpc::Request;
 use agent_rpc::call;
 use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclQuery, AclToken, Query, Stamped, Store};
@@ -148,7 +149,8 @@ impl PrimaryTokens {
         self.down_policy != DownPolicy::Deny && self.entries.lock().contains_key(secret)
     }
 
-    fn keep(&self, secret: &str, fetched: Fetched) {
+    /// Stores the result of a fetch. Returns whether it has extended the old entry instead, as `down_policy` allows.
+    fn keep(&self, secret: &str, fetched: Fetched) -> bool {
         let now = Instant::now();
         let mut entries = self.entries.lock();
         let extends = matches!(
@@ -168,7 +170,7 @@ impl PrimaryTokens {
             && !matches!(old.fetched, Fetched::Failed(_))
         {
             old.fresh_until = now + self.ttl;
-            return;
+            return true;
         }
 
         let is_oversized = |secret: &str, fetched: &Fetched| {
@@ -193,6 +195,7 @@ impl PrimaryTokens {
             compiled: None,
         };
         entries.insert(secret.into(), entry);
+        false
     }
 }
 
@@ -373,9 +376,15 @@ impl Route<'_> {
             let task = tokio::spawn(async move {
                 let route = router.route(&scope);
                 let fetched = route.unless_primary_is_new(route.ask_primary_for_token().await);
-                if let Some((tokens, secret)) = route.primary_tokens() {
-                    tokens.keep(secret, fetched);
-                    tokens.fetches.lock().remove(secret);
+                let Some((tokens, secret)) = route.primary_tokens() else {
+                    return;
+                };
+                let is_extended = tokens.keep(secret, fetched);
+                tokens.fetches.lock().remove(secret);
+                if is_extended {
+                    let ttl = tokens.ttl;
+                    let confirm = async move { router.route(&scope).confirm_primary_token().await };
+                    tokio::spawn(tokio::time::timeout(ttl, confirm));
                 }
             });
             // The task fails only at shutdown.
@@ -389,6 +398,22 @@ impl Route<'_> {
             .clone();
         if !tokens.may_use_old(secret) {
             fetch.await;
+        }
+    }
+
+    /// Replaces an extended cache entry as soon as the primary datacenter answers, because the token may have been revoked during
+    /// the outage.
+    async fn confirm_primary_token(self) {
+        loop {
+            tokio::time::sleep(with_jitter(RETRY_PAUSE, &*self.router.env.random)).await;
+            let fetched = self.unless_primary_is_new(self.ask_primary_for_token().await);
+            if matches!(fetched, Fetched::Failed(_)) {
+                continue;
+            }
+            if let Some((tokens, secret)) = self.primary_tokens() {
+                tokens.keep(secret, fetched);
+            }
+            return;
         }
     }
 
@@ -467,7 +492,7 @@ mod tests {
                 ..config::Acl::default()
             });
             tokens.keep("s", found());
-            tokens.keep("s", Fetched::Failed(Error::NoPath));
+            assert_eq!(tokens.keep("s", Fetched::Failed(Error::NoPath)), is_kept);
             assert_eq!(is_found(&tokens, "s"), is_kept, "{down_policy:?}");
         }
     }

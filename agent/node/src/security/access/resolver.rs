@@ -47,6 +47,14 @@ pub(crate) struct TokenResolver {
     resolve_time: Timer,
 }
 
+/// When a background refresh of a token starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Refresh {
+    Now,
+    /// When a server has a leader again.
+    AfterOutage,
+}
+
 impl TokenResolver {
     pub(crate) fn new(
         env: &Env,
@@ -167,13 +175,14 @@ impl TokenResolver {
         let router = route.router.clone();
         let agent = route.scope.with_caller(Caller::Agent);
         let refresh = tokio::spawn(async move {
+            let route = router.route(&agent);
             let request = call::TokenRules {
                 secret: Secret(secret.to_string()),
             };
-            let response = router
-                .route(&agent)
-                .call_once(request, REFRESH_TIME_MAX)
-                .await;
+            let response = match route.token_rules_of_current_server(&secret).await {
+                Some(response) => response,
+                None => route.call_once(request, REFRESH_TIME_MAX).await,
+            };
             resolver.cache_token_rules(&secret, response)
         });
 
@@ -281,29 +290,44 @@ impl TokenResolver {
             // Use the expired entry now, and refresh it in the background.
             Some(known) if acl.down_policy == DownPolicy::AsyncCache => {
                 self.cache.extend(secret);
-                let resolver = self.clone();
-                let secret = secret.clone();
-                let router = route.router.clone();
-                let agent = route.scope.with_caller(Caller::Agent);
-                tokio::spawn(async move {
-                    // The result is stored in the cache. After a failure the old entry stays in use.
-                    let _ = resolver
-                        .fetch_token_rules(router.route(&agent), &secret)
-                        .await;
-                });
+                self.refresh_in_background(route, secret, Refresh::Now);
                 found_or_denied(known.holder)
             }
             known => match self.fetch_token_rules(route, secret).await {
                 Err(error) if !is_response(&error) => {
                     // Extend the entry. Otherwise every request during an outage would wait for the servers.
-                    if acl.down_policy == DownPolicy::ExtendCache {
-                        self.cache.extend(secret);
+                    if acl.down_policy == DownPolicy::ExtendCache
+                        && self.cache.extend(secret) >= acl.token_ttl
+                    {
+                        self.refresh_in_background(route, secret, Refresh::AfterOutage);
                     }
                     self.without_servers(known, error)
                 }
                 resolved => resolved,
             },
         }
+    }
+
+    /// Replaces an extended cache entry as soon as a server answers, because the token may have been revoked during the outage.
+    /// Gives up when the entry expires again, as the next request then asks the servers itself.
+    fn refresh_in_background(self: &Arc<Self>, route: Route<'_>, secret: &Arc<str>, when: Refresh) {
+        let resolver = self.clone();
+        let secret = secret.clone();
+        let router = route.router.clone();
+        let agent = route.scope.with_caller(Caller::Agent);
+        let refresh = async move {
+            let route = router.route(&agent);
+            if when == Refresh::AfterOutage {
+                route.wait_for_current_server().await;
+            }
+            while let Err(error) = resolver.fetch_token_rules(route, &secret).await
+                && !is_response(&error)
+            {
+                route.wait_for_current_server().await;
+            }
+        };
+        let time_max = self.config.acl.token_ttl + REFRESH_TIME_MAX;
+        tokio::spawn(tokio::time::timeout(time_max, refresh));
     }
 
     async fn fetch_token_rules(
@@ -316,7 +340,10 @@ impl TokenResolver {
         };
         route.check_rate_limit(|| Operation::GRANT)?;
         let agent = route.scope.with_caller(Caller::Agent);
-        let response = route.with(&agent).call(request).await;
+        let response = match route.token_rules_of_current_server(secret).await {
+            Some(response) => response,
+            None => route.with(&agent).call(request).await,
+        };
         self.cache_token_rules(secret, response)
     }
 
@@ -347,12 +374,11 @@ impl TokenResolver {
         known: Option<CachedToken>,
         error: Error,
     ) -> Result<SharedResolvedToken, Error> {
-        let holder = |granted: TokenRules| {
-            let holder = ResolvedToken::new(&granted, DefaultPolicy::Deny, false);
-            holder.map(Arc::new).map_err(Error::from)
-        };
         match (self.config.acl.down_policy, known) {
-            (DownPolicy::Allow, _) => holder(allow_all_rules()),
+            (DownPolicy::Allow, _) => {
+                let holder = ResolvedToken::new(&allow_all_rules(), DefaultPolicy::Deny, false)?;
+                Ok(Arc::new(holder))
+            }
             (DownPolicy::ExtendCache | DownPolicy::AsyncCache, Some(known)) => {
                 found_or_denied(known.holder)
             }
@@ -366,19 +392,19 @@ impl TokenResolver {
                         error
                     });
                 }
-                let no_rules = TokenRules {
-                    rules: Vec::new(),
-                    ..allow_all_rules()
-                };
                 if error == Error::AclDisabled {
                     // ACLs are being turned on, and no token exists yet: the default policy decides.
+                    let no_rules = TokenRules {
+                        rules: Vec::new(),
+                        ..allow_all_rules()
+                    };
                     let config = &self.config;
                     return Ok(Arc::new(
                         new_resolver(&config.acl, &config.datacenter).compile(&no_rules)?,
                     ));
                 }
                 tracing::warn!(target: "acl", "no server could resolve a token, so it has no permissions: {error}");
-                holder(no_rules)
+                Ok(Arc::new(ResolvedToken::during_outage()))
             }
         }
     }
@@ -401,12 +427,12 @@ impl TokenCache {
         known.get(secret).cloned()
     }
 
-    /// Restarts the TTL of an entry.
-    fn extend(&self, secret: &str) {
+    /// Restarts the TTL of an entry, and returns the age that it had. Zero if there is no entry.
+    fn extend(&self, secret: &str) -> Duration {
         let mut known = self.0.lock();
-        if let Some(token) = known.get_mut(secret) {
-            token.since = Instant::now();
-        }
+        known.get_mut(secret).map_or(Duration::ZERO, |token| {
+            std::mem::replace(&mut token.since, Instant::now()).elapsed()
+        })
     }
 
     fn keep(&self, secret: &str, holder: Option<SharedResolvedToken>) {
