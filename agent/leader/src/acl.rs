@@ -74,22 +74,18 @@ impl AclDuty {
         })
     }
 
-    /// Logs a warning if `accessors`, the tokens that are being deleted, include the configured initial management token.
-    pub fn warn_of_deletion(&self, acl: &Acl, accessors: &[uuid::Uuid]) {
-        if acl
-            .token_of(&self.initial_management.0)
-            .is_some_and(|token| accessors.contains(&token.accessor))
-        {
-            tracing::warn!(
-                target: "acl",
-                "the next leader will recreate the deleted management token. To prevent that, change acl.tokens.initial_management of all servers, restart them, and then delete the token if it exists"
-            );
-        }
+    /// Why the tokens with these accessor IDs must not be deleted, if they include the configured initial management token. The
+    /// next leader would create that token again, and so undo its revocation.
+    pub fn refuse_deletion(&self, acl: &Acl, accessors: &[uuid::Uuid]) -> Option<&'static str> {
+        let token = acl.token_of(&self.initial_management.0)?;
+        accessors.contains(&token.accessor).then_some(
+            "Deletion of the token in acl.tokens.initial_management is not permitted, because the next leader would create it again: to revoke it now, remove its policies; to delete it, first change that setting on all servers and restart them",
+        )
     }
 
     /// Returns the command that creates the configured initial management token, if that token is missing. Each leader checks
-    /// this only once, and again after a snapshot restore. A deleted token therefore stays deleted under the current leader, and
-    /// an administrator who has lost all tokens can start a server that is configured with a new one.
+    /// this only once, and again after a snapshot restore. An administrator who has lost all tokens can therefore start a server
+    /// that is configured with a new one.
     ///
     /// `checked_restore` is state that the caller keeps between calls. It is `None` at the start of a leadership.
     pub fn initial_token(
@@ -209,6 +205,21 @@ mod tests {
         let token = store.acl().token_of("other").unwrap();
         assert_eq!(token.grants.policies, [GLOBAL_MANAGEMENT]);
         assert_eq!(next(&second, &store, &mut checked_restore), None);
+    }
+
+    #[test]
+    fn only_the_configured_token_cannot_be_deleted() {
+        let mut store = Store::default();
+        let step = next(&duty("s"), &store, &mut None).unwrap();
+        apply(&mut store, step);
+        let accessor = store.acl().token_of("s").unwrap().accessor;
+        let is_refused = |secret, accessor| {
+            let refusal = duty(secret).refuse_deletion(store.acl(), &[accessor]);
+            refusal.is_some()
+        };
+        assert!(is_refused("s", accessor));
+        assert!(!is_refused("s", uuid::Uuid::from_u128(7)));
+        assert!(!is_refused("other", accessor) && !is_refused("", accessor));
     }
 
     #[test]

@@ -358,8 +358,12 @@ impl Server {
             }
             return Ok(Admitted::Bootstrap(stamped.encode()));
         }
-        if let AclCommand::DeleteTokens(accessors) = step {
-            self.acl_duty.warn_of_deletion(store.acl(), accessors);
+        if let AclCommand::DeleteTokens(accessors) = step
+            && let Some(why) = self.acl_duty.refuse_deletion(store.acl(), accessors)
+        {
+            let code = agent_state::Refusal::InvalidAcl;
+            let text = why.to_owned();
+            return Ok(Admitted::Refused(Outcome::Error { code, text }.into()));
         }
         Ok(Admitted::Command(bytes))
     }
