@@ -35,4 +35,4 @@ pub mod version;
 
 pub use gossip_key::{GossipKey, KeyError};
 pub use reported_errors::ReportedErrors;
-pub use secret::Secret;
+pub use secret::{Secret, program_name};

@@ -12,3 +12,12 @@ impl fmt::Debug for Secret {
         f.write_str(if self.0.is_empty() { "none" } else { "hidden" })
     }
 }
+
+/// The program of a command, for messages. Arguments may be secrets, also if they were written into one string with the program.
+pub fn program_name(args: &[String]) -> String {
+    let program = args.first().map_or("", String::as_str);
+    match program.split_once(char::is_whitespace) {
+        Some((start, _)) => format!("{start} ..."),
+        None => program.to_owned(),
+    }
+}

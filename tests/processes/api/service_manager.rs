@@ -21,8 +21,15 @@ fn agent_notifies_systemd_and_runs_its_watches_until_it_exits() {
 
     let file = folder.join("agent.hcl");
     let write = |key: &str| {
-        let text = format!("watches {{ type = \"key\" key = \"{key}\" args = [\"cat\"] }}");
+        let args = format!(r#"["tee", {:?}]"#, folder.join(key));
+        let text = format!(r#"watches {{ type = "key" key = "{key}" args = {args} }}"#);
         fs::write(&file, text).expect("written");
+    };
+    let wait_for_input = |key: &str, start: &str| {
+        tests::eventually("the handler has run", || {
+            let input = fs::read_to_string(folder.join(key)).unwrap_or_default();
+            input.starts_with(start).then_some(()).ok_or(input)
+        });
     };
     write("one");
 
@@ -33,17 +40,15 @@ fn agent_notifies_systemd_and_runs_its_watches_until_it_exits() {
     let flags = ["-server", "-bootstrap", "-log-level=debug", &file_flag];
     a.start(&flags);
     assert_eq!(message(), "READY=1");
-    a.wait_for_line("watch handler output: kind=key output=\"null");
-    let mark = a.mark();
+    wait_for_input("one", "null");
     a.cli(&["kv", "put", "one", "first"]).success();
-    a.wait_for_line_after(mark, "watch handler output: kind=key output=\"{");
+    wait_for_input("one", "{");
 
     write("two");
-    let mark = a.mark();
     a.signal(Signal::HUP);
     assert!(message().starts_with("RELOADING=1\nMONOTONIC_USEC="));
     assert_eq!(message(), "READY=1");
-    a.wait_for_line_after(mark, "watch handler output: kind=key output=\"null");
+    wait_for_input("two", "null");
 
     a.signal(Signal::TERM);
     assert_eq!(message(), "STOPPING=1");

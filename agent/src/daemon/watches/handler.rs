@@ -1,4 +1,4 @@
-//! Runs the handler of a watch.
+//! Runs the handler of a watch. Its output is discarded, because it may repeat the watched values.
 
 use std::io;
 use std::process::{ExitStatus, Stdio};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -16,12 +16,9 @@ use crate::config::{Watch, WatchHandler};
 use agent_env::Env;
 use agent_env::process_group::{ProcessGroup, separate};
 use agent_types::duration::GoDuration;
+use agent_types::program_name;
 
-/// Maximum amount of a handler's output that is logged. As in Consul, the last bytes are kept.
-const OUTPUT_BYTES: usize = 4 << 10;
-
-/// How long to wait for a handler's output to close after it exits. Its background processes may keep the output open.
-const OUTPUT_TIME_MAX: Duration = Duration::from_secs(1);
+const SHELL: &str = "/bin/sh";
 
 /// Grace period for a handler to exit when the agent stops, before it is killed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(3);
@@ -32,8 +29,10 @@ pub(super) enum HandlerError {
     /// The command could not be run, or the request failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("{status}: {output}")]
-    Exit { status: ExitStatus, output: String },
+    #[error("{0}")]
+    Exit(ExitStatus),
+    #[error("HTTP status {0}")]
+    Status(hyper::StatusCode),
     #[error("no response within {0}")]
     Timeout(GoDuration),
 }
@@ -54,7 +53,7 @@ pub(super) async fn run(
             () = shutdown.cancelled() => return,
         },
         WatchHandler::Script(line) => {
-            let mut command = Command::new("/bin/sh");
+            let mut command = Command::new(SHELL);
             command.arg("-c").arg(line);
             execute(command, input, index, shutdown).await
         }
@@ -64,63 +63,60 @@ pub(super) async fn run(
             execute(command, input, index, shutdown).await
         }
     };
+
+    let handler = name_of(&watch.handler);
     match result {
-        Ok(output) => tracing::debug!(target: "agent", kind, output, "watch handler output"),
+        Ok(()) => tracing::debug!(target: "agent", kind, handler, index, "Ran watch handler"),
         Err(error) => {
-            tracing::error!(target: "agent", kind, error = error.to_string(), "Failed to run watch handler");
+            tracing::error!(target: "agent", kind, handler, error = error.to_string(), "Failed to run watch handler");
         }
     }
 }
 
-/// Runs a command, and returns its output. If the exit code is not 0, that is an error with the output.
+/// Identifies a handler in the log by its program or host. Arguments, and the rest of a URL, may contain secrets.
+fn name_of(handler: &WatchHandler) -> String {
+    match handler {
+        WatchHandler::Http(request) => http::host_of(request),
+        WatchHandler::Script(_) => SHELL.to_owned(),
+        WatchHandler::Program(args) => program_name(args),
+    }
+}
+
+/// Runs a command as the leader of a process group. An exit code other than 0 is an error.
 async fn execute(
     mut command: Command,
     input: String,
     index: u64,
     shutdown: &CancellationToken,
-) -> Result<String, HandlerError> {
-    separate(&mut command).env("CONSUL_INDEX", index.to_string());
-    let (status, output) = run_command(command, input, shutdown).await?;
-    let output = output.unwrap_or_default();
+) -> Result<(), HandlerError> {
+    separate(&mut command)
+        .env("CONSUL_INDEX", index.to_string())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    let status = run_command(command, input, shutdown).await?;
     if status.success() {
-        Ok(output)
+        Ok(())
     } else {
-        Err(HandlerError::Exit { status, output })
+        Err(HandlerError::Exit(status))
     }
 }
 
-/// Runs a command as the leader of a process group, and returns its status and output. The output is `None` if background
-/// processes of the command still hold it open.
+/// Runs a command until it exits, or until `shutdown` terminates its process group.
 pub(super) async fn run_command(
     mut command: Command,
     input: String,
     shutdown: &CancellationToken,
-) -> io::Result<(ExitStatus, Option<String>)> {
-    let mut child = command
-        .kill_on_drop(true)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()?;
+) -> io::Result<ExitStatus> {
+    let mut child = command.kill_on_drop(true).stdin(Stdio::piped()).spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
-        // Write from a separate task, because the command may write output before it reads, or never read at all.
+        // Write from a separate task, because the command may never read.
         tokio::spawn(async move { drop(stdin.write_all(input.as_bytes()).await) });
     }
 
-    let stdout = child.stdout.take();
-    let stderr = child.stderr.take();
-    // This task keeps reading after the timeout below, so that background processes can keep writing.
-    let output = tokio::spawn(async move {
-        let (stdout, stderr) = tokio::join!(read_end(stdout), read_end(stderr));
-        String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned()
-    });
-
-    let status = tokio::select! {
-        status = child.wait() => status?,
-        () = shutdown.cancelled() => stop(&mut child).await?,
-    };
-    let output = timeout(OUTPUT_TIME_MAX, output).await;
-    Ok((status, output.ok().and_then(Result::ok)))
+    tokio::select! {
+        status = child.wait() => status,
+        () = shutdown.cancelled() => stop(&mut child).await,
+    }
 }
 
 /// Terminates a command and its whole process group.
@@ -134,18 +130,4 @@ async fn stop(child: &mut Child) -> io::Result<ExitStatus> {
         Ok(status) => status,
         Err(_) => child.wait().await,
     }
-}
-
-/// Reads to the end, and returns the last bytes.
-async fn read_end(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
-    let mut end = Vec::new();
-    let Some(mut stream) = stream else {
-        return end;
-    };
-    let mut buffer = [0; OUTPUT_BYTES];
-    while let Ok(size @ 1..) = stream.read(&mut buffer).await {
-        end.extend_from_slice(&buffer[..size]);
-        end.drain(..end.len().saturating_sub(OUTPUT_BYTES));
-    }
-    end
 }

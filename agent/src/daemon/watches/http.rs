@@ -18,17 +18,23 @@ use agent_types::duration::GoDuration;
 /// Maximum size of the response body that is read. Only the status determines success.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// Sends a watch's result to its HTTP handler. Returns the response body if the status is 2xx.
+/// Sends a watch's result to its HTTP handler. A status other than 2xx is an error.
 pub(super) async fn send(
     env: &Env,
     handler: &HttpHandler,
     input: String,
     index: u64,
-) -> Result<String, HandlerError> {
+) -> Result<(), HandlerError> {
     match timeout(handler.timeout, exchange(env, handler, input, index)).await {
-        Ok(result) => Ok(result?),
+        Ok(result) => result,
         Err(_) => Err(HandlerError::Timeout(GoDuration(handler.timeout))),
     }
+}
+
+/// The host in the handler's URL.
+pub(super) fn host_of(handler: &HttpHandler) -> String {
+    let uri = parse_url(&handler.url).unwrap_or_default();
+    uri.host().unwrap_or_default().to_owned()
 }
 
 async fn exchange(
@@ -36,7 +42,7 @@ async fn exchange(
     handler: &HttpHandler,
     input: String,
     index: u64,
-) -> io::Result<String> {
+) -> Result<(), HandlerError> {
     let tls = ClientTls {
         skip_verify: handler.skip_verify,
         ..ClientTls::default()
@@ -51,14 +57,12 @@ async fn exchange(
     };
     let response = fetch.send(request(handler, input, index)?).await?;
     let (head, body) = response.into_parts();
-    // An oversized body is not an error.
-    let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-    let body = String::from_utf8_lossy(&body).into_owned();
+    // Let the handler finish its response before the connection closes. A failure to read it is not an error.
+    drop(Limited::new(body, BODY_BYTES_MAX).collect().await);
     if head.status.is_success() {
-        Ok(body)
+        Ok(())
     } else {
-        Err(io::Error::other(format!("{}: {body}", head.status)))
+        Err(HandlerError::Status(head.status))
     }
 }
 

@@ -175,15 +175,24 @@ async fn shutdown_kills_the_child_processes_of_a_handler() {
         .unwrap();
     let mut command = Command::new("/bin/sh");
     let script = format!("sleep 1000 & echo x > '{}'; wait", started.display());
-    command.arg("-c").arg(script).process_group(0);
+    let (output, writer) = io::pipe().unwrap();
+    command
+        .arg("-c")
+        .arg(script)
+        .process_group(0)
+        .stdout(writer);
     let shutdown = CancellationToken::new();
     let stop = async {
         receiver.read_u8().await.unwrap();
         shutdown.cancel();
     };
     let (ended, ()) = tokio::join!(run_command(command, String::new(), &shutdown), stop);
-    let (status, output) = ended.unwrap();
-    assert_eq!(status.signal(), Some(15));
-    // The output reached EOF, so no process still holds it open.
-    assert_eq!(output.as_deref(), Some(""));
+    assert_eq!(ended.unwrap().signal(), Some(15));
+    // The output reaches EOF only when no process holds it open.
+    let mut output = pipe::Receiver::from_owned_fd(output.into()).unwrap();
+    let eof = tokio::time::timeout(Duration::from_secs(60), output.read_u8()).await;
+    assert_eq!(
+        eof.unwrap().unwrap_err().kind(),
+        io::ErrorKind::UnexpectedEof
+    );
 }
