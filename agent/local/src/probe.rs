@@ -58,11 +58,26 @@ pub(super) async fn run(
         _ => timeout,
     };
     match tokio::time::timeout(limit, probe).await {
-        Ok(outcome) => outcome,
+        Ok((status, output)) => (status, without_credentials(output, &definition.kind)),
         Err(_) => critical(format!(
             "Timed out after {}",
             agent_types::duration::print(timeout)
         )),
+    }
+}
+
+/// Hides the credentials of a connection string that was given instead of `HOST:PORT`, such as `redis://:password@host:6379`.
+fn without_credentials(output: String, kind: &Kind) -> String {
+    let (Kind::Tcp { address, .. }
+    | Kind::Udp { address }
+    | Kind::Grpc { address, .. }
+    | Kind::H2ping { address, .. }) = kind
+    else {
+        return output;
+    };
+    match address.rfind('@') {
+        Some(at) => output.replace(&address[..=at], "<hidden>@"),
+        None => output,
     }
 }
 

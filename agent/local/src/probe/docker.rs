@@ -15,6 +15,7 @@ use agent_client::outgoing;
 use agent_env::{BoxStream, Env};
 use agent_state::CheckStatus;
 use agent_types::percent::{COMPONENT, encode};
+use agent_types::program_name;
 
 /// Default address of the engine, if `DOCKER_HOST` is not set.
 const ENGINE: &str = "unix:///var/run/docker.sock";
@@ -38,7 +39,7 @@ pub(super) async fn run_at(env: &Env, engine: &str, container: &str, args: &[Str
     match engine.execute(container, args).await {
         Err(error) => critical(format!(
             "failed to run {:?} in container {container:?} through the Docker engine at {}: {error}",
-            args.join(" "),
+            program_name(args),
             engine.engine
         )),
         Ok((code, output)) => {

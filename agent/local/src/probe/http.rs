@@ -35,14 +35,17 @@ pub(super) async fn run(
                 check.method
             ));
         }
-        Err(error) => return critical(format!("{} {:?}: {error}", check.method, check.url)),
+        Err(error) => {
+            let url = without_query(&check.url);
+            return critical(format!("{} {url:?}: {error}", check.method));
+        }
     };
 
     let url = match userinfo(&uri) {
         Some(secret) => check.url.replacen(&format!("{secret}@"), "", 1),
         None => check.url.clone(),
     };
-    let url = truncate(&url, output_max);
+    let url = truncate(&without_query(&url), output_max);
 
     let attempt = |tls| get(env, check, tls, uri.clone(), output_max);
     let (status, body) = match with_either_trust(tls, attempt).await {
@@ -63,6 +66,14 @@ pub(super) async fn run(
         _ => CheckStatus::Critical,
     };
     (result, output)
+}
+
+/// Hides the query and the fragment of a URL. They may hold an API key, and everybody who can read the check sees its output.
+fn without_query(url: &str) -> String {
+    match url.find(['?', '#']) {
+        Some(at) => format!("{}<hidden>", &url[..=at]),
+        None => url.to_owned(),
+    }
 }
 
 /// Sends the request and follows redirects. Returns the last response.

@@ -11,6 +11,7 @@ use super::{Outcome, Output, critical};
 use crate::output::truncate;
 use agent_env::process_group::{ProcessGroup, separate};
 use agent_state::CheckStatus;
+use agent_types::program_name;
 
 /// Maximum length of a unit's state, in bytes.
 const STATE_MAX: usize = 256;
@@ -19,8 +20,8 @@ const STATE_MAX: usize = 256;
 pub(super) async fn run(args: &[String], output_max: usize, timeout: Duration) -> Outcome {
     match execute(args, output_max, timeout).await {
         Err(error) => {
-            let args = truncate(&args.join(" "), output_max);
-            critical(format!("failed to run {args:?}: {error}"))
+            let program = truncate(&program_name(args), output_max);
+            critical(format!("failed to run {program:?}: {error}"))
         }
         Ok((None, output)) => match output.text().as_str() {
             "" => critical("Timed out: the command was killed"),

@@ -53,7 +53,7 @@ async fn http_check_status_depends_on_the_response_code() {
         if wanted == Passing && line.starts_with("200") {
             assert!(
                 output.starts_with(&format!(
-                    "HTTP GET http://{address}/a?b: 200 OK Output: GET /a?b HTTP/1.1"
+                    "HTTP GET http://{address}/a?<hidden>: 200 OK Output: GET /a?b HTTP/1.1"
                 )),
                 "{output}"
             );
