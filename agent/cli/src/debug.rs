@@ -1,5 +1,8 @@
 //! `agent debug`: collects diagnostics into an archive with Consul's layout.
 
+use std::fs::{DirBuilder, File};
+use std::io::Write as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -177,7 +180,7 @@ fn chosen(names: &[String]) -> Result<Vec<&'static str>, Failure> {
     names.iter().map(find).collect()
 }
 
-/// Creates the output directory. Fails if the directory or its archive exists.
+/// Creates the output directory, for its owner only. Fails if the directory or its archive exists.
 fn create_folder(folder: &Path) -> Result<(), Failure> {
     let shown = folder.display();
     let exists = |path: &Path| path.symlink_metadata().is_ok();
@@ -186,9 +189,17 @@ fn create_folder(folder: &Path) -> Result<(), Failure> {
             "Capture validation failed: output directory already exists: {shown}"
         )));
     }
-    std::fs::create_dir_all(folder).map_err(Failure::because(&format!(
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    created.map_err(Failure::because(&format!(
         "Capture validation failed: could not create output directory {shown}"
     )))
+}
+
+/// Creates a file that only its owner can read: the diagnostics show what otherwise needs a token.
+fn create_file(path: &Path) -> std::io::Result<File> {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true);
+    options.mode(0o600).open(path)
 }
 
 impl Plan {
@@ -209,7 +220,7 @@ impl Plan {
         let failed = format!("cannot write {}", path.display());
         let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         folder
-            .and_then(|()| std::fs::write(&path, bytes))
+            .and_then(|()| create_file(&path)?.write_all(bytes))
             .map_err(Failure::because(&failed))
     }
 
@@ -289,7 +300,7 @@ impl Plan {
         let write_failed = |source| CaptureError::Write { target, source };
         let request_failed = |source| CaptureError::Request { target, source };
         let file = self.folder.join(name);
-        let mut file = std::fs::File::create(file).map_err(write_failed)?;
+        let mut file = create_file(&file).map_err(write_failed)?;
         let stream = self.client.follow(&request).await;
         let mut stream = stream.map_err(request_failed)?;
         loop {
@@ -298,9 +309,7 @@ impl Plan {
                 chunk = stream.chunk() => chunk.map_err(request_failed)?,
             };
             match chunk {
-                Some(chunk) => {
-                    std::io::Write::write_all(&mut file, &chunk).map_err(write_failed)?;
-                }
+                Some(chunk) => file.write_all(&chunk).map_err(write_failed)?,
                 None => return Err(CaptureError::Closed { target }),
             }
         }

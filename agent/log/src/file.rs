@@ -10,6 +10,9 @@ use std::time::UNIX_EPOCH;
 use super::Error;
 use agent_config::LogRotation;
 
+/// Permissions of a new log file, before the umask. Reading the log through the API needs a token. Consul's value.
+const DEFAULT_MODE: u32 = 0o640;
+
 /// The file name if only a directory is configured.
 const NAME: &str = "consul.log";
 
@@ -223,7 +226,7 @@ fn open(path: &Path, mode: Option<u32>, now_ms: i64) -> io::Result<(File, u64, i
     let file = options
         .create(true)
         .append(true)
-        .mode(mode.unwrap_or(0o666))
+        .mode(mode.unwrap_or(DEFAULT_MODE))
         .open(path)?;
     if let Some(mode) = mode {
         // Override the umask. This fails for a file of another user, whose permissions then stay.

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use flate2::Compression;
@@ -15,13 +16,19 @@ pub(super) fn path_of(folder: &Path) -> PathBuf {
     name.into()
 }
 
-/// Creates the archive, and deletes the directory once the archive is complete.
+/// Creates the archive for its owner only, and deletes the directory once the archive is complete.
 pub(super) fn create(folder: &Path) -> io::Result<()> {
     let path = path_of(folder);
     let mut temporary = path.clone().into_os_string();
     temporary.push(".tmp");
     let temporary = PathBuf::from(temporary);
-    let encoder = GzEncoder::new(File::create_new(&temporary)?, Compression::default());
+    let mut options = File::options();
+    let file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&temporary)?;
+    let encoder = GzEncoder::new(file, Compression::default());
     let mut archive = tar::Builder::new(encoder);
     // There is no need to follow symlinks, because the directory contains none.
     archive.follow_symlinks(false);
