@@ -409,7 +409,7 @@ impl ResolvedToken {
                 }
             }
             AclAnswer::Methods(rows) => {
-                for row in rows.iter_mut().filter(|row| row.kind == "oidc") {
+                for row in rows.iter_mut().filter(|row| row.kind != "jwt") {
                     *row = Arc::new(AclMethod {
                         config: without_secrets(&row.config),
                         ..AclMethod::clone(row)

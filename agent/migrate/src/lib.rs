@@ -74,8 +74,9 @@ pub enum Error {
     },
     /// The token may not read secrets.
     #[error(
-        "{side}: the token may not read the secrets of {}: it needs acl = \"write\"; or select other kinds with -only",
-        kind.name()
+        "{side}: the token may not read the secrets of {}: it needs {} = \"write\"; or select other kinds with -only",
+        kind.name(),
+        if *kind == Kind::ConfigEntries { "mesh" } else { "acl" }
     )]
     Hidden {
         /// The cluster.

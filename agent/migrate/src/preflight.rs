@@ -114,11 +114,13 @@ fn tells_omissions(server: &Value) -> bool {
 /// Refuses answers in which secrets are hidden: a copy of them would lock everybody out.
 pub(crate) fn refuse_hidden_secrets(side: Side, kind: Kind, rows: &[Value]) -> Result<(), Error> {
     let is_hidden = |row: &Value| {
-        ["SecretID", "Token"]
+        ["SecretID", "Token", "PrivateKey"]
             .iter()
             .any(|field| text(row, field) == "<hidden>")
     };
-    if matches!(kind, Kind::Tokens | Kind::Queries) && rows.iter().any(is_hidden) {
+    if matches!(kind, Kind::Tokens | Kind::Queries | Kind::ConfigEntries)
+        && rows.iter().any(is_hidden)
+    {
         Err(Error::Hidden { side, kind })
     } else {
         Ok(())

@@ -209,11 +209,11 @@ pub(super) fn read(given: &mut ConfigReader) -> Result<Oidc, ConfigError> {
     })
 }
 
-/// Redacts the secrets in the configuration of an `oidc` auth method, for callers without write access.
+/// Redacts the secrets in the configuration of an auth method, for callers without write access.
 pub(crate) fn without_secrets(config: &str) -> String {
     fn hide(fields: &mut Map<String, Value>) {
         for (name, value) in fields {
-            let is_secret = ["OIDCClientSecret", "PemKey"]
+            let is_secret = ["OIDCClientSecret", "PemKey", "ServiceAccountJWT"]
                 .iter()
                 .any(|secret| name.eq_ignore_ascii_case(secret));
             match value {

@@ -1,5 +1,7 @@
 //! `/v1/config`: config entries.
 
+use std::sync::Arc;
+
 use serde::Serialize;
 
 use super::catalog::unexpected;
@@ -10,6 +12,7 @@ use crate::request::Request;
 use crate::response::{Response, Value};
 use crate::result_filter::ResultFilter;
 use crate::{Api, Server};
+use agent_acl::{Access, HIDDEN_SECRET, Resource};
 use agent_client::tls::issue::Pair;
 use agent_client::tls::pem::check_pair;
 use agent_state::entries::binding::INLINE_CERTIFICATE;
@@ -120,11 +123,12 @@ async fn show<A: Api>(
     let Answer::Entries(found) = answer else {
         return Err(unexpected());
     };
-    let Some(entry) = found.first() else {
+    let shown = views(server, &found).await?;
+    let Some(entry) = shown.first() else {
         let text = format!("Config entry not found for {kind:?} / {name:?}");
         return Ok(headers.add_to(Error::not_found(text).into()));
     };
-    Ok(headers.add_to(server.json(&request.params, &entries::show_whole(entry))))
+    Ok(headers.add_to(server.json(&request.params, entry)))
 }
 
 async fn list<A: Api>(
@@ -142,8 +146,30 @@ async fn list<A: Api>(
     let Answer::Entries(found) = answer else {
         return Err(unexpected());
     };
-    let shown = filter.apply(found.iter().map(|entry| entries::show_whole(entry)));
+    let shown = filter.apply(views(server, &found).await?);
     Ok(headers.add_to(server.json(params, &shown)))
+}
+
+/// The entries in the API's JSON. The private key of an `inline-certificate` is shown only to a token that may write the entry,
+/// because gateways and monitoring tools have `mesh:read`.
+async fn views<A: Api>(
+    server: &Server<A>,
+    found: &[Arc<ConfigEntry>],
+) -> Result<Vec<serde_json::Value>, Error> {
+    let has_key = |entry: &Arc<ConfigEntry>| entry.kind == INLINE_CERTIFICATE;
+    let hides_keys = found.iter().any(has_key) && {
+        let permissions = server.api().permissions_in_datacenter().await?;
+        !permissions.may(Resource::Mesh, "", Access::Write)
+    };
+
+    let views = found.iter().map(|entry| {
+        let mut view = entries::show_whole(entry);
+        if hides_keys && has_key(entry) {
+            view["PrivateKey"] = HIDDEN_SECRET.into();
+        }
+        view
+    });
+    Ok(views.collect())
 }
 
 async fn delete<A: Api>(
