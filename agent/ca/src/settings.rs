@@ -246,10 +246,16 @@ fn normalize_pem(pem: &str) -> String {
 }
 
 fn type_error(name: &'static str, value: &Value, wanted: &'static str) -> Error {
+    // A list or an object may contain a private key.
+    let value = match value {
+        Value::Array(_) => "a list".to_owned(),
+        Value::Object(_) => "an object".to_owned(),
+        _ => value.to_string(),
+    };
     Error::WrongType {
         name,
         wanted,
-        value: value.to_string(),
+        value,
     }
 }
 
@@ -403,7 +409,7 @@ mod tests {
             ),
             (
                 json!({"LeafCertTTL": []}),
-                "error decoding config: LeafCertTTL must be a duration such as \"72h\", not []",
+                "error decoding config: LeafCertTTL must be a duration such as \"72h\", not a list",
             ),
             (
                 json!({"PrivateKey": 5}),

@@ -146,15 +146,13 @@ impl HttpsEndpoint {
     }
 
     fn with_schemes(url: &str, authorities: &str, schemes: &[&str]) -> Result<Self, EndpointError> {
-        let parsed = Url::parse(url).map_err(|error| EndpointError::InvalidUrl {
-            url: url.to_owned(),
-            error,
-        })?;
+        // Errors quote the URL only once it is known to have no credentials.
+        let parsed = Url::parse(url).map_err(EndpointError::InvalidUrl)?;
+        if !parsed.username().is_empty() || parsed.password().is_some() {
+            return Err(EndpointError::Credentials);
+        }
         if !schemes.contains(&parsed.scheme()) {
             return Err(EndpointError::NotHttps(url.to_owned()));
-        }
-        if !parsed.username().is_empty() || parsed.password().is_some() {
-            return Err(EndpointError::Credentials(url.to_owned()));
         }
 
         let host = parsed.host_str().unwrap_or_default();

@@ -153,13 +153,8 @@ pub enum ConfigError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EndpointError {
     /// The URL cannot be parsed.
-    #[error("{url:?} is not a valid URL: {error}")]
-    InvalidUrl {
-        /// The URL.
-        url: String,
-        /// The parser's error.
-        error: url::ParseError,
-    },
+    #[error("the value is not a valid URL: {0}")]
+    InvalidUrl(url::ParseError),
     /// The scheme of this URL is not allowed.
     #[error("{0:?} must be an https URL: without TLS, an attacker could spoof the response")]
     NotHttps(String),
@@ -168,9 +163,9 @@ pub enum EndpointError {
         "{0:?} must be an https URL, because an attacker who spoofs the response could log in; to allow http, set acl.enable_insecure_jwks = true on the servers"
     )]
     Insecure(String),
-    /// This URL has a user name or a password.
-    #[error("{0:?} must not contain credentials, because they would not be sent")]
-    Credentials(String),
+    /// The URL has a user name or a password.
+    #[error("the URL must not contain credentials, because they would not be sent")]
+    Credentials,
     /// The CA certificates are invalid.
     #[error(transparent)]
     Authorities(#[from] pem::AuthoritiesError),

@@ -21,7 +21,7 @@ pub enum Error {
         name: &'static str,
         /// A description of the valid values.
         wanted: &'static str,
-        /// The rejected value in JSON.
+        /// The rejected value in JSON, or its type.
         value: String,
     },
     /// A setting is not a valid duration.

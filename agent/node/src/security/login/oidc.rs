@@ -156,7 +156,9 @@ impl Logins {
         let endpoint = oidc.token_endpoint(provider)?;
         let sent = https.exchange_code(&endpoint, request).await?;
         if oidc.is_verbose {
-            tracing::debug!(target: "acl", "OIDC provider response: auth_method={} id_token={}", start.method, sent.id_token.0);
+            // Without its signature, the token is no credential.
+            let unsigned = sent.id_token.0.rsplit_once('.').unwrap_or_default().0;
+            tracing::debug!(target: "acl", "OIDC provider response: auth_method={} id_token={unsigned}", start.method);
         }
 
         let unix_s = env.clock.unix_ms() / 1000;
