@@ -175,21 +175,23 @@ fn a_terminating_gateway_without_sni_verifies_the_host_name() {
     }
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
-    let [right, wrong] = ["localhost", "other.example"].map(self_signed);
-    let ca = mesh.cluster.path("ca.pem");
-    std::fs::write(&ca, right.0 + &wrong.0).expect("room");
-    let [right, wrong] = [("right", right.1), ("wrong", wrong.1)]
-        .map(|(name, pem)| Backend::start_tls(name, ([127, 0, 0, 1], 0).into(), &pem, None));
-    let services = json!([{"Name": "bank", "CAFile": ca}]);
-    agent.entry(json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services}));
+    let [right, wrong] = ["localhost", "other.example"].map(|name| {
+        let (certificate, both) = self_signed(name);
+        let ca = mesh.cluster.path(name);
+        std::fs::write(&ca, certificate).expect("room");
+        let backend = Backend::start_tls(name, ([127, 0, 0, 1], 0).into(), &both, None);
+        (ca, backend)
+    });
     let _gateway = mesh.gateway(&agent, "terminating", "exit");
     let web = mesh.instance(&agent, "web", "web", upstreams(&["bank"]));
 
-    for (host, backend, outcome) in [
-        ("127.0.0.1", &wrong, "wrong"),
-        ("localhost", &right, "right"),
+    for (host, (ca, backend), outcome) in [
+        ("localhost", &right, "localhost"),
+        ("127.0.0.1", &wrong, "other.example"),
         ("localhost", &wrong, "closed"),
     ] {
+        let services = json!([{"Name": "bank", "CAFile": ca}]);
+        agent.entry(json!({"Kind": "terminating-gateway", "Name": "exit", "Services": services}));
         let service = json!({"Service": "bank", "Address": host, "Port": backend.address.port()});
         let registration = json!({"Node": "outside", "Address": agent.ip, "Service": service});
         agent.call("PUT", "catalog/register", &registration);
