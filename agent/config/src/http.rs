@@ -36,11 +36,27 @@ pub(super) fn check(layer: &Layer) -> Result<HttpConfig, Error> {
     };
     Ok(HttpConfig {
         allow_write_http_from: networks("allow_write_http_from", &http.allow_write_http_from)?,
+        allowed_hosts: http.allowed_hosts.iter().map(|name| allowed_host(name)).collect::<Result<_, _>>()?,
         block_endpoints: http.block_endpoints.clone(),
         header_bytes_max: header_bytes,
         response_headers: http.response_headers.clone(),
         use_cache: http.use_cache.unwrap_or(true),
     })
+}
+
+fn allowed_host(text: &str) -> Result<String, Error> {
+    let host = text.trim_end_matches('.');
+    let is_label = |label: &str| {
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+        !label.is_empty() && label.chars().all(is_valid)
+    };
+    let name = host.strip_prefix("*.").unwrap_or(host);
+    if name.split('.').all(is_label) {
+        return Ok(host.to_owned());
+    }
+    invalid(format!(
+        "http_config.allowed_hosts: {text:?} is not a host name: write a name such as \"consul.example.com\" or \"*.example.com\", without a scheme or a port"
+    ))
 }
 
 /// Listen addresses of the HTTPS API. As in Consul, the agent listens even without a certificate; every handshake then fails

@@ -311,6 +311,7 @@ layers! {
     }
     HttpLayer {
         allow_write_http_from: Vec<String>,
+        allowed_hosts: Vec<String>,
         block_endpoints: Vec<String>,
         max_header_bytes: Option<Number>,
         response_headers: BTreeMap<String, String>,

@@ -329,6 +329,9 @@ impl fmt::Display for HttpAddress {
 pub struct HttpConfig {
     /// Networks that may send writes; empty for all. Flag `-allow-write-http-from`. Default all.
     pub allow_write_http_from: Vec<IpNet>,
+    /// Public host names under which browsers may use the API without HTTPS. `*.example.com` matches every name below that
+    /// domain. Default none.
+    pub allowed_hosts: Vec<String>,
     /// Path prefixes that are answered with 403. Default none.
     pub block_endpoints: Vec<String>,
     /// Maximum size of a request's headers, in bytes: the key `max_header_bytes` plus 4096, as in Go's HTTP server. At most 1

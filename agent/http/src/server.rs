@@ -46,6 +46,7 @@ pub(super) mod cross_origin;
 pub(super) mod datacenter;
 pub(super) mod dispatch;
 pub(super) mod gzip;
+mod host_names;
 pub(super) mod http1;
 pub(super) mod listen;
 mod parameters;
@@ -317,7 +318,7 @@ impl<A: Api> Server<A> {
             response
         };
 
-        let request = restrictions::check_origin(&head).and_then(|()| Request::new(head, http1));
+        let request = restrictions::check_origin(self.settings(), &head).and_then(|()| Request::new(head, http1));
         match request.map(|request| self.route(request, started, from)) {
             Ok(Either::Left(of_key)) => Box::pin(of_key.map(finish)),
             Ok(Either::Right(other)) => Box::pin(other.map(finish)),

@@ -68,6 +68,8 @@ pub struct Settings {
     pub grpc_tls_port: Option<u16>,
     /// Domains of DNS names, each with a final dot.
     pub dns_domains: Vec<String>,
+    /// Further host names under which browsers may use the API. `*.` matches every name below a domain.
+    pub allowed_hosts: Vec<String>,
     /// Networks from which writes are allowed; empty for all.
     pub allow_write_http_from: Vec<IpNet>,
     /// Path prefixes that are refused with 403.
@@ -130,6 +132,7 @@ impl Settings {
                 .into_iter()
                 .chain(config.dns.alt_domain.clone())
                 .collect(),
+            allowed_hosts: config.http_config.allowed_hosts.clone(),
             allow_write_http_from: config.http_config.allow_write_http_from.clone(),
             block_endpoints: config.http_config.block_endpoints.clone(),
             header_bytes_max: config.http_config.header_bytes_max,

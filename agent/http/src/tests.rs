@@ -109,6 +109,7 @@ pub(super) fn settings() -> Settings {
         grpc_port: None,
         grpc_tls_port: None,
         dns_domains: vec!["consul.".into()],
+        allowed_hosts: vec![],
         allow_write_http_from: vec![],
         block_endpoints: vec![],
         header_bytes_max: 65536,

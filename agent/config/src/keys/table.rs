@@ -190,6 +190,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("history.max_age", Used),
     ("history.max_size", Used),
     ("http_config.allow_write_http_from", Used),
+    ("http_config.allowed_hosts", Used),
     ("http_config.block_endpoints", Used),
     ("http_config.idle_timeout", Warned(FIXED_TIMEOUTS)),
     ("http_config.max_header_bytes", Used),

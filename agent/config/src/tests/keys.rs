@@ -192,6 +192,7 @@ fn blocks() -> Vec<(&'static str, Value, Expected)> {
         ("gossip_wan.gossip_nodes", json!(4), Warned),
         ("gossip_wan.retransmit_mult", json!(5), Warned),
         ("http_config.allow_write_http_from", json!(["10.0.0.0/8"]), Read),
+        ("http_config.allowed_hosts", json!(["ui.example.com"]), Read),
         ("http_config.block_endpoints", json!(["/v1/kv"]), Read),
         ("http_config.idle_timeout", json!("15m"), Warned),
         ("http_config.max_header_bytes", json!(10000), Read),

@@ -1,10 +1,25 @@
-//! Detects possible cross-site request forgery (CSRF). Pure.
+//! Recognizes requests that a page of another site may have made a browser send. Pure.
 //!
-//! Browsers send a CORS preflight before most cross-origin requests, and this API denies it unless `http_config.response_headers`
-//! allows it. They send no preflight for a `POST` that a form could also send. Without this check, any page that a user opens
-//! could modify a cluster that the user's machine can reach.
+//! Any page that a user opens could otherwise use a cluster that the user's machine can reach, in two ways:
+//!
+//! - Cross-site request forgery (CSRF). Browsers send a CORS preflight before most cross-origin requests, and this API denies it
+//!   unless `http_config.response_headers` allows it. They send none for a `POST` that a form could also send, or to embed a URL.
+//! - DNS rebinding. The page's own host name starts to resolve to the agent, so its requests are same-origin. The browser still
+//!   sends that name in `Host`, and [`super::host_names`] tells whether an outsider could own it.
 
 use httparse::Header;
+use hyper::Method;
+
+/// Why a request may come from a page of another site.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Suspicion {
+    /// A cross-origin `POST` that passed no preflight.
+    Forged,
+    /// Another site loads the URL as a script, an image or a frame. It learns whether the request succeeded.
+    Embedded,
+    /// A browser sent this `Host`, and no certificate has proved that the name belongs to the agent or its proxy.
+    UnverifiedHost(String),
+}
 
 /// Headers that a page can only set after a preflight.
 const NEEDS_PREFLIGHT: [&str; 2] = ["x-requested-with", "x-consul-token"];
@@ -16,13 +31,51 @@ const TYPES_OF_FORMS: [&str; 3] = [
     "text/plain",
 ];
 
+/// Returns the reason to distrust a request, if there is one.
+pub(crate) fn inspect(method: &Method, headers: &[Header<'_>]) -> Option<Suspicion> {
+    if method == Method::POST && is_forgeable(headers) {
+        return Some(Suspicion::Forged);
+    }
+
+    let field = |name| field(headers, name);
+    match field("sec-fetch-site") {
+        // Browsers send this header only over HTTPS and to loopback names, where rebinding is impossible. A page cannot set it.
+        Some("same-origin" | "none") => None,
+        Some(_) => {
+            let is_cors = field("sec-fetch-mode").is_none_or(|mode| mode == "cors");
+            let is_link = field("sec-fetch-dest") == Some("document");
+            (!is_cors && !is_link).then_some(Suspicion::Embedded)
+        }
+        // A browser sends both headers or neither, so this is a program that uses the `fetch` of Node.js.
+        None if field("sec-fetch-mode").is_some() => None,
+        None if is_browser(headers) => Some(Suspicion::UnverifiedHost(field("host")?.to_owned())),
+        None => None,
+    }
+}
+
+/// The value of a header. A value that is not UTF-8 counts as empty, so that a page cannot hide a header by sending one.
+fn field<'a>(headers: &[Header<'a>], name: &str) -> Option<&'a str> {
+    let is_named = |header: &&Header<'a>| header.name.eq_ignore_ascii_case(name);
+    let header = headers.iter().find(is_named)?;
+    Some(std::str::from_utf8(header.value).unwrap_or_default().trim())
+}
+
+/// Whether the request has a header that browsers send and HTTP libraries do not.
+///
+/// A page cannot remove all three. Browsers add `Origin` to every write. Chromium does not let a page change `User-Agent`. Firefox
+/// and Safari do, but they add `Accept-Language`, of which a page can only change the value.
+fn is_browser(headers: &[Header<'_>]) -> bool {
+    let user_agent = field(headers, "user-agent").unwrap_or_default();
+    // PowerShell's web commands imitate a browser's name.
+    let has_browser_name = user_agent.starts_with("Mozilla/") && !user_agent.contains("PowerShell");
+    has_browser_name
+        || field(headers, "origin").is_some()
+        || field(headers, "accept-language").is_some()
+}
+
 /// Whether a `POST` with these headers could be a cross-origin request that passed no preflight.
-pub(crate) fn is_forgeable(headers: &[Header<'_>]) -> bool {
-    let field = |name: &str| {
-        let is_named = |header: &&Header<'_>| header.name.eq_ignore_ascii_case(name);
-        let header = headers.iter().find(is_named)?;
-        std::str::from_utf8(header.value).ok().map(str::trim)
-    };
+fn is_forgeable(headers: &[Header<'_>]) -> bool {
+    let field = |name: &str| field(headers, name);
 
     let is_foreign = match (field("sec-fetch-site"), field("origin")) {
         // Prefer `Sec-Fetch-Site`, which is also correct behind a proxy that changes `Host`.
@@ -71,15 +124,55 @@ fn is_same_host(origin: &str, host: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// Checks a `POST` to `consul.example:8500` with these header lines.
-    fn forgeable(lines: &str) -> bool {
+    /// Inspects a request to `consul.example:8500` with these header lines.
+    fn inspected(method: &Method, lines: &str) -> Option<Suspicion> {
         let lines = lines.lines().chain(["Host: consul.example:8500"]);
         let headers = lines.map(|line| {
             let (name, value) = line.split_once(": ").unwrap();
             let value = value.as_bytes();
             Header { name, value }
         });
-        is_forgeable(&headers.collect::<Vec<_>>())
+        inspect(method, &headers.collect::<Vec<_>>())
+    }
+
+    fn forgeable(lines: &str) -> bool {
+        inspected(&Method::POST, lines) == Some(Suspicion::Forged)
+    }
+
+    #[test]
+    fn host_is_suspected_only_for_a_browser_without_https() {
+        for (headers, is_suspected) in [
+            ("User-Agent: Mozilla/5.0 (X11) Chrome/140", true),
+            // A page that has replaced the headers that it can.
+            ("User-Agent: curl/8\nAccept-Language: ", true),
+            ("User-Agent: curl/8\nOrigin: null", true),
+            ("User-Agent: Mozilla/5.0 PowerShell/7\nAccept-Language: *", true),
+            ("User-Agent: Mozilla/5.0\nX-Forwarded-Proto: https\nX-Consul-Token: t", true),
+            // A browser that uses HTTPS.
+            ("User-Agent: Mozilla/5.0\nSec-Fetch-Site: same-origin", false),
+            // Programs.
+            ("User-Agent: python-requests/2\nAccept-Encoding: gzip, deflate", false),
+            ("User-Agent: node\nAccept-Language: *\nSec-Fetch-Mode: cors", false),
+            ("User-Agent: Mozilla/5.0 (Windows NT) WindowsPowerShell/5.1", false),
+        ] {
+            let wanted = is_suspected.then(|| Suspicion::UnverifiedHost("consul.example:8500".into()));
+            assert_eq!(inspected(&Method::GET, headers), wanted, "{headers}");
+        }
+    }
+
+    #[test]
+    fn other_sites_may_link_and_use_cors_but_not_embed() {
+        for (mode, destination, wanted) in [
+            ("navigate", "document", None),
+            ("cors", "empty", None),
+            ("navigate", "iframe", Some(Suspicion::Embedded)),
+            ("no-cors", "script", Some(Suspicion::Embedded)),
+        ] {
+            let headers = format!(
+                "Sec-Fetch-Site: cross-site\nSec-Fetch-Mode: {mode}\nSec-Fetch-Dest: {destination}"
+            );
+            assert_eq!(inspected(&Method::GET, &headers), wanted, "{headers}");
+        }
     }
 
     #[test]

@@ -1,26 +1,42 @@
 //! Refuses requests regardless of their token: those that `http_config` restricts (`block_endpoints` and
-//! `allow_write_http_from`), and cross-origin writes. Pure.
+//! `allow_write_http_from`), and those of pages of other sites. Pure.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 use hyper::{Method, StatusCode};
 
+use super::cross_origin::Suspicion;
+use super::host_names;
 use super::http1::RequestHead;
 use crate::Settings;
 use crate::error::Error;
 use agent_types::cidr;
 
-/// Refuses cross-origin writes that have not passed a CORS preflight.
+/// Refuses requests that a page of another site may have made a browser send.
 ///
 /// # Errors
 /// 403.
-pub(crate) fn check_origin(head: &RequestHead) -> Result<(), Error> {
-    if head.is_forgeable {
-        Err(forbidden(
+pub(crate) fn check_origin(settings: &Settings, head: &RequestHead) -> Result<(), Error> {
+    match head.suspicion.as_deref() {
+        None => Ok(()),
+        Some(Suspicion::Forged) => Err(forbidden(
             "Cross-origin write request rejected: a web page that is allowed to use this API must set the header X-Requested-With",
-        ))
-    } else {
-        Ok(())
+        )),
+        // Dashboards show the icon of the web interface, whose files reveal nothing.
+        Some(Suspicion::Embedded) if head.target.starts_with(&settings.ui.content_path) => Ok(()),
+        Some(Suspicion::Embedded) => Err(forbidden(
+            "Cross-origin request rejected: another site cannot embed this URL, so link to it or use CORS",
+        )),
+        Some(Suspicion::UnverifiedHost(host)) => {
+            let name = host_names::name_of(host);
+            if host_names::is_trusted(settings, name) {
+                return Ok(());
+            }
+            Err(forbidden(format!(
+                "Browser request rejected: the host name {name:?} could belong to another site (DNS rebinding). If the name is yours, add it to http_config.allowed_hosts in the agent's configuration, or use HTTPS"
+            )))
+        }
     }
 }
 
@@ -59,7 +75,7 @@ pub(crate) fn check_write(
     }
 }
 
-fn forbidden(text: &'static str) -> Error {
+fn forbidden(text: impl Into<Cow<'static, str>>) -> Error {
     Error {
         status: StatusCode::FORBIDDEN,
         text: text.into(),

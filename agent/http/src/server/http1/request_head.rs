@@ -4,7 +4,7 @@ use std::mem::MaybeUninit;
 
 use hyper::{Method, StatusCode, Uri};
 
-use crate::server::cross_origin;
+use crate::server::cross_origin::{self, Suspicion};
 use agent_node::CacheControl;
 use agent_types::Secret;
 
@@ -37,8 +37,8 @@ pub(crate) struct RequestHead {
     pub(crate) cache_control: CacheControl,
     /// The first header of Consul Enterprise that is set and not empty.
     pub(crate) enterprise: Option<EnterpriseHeader>,
-    /// Whether this may be a cross-origin `POST` that passed no CORS preflight.
-    pub(crate) is_forgeable: bool,
+    /// Why a page of another site may have sent this request. Boxed, because every connection holds a head.
+    pub(crate) suspicion: Option<Box<Suspicion>>,
     /// `X-Consul-Token`, else the token of `Authorization: Bearer`.
     pub(crate) token: Option<Secret>,
 }
@@ -98,8 +98,9 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
     let http10 = version == 0;
     let method = Method::from_bytes(method.as_bytes()).map_err(|_| bad)?;
     let mut head = bare(method, origin(target)?, http10);
-    head.is_forgeable = head.method == Method::POST && cross_origin::is_forgeable(request.headers);
 
+    // Only these requests can be suspected, so the others skip the inspection.
+    let mut may_be_browser = false;
     let mut lengths = None;
     let mut entity_tag = None;
     for field in request.headers.iter() {
@@ -110,6 +111,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
             6 if is("expect") => {
                 head.expects_continue = !http10 && has(field.value, "100-continue")
             }
+            6 if is("origin") => may_be_browser = true,
             10 if is("connection") => {
                 if has(field.value, "close") {
                     head.keep_alive = false;
@@ -117,7 +119,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
                     head.keep_alive = true;
                 }
             }
-            10 if is("user-agent") => head.has_user_agent = true,
+            10 if is("user-agent") => {
+                head.has_user_agent = true;
+                may_be_browser |= field.value.starts_with(b"Mozilla/");
+            }
             13 if is("authorization") => head.token = head.token.or_else(|| bearer(field.value)),
             13 if is("if-none-match") => entity_tag = tag(field.value),
             13 if is("cache-control") => read_cache_control(field.value, &mut head.cache_control),
@@ -129,6 +134,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
                 }
                 lengths = Some(length);
             }
+            14 if is("sec-fetch-site") => may_be_browser = true,
+            15 if is("accept-language") => may_be_browser = true,
             15 if is("accept-encoding") => head.gzip |= crate::server::gzip::accepts(field.value),
             17 if is("transfer-encoding") => {
                 if http10 || head.length == BodyLength::Chunked {
@@ -147,6 +154,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
             }
             _ => {}
         }
+    }
+
+    if may_be_browser {
+        head.suspicion = cross_origin::inspect(&head.method, request.headers).map(Box::new);
     }
 
     match (lengths, head.length) {
@@ -192,7 +203,7 @@ fn bare(method: Method, target: String, http10: bool) -> RequestHead {
         has_user_agent: false,
         cache_control: CacheControl::default(),
         enterprise: None,
-        is_forgeable: false,
+        suspicion: None,
         token: None,
     }
 }
