@@ -58,7 +58,7 @@ pub(crate) async fn serve(
     config: &Config,
     edited: EditedConfig,
 ) -> anyhow::Result<()> {
-    let listeners = http::bind(&*env.net, &config.http).await?;
+    let listeners = http::bind(&*env.net, &config.http, &config.unix_sockets).await?;
     let metrics = Metrics::new(Arc::clone(&env.clock), metrics::Settings::default());
     if !config.dns.addresses.is_empty() {
         let bound = dns::bind(&*env.net, &config.dns.addresses).await?;

@@ -230,6 +230,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         advertise_addr,
         http: super::http::addresses(&layer, "addresses.http", &layer.addresses.http, ports.http)?,
         http_config: super::http::check(&layer)?,
+        unix_sockets: super::http::unix_sockets(&layer)?,
         enable_debug: layer.enable_debug.unwrap_or(false),
         https: super::http::https_addresses(&layer, ports.https, &tls, auto_encrypt.tls, warnings)?,
         grpc: super::grpc::check(&layer, &ports)?,

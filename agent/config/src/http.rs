@@ -1,10 +1,10 @@
-//! The HTTP API: its listen addresses, and the block `http_config`. Pure.
+//! The HTTP API: its listen addresses, and the blocks `http_config` and `unix_sockets`. Pure.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use super::build::{invalid, parse_ip, within};
 use super::layer::{Layer, Number};
-use super::{Error, HttpAddress, HttpConfig, Tls};
+use super::{Error, HttpAddress, HttpConfig, Tls, UnixSockets};
 use agent_types::cidr::{self, IpNet};
 
 /// Number of header bytes that Go's HTTP server accepts beyond the configured limit.
@@ -59,6 +59,30 @@ fn allowed_host(text: &str) -> Result<String, Error> {
     ))
 }
 
+pub(super) fn unix_sockets(layer: &Layer) -> Result<UnixSockets, Error> {
+    let non_empty = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+    let sockets = &layer.unix_sockets;
+    let group = non_empty(&sockets.group);
+    let mode = match non_empty(&sockets.mode) {
+        // Whoever may connect may use the API, so the umask must not decide.
+        None if group.is_some() => 0o660,
+        None => 0o600,
+        Some(text) => match u32::from_str_radix(&text, 8) {
+            Ok(mode) if mode <= 0o7777 => mode & 0o777,
+            _ => {
+                return invalid(format!(
+                    "unix_sockets.mode: {text:?} is not a file mode: write an octal number such as \"0660\""
+                ));
+            }
+        },
+    };
+    Ok(UnixSockets {
+        user: non_empty(&sockets.user),
+        group,
+        mode,
+    })
+}
+
 /// Listen addresses of the HTTPS API. As in Consul, the agent listens even without a certificate; every handshake then fails
 /// until a reload provides one.
 pub(super) fn https_addresses(
@@ -103,4 +127,37 @@ pub(super) fn addresses(
             None => parse_ip(key, text).map(|ip| HttpAddress::Tcp(SocketAddr::new(ip, port))),
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::load_text;
+    use crate::{Config, Error};
+
+    fn load(text: &str) -> Result<Config, Error> {
+        let text = format!("data_dir = \"/d\"\n{text}");
+        load_text("a.hcl", &text).map(|loaded| loaded.config)
+    }
+
+    #[test]
+    fn unix_sockets_are_private_unless_a_group_or_a_mode_is_set() {
+        for (text, mode) in [
+            ("", 0o600),
+            ("unix_sockets { group = \"100\" }", 0o660),
+            ("unix_sockets { mode = \"777\" }", 0o777),
+        ] {
+            assert_eq!(load(text).unwrap().unix_sockets.mode, mode, "{text}");
+        }
+        assert!(load("unix_sockets { mode = \"rw\" }").is_err());
+    }
+
+    #[test]
+    fn allowed_hosts_are_names_or_domains() {
+        let with = |host: &str| load(&format!("http_config {{ allowed_hosts = [{host:?}] }}"));
+        let config = with("*.example.com.").unwrap();
+        assert_eq!(config.http_config.allowed_hosts, ["*.example.com"]);
+        for wrong in ["*", "", "http://a.example", "a.example:8500"] {
+            assert!(with(wrong).is_err(), "{wrong}");
+        }
+    }
 }

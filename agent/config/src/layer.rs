@@ -182,6 +182,7 @@ layers! {
         translate_wan_addrs: Option<bool>,
         tls: TlsLayer,
         ui_config: UiLayer,
+        unix_sockets: UnixSocketsLayer,
         watches: Vec<WatchLayer>,
     }
     AclLayer {
@@ -316,6 +317,11 @@ layers! {
         max_header_bytes: Option<Number>,
         response_headers: BTreeMap<String, String>,
         use_cache: Option<bool>,
+    }
+    UnixSocketsLayer {
+        group: Option<String>,
+        mode: Option<String>,
+        user: Option<String>,
     }
     LimitsLayer {
         http_max_conns_per_client: Option<Number>,

@@ -122,6 +122,8 @@ pub struct Config {
     pub http: Vec<HttpAddress>,
     /// Settings of the HTTP API. Block `http_config`.
     pub http_config: HttpConfig,
+    /// Owner and mode of the Unix sockets of the HTTP API and of gRPC.
+    pub unix_sockets: UnixSockets,
     /// Whether `/debug/pprof/` is served. Default false.
     pub enable_debug: bool,
     /// Listen addresses of the HTTPS API. Keys `client_addr`, `addresses.https`, `ports.https`. Default none, because
@@ -322,6 +324,17 @@ impl fmt::Display for HttpAddress {
             HttpAddress::Unix(path) => write!(f, "unix://{}", path.display()),
         }
     }
+}
+
+/// Owner and mode of Unix sockets. Key block `unix_sockets`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnixSockets {
+    /// Name or ID of the owner. Default the agent's user.
+    pub user: Option<String>,
+    /// Name or ID of the group. Default the agent's group.
+    pub group: Option<String>,
+    /// Permission bits, written in octal. Default 0600, or 0660 if `group` is set.
+    pub mode: u32,
 }
 
 /// Settings of the HTTP API. Key block `http_config`.

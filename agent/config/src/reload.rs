@@ -65,6 +65,7 @@ impl Config {
                 advertise_addr: "advertise_addr",
                 http: "addresses.http",
                 http_config: "http_config",
+                unix_sockets: "unix_sockets",
                 enable_debug: "enable_debug",
                 https: "addresses.https",
                 grpc: "addresses.grpc and related settings",

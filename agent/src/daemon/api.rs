@@ -63,13 +63,14 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Bound, StartError
         let limit = |listener| LimitedListener::boxed(listener, env.net.descriptors(), protocol);
         listeners.into_iter().map(limit).collect()
     };
+    let sockets = &config.unix_sockets;
     let grpc = async |addresses: &[HttpAddress]| {
-        let bound = http::bind(&*env.net, addresses).await;
+        let bound = http::bind(&*env.net, addresses, sockets).await;
         bound.map_err(StartError::Grpc)
     };
     Ok(Bound {
-        http: limited(http::bind(&*env.net, &config.http).await?, Protocol::Http),
-        https: limited(http::bind(&*env.net, &config.https).await?, Protocol::Https),
+        http: limited(http::bind(&*env.net, &config.http, sockets).await?, Protocol::Http),
+        https: limited(http::bind(&*env.net, &config.https, sockets).await?, Protocol::Https),
         grpc: limited(grpc(&config.grpc.addresses).await?, Protocol::Grpc),
         grpc_tls: limited(grpc(&config.grpc.tls_addresses).await?, Protocol::Grpc),
         dns: dns::bind(&*env.net, &config.dns.addresses).await?,

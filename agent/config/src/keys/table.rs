@@ -23,7 +23,6 @@ const ONLY_GRPC: &str = "only gRPC uses it: set tls.grpc.use_auto_cert";
 const ONLY_RPC: &str = "hostnames are verified between agents only: use tls.internal_rpc";
 const NOT_CONFIGURABLE: &str = "Consul also accepts and ignores it";
 const NO_AUTO_CONFIG: &str = "this version cannot distribute configuration with a JWT: put the settings in each client's configuration file. For client certificates, use auto_encrypt { tls = true } on clients and auto_encrypt { allow_tls = true } on servers";
-const NO_SOCKET_MODE: &str = "this version cannot set the owner or mode of Unix sockets";
 const NO_RAFT_2: &str = "this version supports raft protocol 3 only";
 const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retry_join";
 
@@ -404,7 +403,9 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("ui_config.metrics_proxy", Warned(NO_UI_METRICS)),
     ("ui_content_path", Renamed("ui_config.content_path")),
     ("ui_dir", Renamed("ui_config.dir")),
-    ("unix_sockets", Refused(NO_SOCKET_MODE)),
+    ("unix_sockets.group", Used),
+    ("unix_sockets.mode", Used),
+    ("unix_sockets.user", Used),
     ("use_streaming_backend", Warned(NO_STREAMING)),
     ("verify_incoming", Renamed("tls.defaults.verify_incoming")),
     ("verify_incoming_https", Renamed("tls.https.verify_incoming")),

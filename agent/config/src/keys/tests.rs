@@ -108,7 +108,7 @@ fn enterprise_keys_only_cause_a_warning() {
 #[test]
 fn unsupported_key_is_refused_if_security_relevant_and_accepted_silently_if_disabled() {
     let text = r#"{"read_replica": true, "snapshot_agent": {"a": 1}, "server": true,
-                   "ports": {"proxy_min_port": 8502, "http": 1}, "Unix_Sockets": {"mode": "0600"},
+                   "ports": {"proxy_min_port": 8502, "http": 1}, "Auto_Config": {"enabled": true},
                    "limits": {"rpc_client_timeout": "9s", "kv_max_value_size": 1}}"#;
     let mut root = document::parse_json(text).unwrap();
     let found = apply(&mut root).unwrap().into_iter();
@@ -119,7 +119,7 @@ fn unsupported_key_is_refused_if_security_relevant_and_accepted_silently_if_disa
         ("read_replica", false),
         ("snapshot_agent", false),
         ("ports.proxy_min_port", false),
-        ("unix_sockets", true),
+        ("auto_config", true),
         ("limits.rpc_client_timeout", false),
     ];
     assert_eq!(

@@ -307,7 +307,7 @@ fn security() -> Vec<(&'static str, Value, Expected)> {
         ("tls_cipher_suites", json!("x"), Deprecated),
         ("tls_min_version", json!("tls12"), Deprecated),
         ("tls_prefer_server_cipher_suites", json!(true), Warned),
-        ("unix_sockets", json!({"mode": "0600"}), Refused),
+        ("unix_sockets", json!({"mode": "0660"}), Read),
         ("verify_incoming", json!(true), Incomplete),
         ("verify_incoming_https", json!(true), Incomplete),
         ("verify_incoming_rpc", json!(true), Incomplete),
