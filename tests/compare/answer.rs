@@ -140,7 +140,7 @@ impl Answer {
         found.retain(|difference| {
             let name = difference.field.strip_prefix("header ").unwrap_or_default();
             let may_be_added = READ_HEADERS.contains(&name)
-                || matches!(name, "x-consul-query-warning" | "x-consul-body-warning");
+                || name == "x-consul-query-warning";
             !may_be_added || (difference.consul.is_some() && !is_error)
         });
         compare("", Some(&consul.body), Some(&agent.body), &mut found);

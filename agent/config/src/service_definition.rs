@@ -113,7 +113,7 @@ fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
 pub struct RawDefinition(pub Value);
 
 impl RawDefinition {
-    /// Parses a service definition from the API. Unknown fields are ignored; the names of the non-empty ones are returned.
+    /// Parses a service definition from the API. Unknown fields are left out; the names of the non-empty ones are returned.
     ///
     /// # Errors
     /// When the value is not an object.
@@ -131,7 +131,7 @@ impl RawDefinition {
         Ok((Self(normalized), names))
     }
 
-    /// Parses a check definition from the API. Unknown fields are ignored; the names of the non-empty ones are returned.
+    /// Parses a check definition from the API. Unknown fields are left out; the names of the non-empty ones are returned.
     ///
     /// # Errors
     /// When the value is not an object.
@@ -215,6 +215,17 @@ impl RawDefinition {
             all.push(sidecar.with_port(1).to_service()?);
         }
         Ok(all)
+    }
+
+    /// Applies the rules that stored services are exempt from, so that those still load.
+    ///
+    /// # Errors
+    /// The service has an unknown field of the mesh.
+    pub fn check_new_service(&self) -> Result<(), Error> {
+        if let Some(path) = unknown_fields::first_in_mesh(&self.0) {
+            return Err(Error::Field(FieldError::UnknownField(path)));
+        }
+        Ok(())
     }
 
     /// Validates the definition as a service.

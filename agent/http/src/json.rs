@@ -1,4 +1,4 @@
-//! Decodes JSON bodies as leniently as Consul.
+//! Decodes JSON bodies. Syntax and letter case are as lenient as in Consul, and unknown fields are refused.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -9,16 +9,15 @@ use serde_ignored::Path;
 use serde_json::{Map, Value};
 
 use super::error::Error;
-use super::unknown_fields::UnknownFields;
+use agent_config::service_definition::unknown_fields::has_effect;
 use agent_env::text_file;
-use agent_state::entries::central_config::is_empty;
 use agent_types::duration;
 
 /// Objects whose keys are data, and therefore keep their case.
 const DATA: [&str; 4] = ["meta", "nodemeta", "servicemeta", "taggedaddresses"];
 
 /// Index fields that clients send back with an object that they have read.
-const INDEXES: [&str; 2] = ["createindex", "modifyindex"];
+const INDEXES: [&str; 3] = ["createindex", "modifyindex", "raftindex"];
 
 /// Why a body cannot be decoded. The texts are Go's where Go has one.
 #[derive(Debug, thiserror::Error)]
@@ -36,20 +35,10 @@ pub(super) enum DecodeError {
     UnknownField(String),
 }
 
-/// Decodes an object with case-insensitive keys. `T` must have lower-case field names. Also returns the unknown fields that have
-/// a value. `ignored` lists fields that Consul accepts but that have no effect.
+/// Decodes an object with case-insensitive keys. `T` must have lower-case field names.
 ///
-/// # Errors
-/// 400 `Request decode failed: ...`.
-pub(super) fn decode_with_unknown<T: DeserializeOwned>(
-    body: &[u8],
-    ignored: &[&str],
-) -> Result<(T, UnknownFields), Error> {
-    parse_with_unknown(body, ignored).map_err(undecodable)
-}
-
-/// Like [`decode_with_unknown`], but rejects unknown fields. Use it for objects that grant access, where a misspelled restriction
-/// must not be dropped silently.
+/// An unknown field is refused if it has a value, because it may be a misspelt value, check or restriction. `ignored` lists the
+/// fields that clients send and that have no effect, as `field` or `parent.field`.
 ///
 /// # Errors
 /// 400 `Request decode failed: ...`.
@@ -57,22 +46,18 @@ pub(super) fn decode_strict<T: DeserializeOwned>(
     body: &[u8],
     ignored: &[&str],
 ) -> Result<T, Error> {
-    decode_refusing(body, ignored, |_| true)
+    parse_strict(body, ignored).map_err(undecodable)
 }
 
-/// Like [`decode_strict`], but rejects only the unknown fields for whose lower-case name `is_unsafe` returns true.
+/// Refuses the first of these unknown fields, if there is one.
 ///
 /// # Errors
-/// 400 `Request decode failed: ...`.
-pub(super) fn decode_refusing<T: DeserializeOwned>(
-    body: &[u8],
-    ignored: &[&str],
-    is_unsafe: impl Fn(&str) -> bool,
-) -> Result<T, Error> {
-    let parsed = parse_with(body, |key| !ignored.contains(&key) && is_unsafe(key));
-    let (decoded, unknown) = parsed.map_err(undecodable)?;
-    unknown.refuse().map_err(undecodable)?;
-    Ok(decoded)
+/// As [`decode_strict`].
+pub(super) fn refuse_unknown(names: impl IntoIterator<Item = String>) -> Result<(), Error> {
+    match names.into_iter().next() {
+        Some(name) => Err(undecodable(DecodeError::UnknownField(name))),
+        None => Ok(()),
+    }
 }
 
 /// The error for a body that cannot be decoded for this reason.
@@ -85,33 +70,53 @@ pub(super) fn decoding_failed(reason: impl Display) -> Error {
     Error::bad_request(format!("Request decoding failed: {reason}"))
 }
 
-/// As [`decode_with_unknown`], but the error is only the reason.
-pub(super) fn parse_with_unknown<T: DeserializeOwned>(
+/// As [`decode_strict`], but the error is only the reason.
+pub(super) fn parse_strict<T: DeserializeOwned>(
     body: &[u8],
     ignored: &[&str],
-) -> Result<(T, UnknownFields), DecodeError> {
-    parse_with(body, |key| !ignored.contains(&key))
+) -> Result<T, DecodeError> {
+    parse_refusing(body, |parent, key, value| {
+        let is_named = |name: &&str| *name == key || name.split_once('.') == Some((parent, key));
+        has_effect(key, value) && !ignored.iter().any(is_named)
+    })
 }
 
-fn parse_with<T: DeserializeOwned>(
+/// As [`parse_strict`], but also refuses unknown fields that are false, zero or empty. For settings whose defaults are not.
+pub(super) fn parse_exact<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
+    parse_refusing(body, |_, _, _| true)
+}
+
+/// `is_refused` gets the key of an unknown field's parent, and the field's own key and value.
+fn parse_refusing<T: DeserializeOwned>(
     body: &[u8],
-    is_reported: impl Fn(&str) -> bool,
-) -> Result<(T, UnknownFields), DecodeError> {
+    is_refused: impl Fn(&str, &str, &Value) -> bool,
+) -> Result<T, DecodeError> {
     let value = folded(body)?;
-    let mut unknown = Vec::new();
+    let mut refused = None;
     let decoded = serde_ignored::deserialize(&value, |path| {
-        if let Path::Map { key, .. } = &path
+        if let Path::Map { parent, key } = &path
+            && refused.is_none()
             && !INDEXES.contains(&key.as_str())
-            && is_reported(key)
-            && find(&value, &path).is_some_and(|value| has_effect(key, value))
+            && find(&value, &path).is_some_and(|value| is_refused(last_key(parent), key, value))
         {
-            unknown.push(key.clone());
+            refused = Some(key.clone());
         }
     });
-    let decoded = decoded?;
-    // Recovering a key's original spelling scans the whole body, so do it only for the keys that are kept.
-    let unknown: UnknownFields = unknown.into_iter().collect();
-    Ok((decoded, unknown.map(|key| as_sent(body, key))))
+    match refused {
+        Some(key) => Err(DecodeError::UnknownField(as_sent(body, &key))),
+        None => Ok(decoded?),
+    }
+}
+
+fn last_key<'a>(path: &'a Path<'_>) -> &'a str {
+    match path {
+        Path::Root => "",
+        Path::Map { key, .. } => key,
+        Path::Seq { parent, .. }
+        | Path::Some { parent }
+        | Path::NewtypeStruct { parent }
+        | Path::NewtypeVariant { parent } => last_key(parent),
+    }
 }
 
 fn find<'a>(root: &'a Value, path: &Path<'_>) -> Option<&'a Value> {
@@ -122,17 +127,6 @@ fn find<'a>(root: &'a Value, path: &Path<'_>) -> Option<&'a Value> {
         Path::Some { parent }
         | Path::NewtypeStruct { parent }
         | Path::NewtypeVariant { parent } => find(root, parent),
-    }
-}
-
-/// Whether a field has a meaningful value. Consul's Go client sends zero values for fields that only newer versions know.
-fn has_effect(key: &str, value: &Value) -> bool {
-    match value {
-        Value::String(text) if text == "default" => {
-            !(key.ends_with("namespace") || key.ends_with("partition"))
-        }
-        Value::Object(fields) => fields.iter().any(|(key, value)| has_effect(key, value)),
-        value => !is_empty(value),
     }
 }
 
@@ -291,7 +285,7 @@ mod tests {
     }
 
     fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
-        decode_with_unknown(body, &[]).map(|(decoded, _)| decoded)
+        decode_strict(body, &["unknown"])
     }
 
     fn failure(body: &str) -> String {
@@ -368,8 +362,8 @@ mod tests {
     #[test]
     fn duration_is_parsed_from_a_string_or_from_nanoseconds() {
         let seconds = |body: &str| {
-            parse_with_unknown::<JsonDuration>(body.as_bytes(), &[])
-                .map(|(parsed, _)| parsed.0.as_secs())
+            parse_strict::<JsonDuration>(body.as_bytes(), &[])
+                .map(|parsed| parsed.0.as_secs())
                 .map_err(|error| error.to_string())
         };
         for body in ["\"1h\"", "3600000000000", "3.6e12"] {

@@ -46,7 +46,6 @@ mod result_filter;
 mod server;
 mod settings;
 mod sharing;
-mod unknown_fields;
 
 #[cfg(test)]
 mod tests;

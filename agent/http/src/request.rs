@@ -185,7 +185,7 @@ impl Request {
     }
 }
 
-/// Parameters that are ignored if their value is malformed: flags that widen a deletion, and parameters that only delay a read.
+/// Parameters that count as unknown if their value is malformed: flags that widen a deletion, and parameters that only delay a read.
 const IGNORED_IF_MALFORMED: [&str; 5] = [
     "recurse",
     "prune",
@@ -223,7 +223,7 @@ impl Params {
             let [mut name, value] =
                 [name, value].map(|raw| decode(raw, true).unwrap_or(Cow::Borrowed(raw)));
             if is_ignored {
-                // Rename the parameter so that no route recognizes it. The response then gets an unknown-parameter warning.
+                // Rename the parameter so that no route recognizes it. A write is then refused, and a read gets a warning.
                 name.to_mut().push_str(" (malformed)");
             }
 
@@ -250,6 +250,16 @@ impl Params {
     /// Inserts a parameter before all others, so that it overrides any other with the same name.
     pub(super) fn put_first(&mut self, name: &str, value: &str) {
         let pairs = std::iter::once((name, value)).chain(self.pairs());
+        let parsed = Self::parse(&join_pairs(pairs));
+        *self = Self {
+            cache_control: self.cache_control,
+            ..parsed
+        };
+    }
+
+    /// Removes the parameters for whose name and value `is_removed` returns true.
+    pub(super) fn remove(&mut self, is_removed: impl Fn(&str, &str) -> bool) {
+        let pairs = self.pairs().filter(|(name, value)| !is_removed(name, value));
         let parsed = Self::parse(&join_pairs(pairs));
         *self = Self {
             cache_control: self.cache_control,

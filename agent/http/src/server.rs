@@ -21,7 +21,6 @@ use super::request::{Params, Request};
 use super::response::{self, Response, Value};
 use super::result_filter::ResultFilter;
 use super::sharing::{Memory, Questions};
-use super::unknown_fields::{LoggedWarnings, UnknownFields};
 use super::{Api, Process, Settings, near_sort, pages};
 use agent_acl::Permissions;
 use agent_env::connection_limit::{ConnectionLimit, ConnectionPermit, refuse};
@@ -105,7 +104,6 @@ struct ServerContext {
     digests: Digests,
     memory: Memory,
     summaries: SummaryCache,
-    logged_warnings: LoggedWarnings,
     /// Request timers by index in [`ENDPOINTS`], then by index in the endpoint's methods.
     timers: Vec<Vec<Timer>>,
     writes: node::WriteTimers,
@@ -159,7 +157,6 @@ impl<A: Api> Server<A> {
                 digests: Digests::default(),
                 memory: Memory::default(),
                 summaries: SummaryCache::default(),
-                logged_warnings: LoggedWarnings::default(),
                 timers,
             }),
         })
@@ -376,7 +373,10 @@ impl<A: Api> Server<A> {
         }
 
         let method = endpoint.methods[by_method];
-        let warning = parameters::warning(endpoint.route, method, &request.params);
+        let warning = match parameters::check(endpoint.route, method, &mut request.params) {
+            Ok(warning) => warning,
+            Err(error) => return at_once(now(error)),
+        };
         if let (Route::Query(route::Query::One), Some(ip)) = (endpoint.route, ip) {
             let address = ip.to_canonical().to_string();
             request.params.put_first(near_sort::CALLER, &address);
@@ -609,16 +609,6 @@ impl<A: Api> Server<A> {
     /// A JSON response, indented for `?pretty` and in development mode.
     pub(super) fn json<T: Serialize + ?Sized>(&self, params: &Params, value: &T) -> Response {
         response::json(value, self.is_pretty(params))
-    }
-
-    /// Adds a warning to a response about the unknown fields that the endpoint ignored.
-    pub(super) fn with_warning(
-        &self,
-        endpoint: &'static str,
-        unknown: UnknownFields,
-        response: Response,
-    ) -> Response {
-        unknown.warn(&self.context.logged_warnings, endpoint, response)
     }
 
     /// Whether JSON is indented.

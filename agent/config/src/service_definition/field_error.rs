@@ -26,6 +26,9 @@ pub enum FieldError {
         /// A known key with a similar spelling.
         closest: Option<&'static str>,
     },
+    /// An unknown field of the service mesh, with its path.
+    #[error("unknown field {0:?}")]
+    UnknownField(String),
     /// A string that is not a duration.
     #[error(transparent)]
     Duration(#[from] duration::ParseError),

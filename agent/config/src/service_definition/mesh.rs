@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 
 use super::FieldError;
 use super::form::Form;
+use super::unknown_fields::first_in_block;
 use agent_state::Mesh;
 use agent_types::document::normalize_key;
 
@@ -66,11 +67,6 @@ const FIELDS: &[(&str, Form)] = &[
     ("Upstreams", Form::Objects),
 ];
 
-/// Whether the API has a field with this name.
-pub(super) fn is_known(name: &str) -> bool {
-    FIELDS.iter().any(|(known, _)| *known == name)
-}
-
 /// Renames known fields to their API names, and converts their values to the API's types. Unknown fields and everything below
 /// `Config` stay unchanged.
 ///
@@ -128,12 +124,17 @@ pub(crate) fn from_fields(proxy: Option<&Value>, connect: Option<&Value>) -> Opt
 /// Like `from_fields`, for fields with any spelling, from the catalog's API.
 ///
 /// # Errors
-/// The first value whose type differs from that in Consul's API.
+/// The first value whose type differs from that in Consul's API, or the first unknown field.
 pub fn parse(
     proxy: Option<Value>,
     connect: Option<Value>,
 ) -> Result<Option<Box<Mesh>>, FieldError> {
     let proxy = proxy.map(with_api_names).transpose()?;
     let connect = connect.map(with_api_names).transpose()?;
+    for (block, value) in [("proxy", &proxy), ("connect", &connect)] {
+        if let Some(path) = value.as_ref().and_then(|value| first_in_block(block, value)) {
+            return Err(FieldError::UnknownField(path));
+        }
+    }
     Ok(from_fields(proxy.as_ref(), connect.as_ref()))
 }

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::FieldError;
+use super::unknown_fields::has_effect;
 use agent_state::entries::central_config::is_empty;
 use agent_types::document::{normalize_key, set_fields};
 use agent_types::duration;
@@ -108,7 +109,7 @@ pub(super) const CHECK: Fields = &[
 #[derive(Debug)]
 pub(super) enum UnknownKeys<'a> {
     Ignore,
-    /// For the API: ignore the key, and add it to this list if its value is not empty. Empty values are skipped because Go's
+    /// For the API: leave out the key, and add it to this list if its value is not empty. Empty values are skipped because Go's
     /// client sends zero values for fields that only newer versions know.
     Collect(&'a mut Vec<String>),
     Reject,
@@ -138,7 +139,7 @@ pub(super) fn normalize(
         let name = normalize_key(&key);
         let Ok(at) = fields.binary_search_by(|(field, _)| (*field).cmp(&name)) else {
             match unknown {
-                UnknownKeys::Collect(names) if !is_empty(&value) => {
+                UnknownKeys::Collect(names) if has_effect(&name, &value) => {
                     names.push(key);
                     continue;
                 }

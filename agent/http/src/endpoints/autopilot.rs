@@ -167,8 +167,8 @@ pub(crate) async fn configuration<A: Api>(
     };
 
     let body = request.json_body(server.settings()).await?;
-    let (sent, unknown) =
-        json::parse_with_unknown::<ConfigurationBody>(&body, &[]).map_err(malformed)?;
+    let sent =
+        json::parse_exact::<ConfigurationBody>(&body).map_err(malformed)?;
     let config = sent.into_settings().map_err(malformed)?;
 
     let command = Command::SetAutopilot {
@@ -178,8 +178,7 @@ pub(crate) async fn configuration<A: Api>(
     let Outcome::Bool(set) = server.apply(command).await? else {
         return Err(unexpected());
     };
-    let response = server.json(&request.params, &set);
-    Ok(server.with_warning("/v1/operator/autopilot/configuration", unknown, response))
+    Ok(server.json(&request.params, &set))
 }
 
 #[derive(Serialize)]

@@ -26,7 +26,7 @@ use agent_state::views::{CatalogService, NodeService, NodeWithServiceMap, NodeWi
 use agent_state::{
     Answer, Command, Deregister, Node, Query, ServiceHealth, ServiceNode, ServicesOfNode,
 };
-use bodies::{Deregistration, Registration, Selectors};
+use bodies::{Deregistration, Registration};
 pub(crate) use service_names::services;
 
 /// `GET /v1/catalog/datacenters`: known datacenters, nearest first.
@@ -246,14 +246,13 @@ pub(crate) async fn register<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (body, unknown) = json::decode_with_unknown::<Registration>(&body, bodies::IGNORED_FIELDS)?;
-    let unknown = unknown.and(body.unknown_fields());
+    let body = json::decode_strict::<Registration>(&body, bodies::IGNORED_FIELDS)?;
+    json::refuse_unknown(body.unknown_fields())?;
     let server = &named_in_body(server, &request.params, &body.datacenter);
     let command = Command::Register(Box::new(body.into_command(server.datacenter())?));
     server.admit_command(&request, &command)?;
     external_node::register(server, command).await?;
-    let response = server.json(&request.params, &true);
-    Ok(server.with_warning("/v1/catalog/register", unknown, response))
+    Ok(server.json(&request.params, &true))
 }
 
 /// `PUT /v1/catalog/deregister`: removes a node, a service or a check.
@@ -263,12 +262,14 @@ pub(crate) async fn deregister<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let sent = request.json_body(server.settings()).await?;
-    let (body, unknown) = json::decode_with_unknown(&sent, bodies::IGNORED_IN_DEREGISTRATION)?;
+    let body = json::decode_strict(&sent, bodies::IGNORED_IN_DEREGISTRATION)?;
     let Deregistration {
         datacenter,
         node,
         serviceid,
         checkid,
+        id,
+        name,
     } = body;
     let server = &named_in_body(server, &request.params, &datacenter);
     if node.is_empty() {
@@ -283,27 +284,23 @@ pub(crate) async fn deregister<A: Api>(
         let id = checkid;
         Deregister::Check { node, id }
     } else {
-        // Reject misspelled service or check fields, so that a typo does not deregister the whole node.
-        let is_selector = |name: &str| name.starts_with("service") || name.starts_with("check");
-        let ignored = bodies::IGNORED_IN_DEREGISTRATION;
-        let selectors = json::decode_refusing(&sent, ignored, is_selector)?;
-        require_whole_node(server, &node, selectors).await?;
+        require_whole_node(server, &node, &id, &name).await?;
         Deregister::Node { node }
     };
 
     let command = Command::Deregister(what);
     server.admit_command(&request, &command)?;
     server.apply(command).await?;
-    let response = server.json(&request.params, &true);
-    Ok(server.with_warning("/v1/catalog/deregister", unknown, response))
+    Ok(server.json(&request.params, &true))
 }
 
-/// Refuses to remove a node if the body's `ID`, `Name` or `PeerName` refers to something else. Matching values are accepted,
+/// Refuses to remove a node if the body's `ID` or `Name` refers to something else. Matching values are accepted,
 /// because clients may send back a node that they have read.
 async fn require_whole_node<A: Api>(
     server: &Server<A>,
     node: &str,
-    Selectors { id, name, peername }: Selectors,
+    id: &str,
+    name: &str,
 ) -> Result<(), Error> {
     let refuse = |field: &str| {
         Err(Error::bad_request(format!(
@@ -311,13 +308,10 @@ async fn require_whole_node<A: Api>(
         )))
     };
     let is_other = |value: &str| !value.is_empty() && !is_same_name(value, node);
-    if !peername.is_empty() {
-        return refuse("PeerName");
-    }
-    if is_other(&name) {
+    if is_other(name) {
         return refuse("Name");
     }
-    if is_other(&id) {
+    if is_other(id) {
         let query = Query::Node {
             node: node.to_owned(),
         };
@@ -325,7 +319,7 @@ async fn require_whole_node<A: Api>(
         if let Answer::Node(Some(known)) = reply.answer
             && known
                 .id
-                .is_none_or(|own| uuid::Uuid::parse_str(&id) != Ok(own))
+                .is_none_or(|own| uuid::Uuid::parse_str(id) != Ok(own))
         {
             return refuse("ID");
         }

@@ -216,11 +216,7 @@ pub(crate) async fn configuration<A: Api>(
     };
 
     let body = request.json_body(server.settings()).await?;
-    let (sent, unknown) = json::decode_with_unknown::<ConfigurationBody>(&body, &[])?;
-    // Reject unknown fields here, so that a misspelled `Config` does not reset the CA to its defaults.
-    if sent.config.is_empty() {
-        unknown.refuse().map_err(json::undecodable)?;
-    }
+    let sent = json::decode_strict::<ConfigurationBody>(&body, &[])?;
     check_enabled(server)?;
     // Accept an unchanged `State`, because clients send back the configuration that they have read.
     if !sent.state.is_empty() && known_state(server).await? != Some(sent.state) {
@@ -236,11 +232,7 @@ pub(crate) async fn configuration<A: Api>(
         cas,
     };
     if server.api().set_ca_config(update).await? {
-        Ok(server.with_warning(
-            "/v1/connect/ca/configuration",
-            unknown,
-            empty(StatusCode::OK),
-        ))
+        Ok(empty(StatusCode::OK))
     } else {
         Err(Error::internal(
             "the CA configuration was modified concurrently: its index does not match cas",
@@ -354,8 +346,8 @@ pub(crate) async fn authorize<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (asked, unknown): (AuthorizeRequest, _) =
-        json::decode_with_unknown(&body, &["clientcertserial"])?;
+    let asked: AuthorizeRequest =
+        json::decode_strict(&body, &["clientcertserial"])?;
     let refuse = |text: &'static str| Err(Error::bad_request(text));
     if asked.target.is_empty() {
         return refuse("Target service must be specified");
@@ -394,8 +386,7 @@ pub(crate) async fn authorize<A: Api>(
         ),
     };
     let answer = AuthorizeResponse { authorized, reason };
-    let response = headers.add_to(server.json(&request.params, &answer));
-    Ok(server.with_warning("/v1/agent/connect/authorize", unknown, response))
+    Ok(headers.add_to(server.json(&request.params, &answer)))
 }
 
 #[cfg(test)]

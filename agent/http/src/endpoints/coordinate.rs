@@ -127,7 +127,7 @@ pub(crate) async fn update<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (body, unknown) = json::decode_with_unknown(&body, &["token"])?;
+    let body = json::decode_strict(&body, &["token"])?;
     let Update {
         datacenter,
         node,
@@ -152,5 +152,5 @@ pub(crate) async fn update<A: Api>(
 
     let target = named_in_body(server, &request.params, &datacenter);
     target.api().update_coordinate(&node, place).await?;
-    Ok(server.with_warning("/v1/coordinate/update", unknown, empty(StatusCode::OK)))
+    Ok(empty(StatusCode::OK))
 }

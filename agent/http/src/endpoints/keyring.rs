@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value, empty};
-use crate::unknown_fields::UnknownFields;
 use crate::{Api, Server, json};
 use agent_gossip::{KeyText, KeyringOp};
 use agent_node::PoolKeys;
@@ -44,22 +43,21 @@ pub(crate) async fn handle<A: Api>(
         ));
     }
 
-    let (op, unknown) = match request.method.as_str() {
-        "GET" => (KeyringOp::List, UnknownFields::default()),
+    let op = match request.method.as_str() {
+        "GET" => KeyringOp::List,
         method => {
             let method = method.to_owned();
             let body = request.json_body(server.settings()).await?;
-            let (Body { key }, unknown) = json::decode_with_unknown(&body, &[])?;
+            let Body { key } = json::decode_strict(&body, &[])?;
             if key.is_empty() {
                 return Err(Error::bad_request("Missing key"));
             }
             let key = KeyText(key);
-            let op = match method.as_str() {
+            match method.as_str() {
                 "POST" => KeyringOp::Install(key),
                 "PUT" => KeyringOp::Use(key),
                 _ => KeyringOp::Remove(key),
-            };
-            (op, unknown)
+            }
         }
     };
 
@@ -70,7 +68,7 @@ pub(crate) async fn handle<A: Api>(
         if let Some(warning) = server.api().pools().keyring_warning(server.permissions()) {
             response.set("X-Consul-Keyring-Warning", Value::Text(warning));
         }
-        return Ok(server.with_warning("/v1/operator/keyring", unknown, response));
+        return Ok(response);
     }
 
     let views = pools.iter().map(|pool| View {

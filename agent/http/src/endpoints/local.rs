@@ -28,6 +28,13 @@ use central_config::CentralConfig;
 use hash::content_hash;
 use views::{AgentService, HealthOfService};
 
+/// Fields of a service that clients send and that have no effect. Most come from a service that the client has read.
+const IGNORED_IN_SERVICE: &[&str] = &["AI", "ContentHash", "Service"];
+/// Fields of a check that clients send and that have no effect.
+const IGNORED_IN_CHECK: &[&str] = &["ServiceName", "ServiceTags"];
+/// Fields that have no effect in either. Old Java and Python clients send `Output` and `WriteRequest`.
+const IGNORED: &[&str] = &["CreateIndex", "ModifyIndex", "Output", "WriteRequest"];
+
 impl From<local::Error> for Error {
     fn from(error: local::Error) -> Self {
         let text = error.to_string();
@@ -128,9 +135,12 @@ pub(crate) async fn register_service<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = read_json(server, &mut request).await?;
-    let (raw, unknown) = RawDefinition::service(body).map_err(local::Error::from)?;
+    let is_own_datacenter = body["Datacenter"] == server.settings().datacenter;
+    let (raw, mut unknown) = RawDefinition::service(body).map_err(local::Error::from)?;
+    unknown.retain(|name| !(is_own_datacenter && name == "Datacenter"));
+    refuse_unknown(unknown, IGNORED_IN_SERVICE)?;
+    raw.check_new_service().map_err(local::Error::from)?;
     let raw = raw.with_default_token(&request.token);
-    let unknown = unknown.into_iter().collect();
     for service in raw.services().map_err(local::Error::from)? {
         if let Some(conflict) =
             agent_xds::upstream_conflict(&service.service, &server.settings().datacenter)
@@ -142,7 +152,7 @@ pub(crate) async fn register_service<A: Api>(
     let registrant = registrant(server, &request, &raw).await?;
     let local = registrant.as_ref().unwrap_or(server).local();
     local.register_service(&raw, replace).await?;
-    Ok(server.with_warning("/v1/agent/service/register", unknown, empty(StatusCode::OK)))
+    Ok(empty(StatusCode::OK))
 }
 
 /// Returns a handle with the token from the definition, if that token should authorize the registration.
@@ -201,13 +211,13 @@ pub(crate) async fn register_check<A: Api>(
     check_scope(server.settings(), &request.params)?;
     let body = read_json(server, &mut request).await?;
     let (raw, unknown) = RawDefinition::check(body).map_err(local::Error::from)?;
+    refuse_unknown(unknown, IGNORED_IN_CHECK)?;
     let raw = raw.with_default_token(&request.token);
-    let unknown = unknown.into_iter().collect();
     raw.to_check().map_err(local::Error::from)?;
     let registrant = registrant(server, &request, &raw).await?;
     let local = registrant.as_ref().unwrap_or(server).local();
     local.register_check(&raw).await?;
-    Ok(server.with_warning("/v1/agent/check/register", unknown, empty(StatusCode::OK)))
+    Ok(empty(StatusCode::OK))
 }
 
 /// `PUT /v1/agent/check/deregister/ID`.
@@ -253,7 +263,7 @@ pub(crate) async fn update_check<A: Api>(
     }
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (Update { status, output }, unknown) = json::decode_with_unknown(&body, &[])?;
+    let Update { status, output } = json::decode_strict(&body, &[])?;
     let status = CheckStatus::parse(&status)
         .ok_or_else(|| Error::bad_request(format!("Invalid check status: '{status}'")))?;
     server.admit_check_status(&request, &id, status)?;
@@ -261,7 +271,7 @@ pub(crate) async fn update_check<A: Api>(
         .local()
         .heartbeat(&id, status, &output, &request.token)
         .await?;
-    Ok(server.with_warning("/v1/agent/check/update/", unknown, empty(StatusCode::OK)))
+    Ok(empty(StatusCode::OK))
 }
 
 /// `PUT /v1/agent/maintenance` and `.../service/maintenance/ID`: enables or disables maintenance mode.
@@ -375,6 +385,16 @@ fn health_response<A: Api>(
     response.status = status;
     response.set("X-Consul-Reason", Value::Text(why));
     response
+}
+
+/// Refuses the unknown fields of a definition, except those that are known to have no effect.
+fn refuse_unknown(mut names: Vec<String>, ignored: &[&str]) -> Result<(), Error> {
+    let is_ignored = |name: &str| {
+        let mut ignored = IGNORED.iter().chain(ignored);
+        ignored.any(|known| known.eq_ignore_ascii_case(name))
+    };
+    names.retain(|name| !is_ignored(name));
+    json::refuse_unknown(names)
 }
 
 /// Reads the body, which must be JSON.

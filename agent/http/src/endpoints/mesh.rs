@@ -13,7 +13,6 @@ use crate::error::Error;
 use crate::json;
 use crate::request::Request;
 use crate::response::{self, Response};
-use crate::unknown_fields::UnknownFields;
 use crate::{Api, Server};
 use agent_state::entries::chain::ChainRequest;
 use agent_state::entries::gateways::GatewayService;
@@ -51,11 +50,10 @@ pub(crate) async fn discovery_chain<A: Api>(
         ..ChainRequest::default()
     };
 
-    let mut unknown = UnknownFields::default();
     if request.method == "POST" {
         check_scope(server.settings(), &request.params)?;
         let body = request.json_body(server.settings()).await?;
-        unknown = overrides(&body, &mut wanted)?;
+        overrides(&body, &mut wanted)?;
     }
 
     let params = &request.params;
@@ -66,8 +64,7 @@ pub(crate) async fn discovery_chain<A: Api>(
     let text = compiled
         .map_err(|why| Error::internal(format!("failed to compile discovery chain: {why}")))?;
     let shown: Value = serde_json::from_str(&text).map_err(|_| unexpected())?;
-    let response = headers.add_to(server.json(params, &shown));
-    Ok(server.with_warning("/v1/discovery-chain/", unknown, response))
+    Ok(headers.add_to(server.json(params, &shown)))
 }
 
 #[derive(Deserialize, Default)]
@@ -87,9 +84,9 @@ struct Gateway {
     mode: String,
 }
 
-fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<UnknownFields, Error> {
-    let (body, unknown): (Overrides, _) =
-        json::parse_with_unknown(body, &[]).map_err(json::decoding_failed)?;
+fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<(), Error> {
+    let body: Overrides =
+        json::parse_strict(body, &[]).map_err(json::decoding_failed)?;
     let mode = body.overridemeshgateway.mode;
     if !matches!(mode.as_str(), "" | "none" | "local" | "remote") {
         return Err(Error::bad_request(
@@ -108,7 +105,7 @@ fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<UnknownFields, Er
     })?;
     wanted.mesh_gateway = mode;
     wanted.protocol = body.overrideprotocol.to_lowercase();
-    Ok(unknown)
+    Ok(())
 }
 
 /// `GET /v1/catalog/gateway-services/GATEWAY`: the services that a gateway exposes.
@@ -218,7 +215,7 @@ pub(crate) async fn assign_virtual_ips<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (assignment, unknown) = json::decode_with_unknown(&body, &[])?;
+    let assignment = json::decode_strict(&body, &[])?;
     let Assignment {
         service,
         manualvips: addresses,
@@ -256,6 +253,5 @@ pub(crate) async fn assign_virtual_ips<A: Api>(
         .map(|service| json!({"ServiceName": {"Name": service}, "Peer": ""}))
         .collect();
     let shown = json!({"Found": found, "UnassignedFrom": from});
-    let response = server.json(&request.params, &shown);
-    Ok(server.with_warning("/v1/internal/service-virtual-ip", unknown, response))
+    Ok(server.json(&request.params, &shown))
 }

@@ -17,7 +17,6 @@ use crate::json;
 use crate::near_sort::CALLER;
 use crate::request::{Params, Request};
 use crate::response::{Response, empty};
-use crate::unknown_fields::UnknownFields;
 use crate::{Api, Server};
 use agent_acl::{Access, HIDDEN_SECRET, Resource};
 use agent_node as node;
@@ -47,7 +46,7 @@ pub(crate) async fn all<A: Api>(
         Some(text) => unused_id(server, text).await?,
         None => server.random().uuid(),
     };
-    let (query, unknown) = decode(server, &mut request, id).await?;
+    let query = decode(server, &mut request, id).await?;
     if query.token == HIDDEN_SECRET {
         return Err(hidden_token());
     }
@@ -58,8 +57,7 @@ pub(crate) async fn all<A: Api>(
     }
     let created = Created { id: query.id };
     apply(server, PreparedQueryCommand::Create(Box::new(query))).await?;
-    let response = server.json(&request.params, &created);
-    Ok(server.with_warning("/v1/query", unknown, response))
+    Ok(server.json(&request.params, &created))
 }
 
 /// Validates `?id=`, which `agent migrate` uses to preserve the IDs that applications use. It requires `acl:write`, because an ID
@@ -109,13 +107,13 @@ pub(crate) async fn one<A: Api>(
     })?;
     match request.method.as_str() {
         "PUT" => {
-            let (query, unknown) = decode(server, &mut request, id).await?;
+            let query = decode(server, &mut request, id).await?;
             // With ACLs enabled, the leader replaces a redacted token with the stored one.
             if query.token == HIDDEN_SECRET && !server.has_acls() {
                 return Err(hidden_token());
             }
             apply(server, PreparedQueryCommand::Update(Box::new(query))).await?;
-            Ok(server.with_warning("/v1/query/", unknown, empty(StatusCode::OK)))
+            Ok(empty(StatusCode::OK))
         }
         "DELETE" => {
             apply(server, PreparedQueryCommand::Delete(id)).await?;
@@ -357,10 +355,10 @@ async fn decode<A: Api>(
     server: &Server<A>,
     request: &mut Request,
     id: Uuid,
-) -> Result<(PreparedQuery, UnknownFields), Error> {
+) -> Result<PreparedQuery, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (body, unknown) = json::decode_with_unknown::<Body>(&body, &["id"])?;
+    let body = json::decode_strict::<Body>(&body, &["id"])?;
     let failover = &body.service.failover;
     if !failover.targets.is_empty() && (failover.nearestn > 0 || !failover.datacenters.is_empty()) {
         return Err(Error::internal(
@@ -370,7 +368,7 @@ async fn decode<A: Api>(
     let query = body.into_query(id);
     prepared::check(&query)
         .map_err(|why| Error::internal(format!("Invalid prepared query: {why}")))?;
-    Ok((query, unknown))
+    Ok(query)
 }
 
 #[derive(Deserialize, Default)]

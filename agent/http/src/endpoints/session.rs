@@ -28,6 +28,9 @@ const LOCK_DELAY_NANOSECONDS_MIN: u64 = 1000;
 /// millisecond to free the lock immediately. The leader would take longer than that to end the delay.
 const LOCK_DELAY_MIN: Duration = Duration::from_millis(10);
 
+/// Fields of a new session that have no effect. Clients send the ID of a session that they have read.
+const IGNORED_FIELDS: &[&str] = &["id", "token"];
+
 /// Parses a session id; `None` if it is not a UUID in the usual form.
 pub(crate) fn parse_id(text: &str) -> Option<Uuid> {
     // Accept only the hyphenated form, which is the form that the API returns.
@@ -45,10 +48,10 @@ pub(crate) async fn create<A: Api>(
     let settings = server.settings();
     check_scope(settings, &request.params)?;
     let body = request.json_body(settings).await?;
-    let (body, unknown): (Creation, _) = if body.is_empty() {
-        Default::default()
+    let body: Creation = if body.is_empty() {
+        Creation::default()
     } else {
-        json::decode_with_unknown(&body, &[])?
+        json::decode_strict(&body, IGNORED_FIELDS)?
     };
 
     let session = body.into_session(settings, server.random().uuid())?;
@@ -67,8 +70,7 @@ pub(crate) async fn create<A: Api>(
         id: Uuid,
     }
 
-    let response = server.json(&request.params, &Created { id });
-    Ok(server.with_warning("/v1/session/create", unknown, response))
+    Ok(server.json(&request.params, &Created { id }))
 }
 
 /// `PUT /v1/session/destroy/ID`.
@@ -275,7 +277,7 @@ mod tests {
     use crate::tests::settings;
 
     fn session(body: &str) -> Result<Session, Error> {
-        let body: Creation = json::decode_with_unknown(body.as_bytes(), &[])?.0;
+        let body: Creation = json::decode_strict(body.as_bytes(), &[])?;
         body.into_session(&settings(), Uuid::nil())
     }
 

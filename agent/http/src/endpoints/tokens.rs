@@ -41,18 +41,14 @@ pub(crate) async fn set_agent_token<A: Api>(
     }
 
     let body = request.json_body(server.settings()).await?;
-    let (Body { token }, unknown) = json::decode_with_unknown(&body, &[])?;
-    // Reject unknown fields here, so that a misspelled `Token` does not clear the token.
-    if token.is_empty() {
-        unknown.refuse().map_err(json::undecodable)?;
-    }
+    let Body { token } = json::decode_strict(&body, &[])?;
 
     let api = server.api().for_datacenter(server.datacenter());
     server
         .wait_for_disk(move || api.set_token(of, &token))
         .await??;
     tracing::info!(target: "agent", "Updated agent's ACL token: token={name}");
-    Ok(server.with_warning("/v1/agent/token/", unknown, empty(StatusCode::OK)))
+    Ok(empty(StatusCode::OK))
 }
 
 #[derive(Deserialize, Default)]
@@ -83,7 +79,7 @@ pub(crate) async fn authorize<A: Api>(
     let permissions = server.api().permissions_in_datacenter().await?;
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (questions, unknown): (Vec<AuthorizeRequest>, _) = json::decode_with_unknown(&body, &[])?;
+    let questions: Vec<AuthorizeRequest> = json::decode_strict(&body, &[])?;
     if questions.len() > AUTHORIZATIONS_MAX {
         return Err(Error::bad_request(format!(
             "Refusing to process more than {AUTHORIZATIONS_MAX} authorizations at once"
@@ -105,8 +101,7 @@ pub(crate) async fn authorize<A: Api>(
         })
     });
     let answers = answers.collect::<Result<Vec<_>, Error>>()?;
-    let response = server.json(&request.params, &answers);
-    Ok(server.with_warning("/v1/internal/acl/authorize", unknown, response))
+    Ok(server.json(&request.params, &answers))
 }
 
 fn allowed(

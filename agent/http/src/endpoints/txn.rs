@@ -20,7 +20,6 @@ use crate::error::Error;
 use crate::json;
 use crate::request::Request;
 use crate::response::Response;
-use crate::unknown_fields::UnknownFields;
 use crate::{Api, Server, Settings, key_names};
 use agent_state::views::{CheckView, NodeService, with_nulls};
 use agent_state::{
@@ -44,7 +43,7 @@ pub(crate) async fn handle<A: Api>(
     let limit = settings.txn_max_req_len.max(value_max);
     let body = request.body(limit, Some("txn_max_req_len")).await?;
     let body = crate::request::ready_to_decode(body).await;
-    let (bodies, unknown) = decode(&body)
+    let bodies = decode(&body)
         .map_err(|reason| Error::bad_request(format!("Failed to parse body: {reason}")))?;
     let mut ops = read_ops(bodies, value_max)?;
 
@@ -62,27 +61,24 @@ pub(crate) async fn handle<A: Api>(
     }
 
     let ops = check_ops(ops, server.datacenter(), settings);
-    let response = run(server, &request, ops).await?;
-    Ok(server.with_warning("/v1/txn", unknown, response))
+    run(server, &request, ops).await
 }
 
-fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), json::DecodeError> {
+fn decode(body: &[u8]) -> Result<Vec<OpBody>, json::DecodeError> {
     // Go encodes a nil slice as `null`.
     let body = if body.trim_ascii() == b"null" {
         b"[]".as_slice()
     } else {
         body
     };
-    let (bodies, unknown): (Vec<OpBody>, _) =
-        json::parse_with_unknown(body, super::catalog::bodies::IGNORED_FIELDS)?;
-    // Reject unknown fields here, so that a misspelled `Key` in `delete-tree` does not delete all keys.
-    let mut of_keys = bodies.iter().filter_map(|body| body.kv.as_ref());
-    let deletes_all = of_keys.any(|kv| kv.verb == "delete-tree" && kv.key.is_empty());
-    if deletes_all {
-        unknown.refuse()?;
+    let bodies: Vec<OpBody> =
+        json::parse_strict(body, super::catalog::bodies::IGNORED_FIELDS)?;
+    let checks = bodies.iter().filter_map(|body| body.check.as_ref());
+    let unknown = checks.flat_map(|op| op.check.unknown_fields()).next();
+    match unknown {
+        Some(name) => Err(json::DecodeError::UnknownField(name)),
+        None => Ok(bodies),
     }
-    let unknown = unknown.and(bodies.iter().flat_map(OpBody::ignored_fields));
-    Ok((bodies, unknown))
 }
 
 async fn run<A: Api>(
@@ -229,7 +225,7 @@ impl<'a> ResultView<'a> {
     }
 }
 
-/// Refuses too many operations, and values that are too large.
+/// Refuses too many operations, several operations in one item, and values that are too large.
 fn read_ops(bodies: Vec<OpBody>, value_max: usize) -> Result<Vec<OpBody>, Error> {
     let too_large = |text: String| Error {
         status: StatusCode::PAYLOAD_TOO_LARGE,
@@ -239,6 +235,11 @@ fn read_ops(bodies: Vec<OpBody>, value_max: usize) -> Result<Vec<OpBody>, Error>
         return Err(too_large(format!(
             "Transaction contains too many operations ({} > {OPS_MAX})",
             bodies.len()
+        )));
+    }
+    if let Some(at) = bodies.iter().position(OpBody::has_several_verbs) {
+        return Err(Error::bad_request(format!(
+            "Item {at} of the transaction has several operations: put each one into an item of its own"
         )));
     }
     for kv in bodies.iter().filter_map(|body| body.kv.as_ref()) {
@@ -281,7 +282,7 @@ fn is_write(op: &KvOp) -> bool {
     }
 }
 
-/// A transaction operation. If several fields are set, only the first is used.
+/// A transaction operation. The first field that is set is used.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct OpBody {
@@ -341,27 +342,21 @@ struct CheckOpBody {
 #[serde(default)]
 struct SessionOpBody {
     verb: String,
-    session: SessionBody,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct SessionBody {
-    id: String,
+    /// Clients send the whole session, of which only the ID matters.
+    session: BTreeMap<String, Json>,
 }
 
 impl OpBody {
-    /// The fields that were decoded, but have no effect.
-    fn ignored_fields(&self) -> impl Iterator<Item = String> {
-        let kinds = [
-            self.kv.as_ref().map(|_| "KV"),
-            self.node.as_ref().map(|_| "Node"),
-            self.service.as_ref().map(|_| "Service"),
-            self.check.as_ref().map(|_| "Check"),
-            self.session.as_ref().map(|_| "Session"),
+    fn has_several_verbs(&self) -> bool {
+        let verbs = [
+            self.kv.as_ref().map(|op| &op.verb),
+            self.node.as_ref().map(|op| &op.verb),
+            self.service.as_ref().map(|op| &op.verb),
+            self.check.as_ref().map(|op| &op.verb),
+            self.session.as_ref().map(|op| &op.verb),
         ];
-        let surplus = kinds.into_iter().flatten().skip(1).map(str::to_owned);
-        surplus.chain(self.check.iter().flat_map(|op| op.check.unknown_fields()))
+        let mut surplus = verbs.into_iter().flatten().skip(1);
+        surplus.any(|verb| !verb.is_empty())
     }
 
     fn into_op(self, datacenter: &str) -> Result<TxnOp, OpError> {
@@ -540,9 +535,11 @@ impl SessionOpBody {
         if self.verb != "delete" {
             return Err(OpError::unknown_verb("Session", &self.verb));
         }
-        match parse_id(&self.session.id) {
+        let text = self.session.get("id").and_then(Json::as_str);
+        let text = text.unwrap_or_default();
+        match parse_id(text) {
             Some(id) => Ok(TxnOp::SessionDelete { id }),
-            None => Err(OpError::InvalidSession(self.session.id)),
+            None => Err(OpError::InvalidSession(text.to_owned())),
         }
     }
 }

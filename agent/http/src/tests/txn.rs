@@ -289,30 +289,3 @@ async fn transaction_can_change_the_node_id_only_of_an_external_node() {
 async fn null_is_an_empty_transaction() {
     assert_eq!(TestServer::new().put("/v1/txn", "null\n").await.status, 200);
 }
-
-#[tokio::test]
-async fn ignored_service_and_check_fields_are_listed_in_a_warning() {
-    let bench = TestServer::new();
-    let check =
-        json!({"Node": "n", "Name": "c", "Stauts": "passing", "Definition": {"Intervall": "5s"}});
-    let node = json!({"Node": "n", "Address": "10.0.0.1", "Check": check});
-    let ops = json!([
-        {"Service": {"Verb": "set", "Node": "n", "Service": {"Service": "s", "Prot": 80}}},
-        {"Check": {"Verb": "set", "Check": check}, "Session": {"Verb": "delete"}},
-    ]);
-    for (path, body, names) in [
-        ("/v1/catalog/register", node, r#""Stauts", "Intervall""#),
-        (
-            "/v1/txn",
-            ops,
-            r#""Prot", "Stauts", "Session", "Intervall""#,
-        ),
-    ] {
-        let response = bench.put(path, body.to_string()).await;
-        let warning = response.header("x-consul-body-warning");
-        assert!(
-            response.status == 200 && warning.ends_with(names),
-            "{response:?}"
-        );
-    }
-}

@@ -28,7 +28,7 @@ pub(super) async fn login<A: Api>(
     mut request: Request,
 ) -> Result<Response, Error> {
     let body = request.json_body(server.settings()).await?;
-    let (sent, unknown) = json::decode_with_unknown::<Body>(&body, IGNORED_FIELDS)?;
+    let sent = json::decode_strict::<Body>(&body, IGNORED_FIELDS)?;
     let login = Login {
         method: sent.authmethod,
         bearer: Secret(sent.bearertoken),
@@ -39,8 +39,7 @@ pub(super) async fn login<A: Api>(
     }
     let done = server.api().login(login).await?;
     let view = TokenView::of(&done.token, &done.names);
-    let response = server.json(&request.params, &view);
-    Ok(server.with_warning("/v1/acl/login", unknown, response))
+    Ok(server.json(&request.params, &view))
 }
 
 #[derive(Default, Deserialize)]
@@ -63,7 +62,7 @@ pub(super) async fn oidc_auth_url<A: Api>(
         url: String,
     }
     let body = request.json_body(server.settings()).await?;
-    let (sent, unknown) = json::decode_with_unknown::<StartBody>(&body, IGNORED_FIELDS)?;
+    let sent = json::decode_strict::<StartBody>(&body, IGNORED_FIELDS)?;
     let start = OidcStart {
         method: sent.authmethod,
         redirect_uri: sent.redirecturi,
@@ -74,8 +73,7 @@ pub(super) async fn oidc_auth_url<A: Api>(
         return Err(Error::bad_request(why));
     }
     let url = server.api().oidc_login_page(start).await?;
-    let response = server.json(&request.params, &View { url });
-    Ok(server.with_warning("/v1/acl/oidc/auth-url", unknown, response))
+    Ok(server.json(&request.params, &View { url }))
 }
 
 #[derive(Default, Deserialize)]
@@ -94,8 +92,8 @@ pub(super) async fn oidc_callback<A: Api>(
 ) -> Result<Response, Error> {
     // Callback pages also forward the parameters that the provider added to the URL, so ignore those.
     let body = request.json_body(server.settings()).await?;
-    let added = ["iss", "scope", "session_state"];
-    let (sent, unknown): (CallbackBody, _) = json::decode_with_unknown(&body, &added)?;
+    let added = ["authuser", "hd", "iss", "prompt", "scope", "session_state"];
+    let sent: CallbackBody = json::decode_strict(&body, &added)?;
     let callback = OidcCallback {
         method: sent.authmethod,
         state: Secret(sent.state),
@@ -107,8 +105,7 @@ pub(super) async fn oidc_callback<A: Api>(
     }
     let done = server.api().oidc_callback(callback).await?;
     let view = TokenView::of(&done.token, &done.names);
-    let response = server.json(&request.params, &view);
-    Ok(server.with_warning("/v1/acl/oidc/callback", unknown, response))
+    Ok(server.json(&request.params, &view))
 }
 
 /// `GET /v1/internal/ui/oidc-auth-methods`: lists the OIDC auth methods for users who are not logged in yet.

@@ -19,10 +19,12 @@ use agent_types::name;
 pub(crate) const IGNORED_FIELDS: &[&str] = &[
     "address",
     "contenthash",
-    "datacenter",
     "locality",
     "locallyregisteredassidecar",
     "lockindex",
+    "node.datacenter",
+    "service.ai",
+    "service.datacenter",
     "servicename",
     "servicetags",
     "token",
@@ -30,9 +32,17 @@ pub(crate) const IGNORED_FIELDS: &[&str] = &[
     "writerequest",
 ];
 
-/// Fields that have no effect in a deregistration. Unlike the list for registrations, it has no service fields, so that those are
-/// not silently ignored.
-pub(super) const IGNORED_IN_DEREGISTRATION: &[&str] = &["address", "token", "writerequest"];
+/// Fields that have no effect in a deregistration. Clients send back a node that they have read. The list has no fields of
+/// services and checks, because a request without `ServiceID` and `CheckID` removes the whole node.
+pub(super) const IGNORED_IN_DEREGISTRATION: &[&str] = &[
+    "address",
+    "locality",
+    "meta",
+    "nodemeta",
+    "taggedaddresses",
+    "token",
+    "writerequest",
+];
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
@@ -41,15 +51,10 @@ pub(crate) struct Deregistration {
     pub(super) node: String,
     pub(super) serviceid: String,
     pub(super) checkid: String,
-}
-
-/// Fields that a deregistration does not support, but that users send in an attempt to select what to remove.
-#[derive(Deserialize, Default)]
-#[serde(default)]
-pub(super) struct Selectors {
+    /// Selects nothing, but users send it in an attempt to select a service or a check.
     pub(super) id: String,
+    /// As `id`.
     pub(super) name: String,
-    pub(super) peername: String,
 }
 
 #[derive(Deserialize, Default)]

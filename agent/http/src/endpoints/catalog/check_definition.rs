@@ -36,12 +36,18 @@ const FIELDS: [(&str, Form); 26] = [
     ("UDP", Form::Text),
 ];
 
-/// The non-empty fields that [`normalize`] drops.
+/// Old Go clients repeat each duration in one of these fields.
+const IGNORED: [&str; 3] = [
+    "DeregisterCriticalServiceAfterDuration",
+    "IntervalDuration",
+    "TimeoutDuration",
+];
+
+/// The unknown fields that have a value.
 pub(super) fn unknown_fields(definition: &Value) -> impl Iterator<Item = String> {
     let is_known = |key: &str| {
-        FIELDS
-            .iter()
-            .any(|(name, _)| name.eq_ignore_ascii_case(key))
+        let mut names = FIELDS.iter().map(|(name, _)| name).chain(&IGNORED);
+        names.any(|name| name.eq_ignore_ascii_case(key))
     };
     let fields = definition.as_object().into_iter().flatten();
     fields
@@ -49,7 +55,7 @@ pub(super) fn unknown_fields(definition: &Value) -> impl Iterator<Item = String>
         .map(|(key, _)| key.clone())
 }
 
-/// Returns the fields that are set, under Consul's names. As in Consul, unknown fields are dropped.
+/// Returns the fields that are set, under Consul's names.
 ///
 /// # Errors
 /// Names the first field whose value has the wrong type. Storing it would make every response that contains this check
