@@ -139,8 +139,7 @@ impl Answer {
         let is_error = consul.status >= 400 && consul.status != 404;
         found.retain(|difference| {
             let name = difference.field.strip_prefix("header ").unwrap_or_default();
-            let may_be_added = READ_HEADERS.contains(&name)
-                || name == "x-consul-query-warning";
+            let may_be_added = READ_HEADERS.contains(&name) || name == "x-consul-query-warning";
             !may_be_added || (difference.consul.is_some() && !is_error)
         });
         compare("", Some(&consul.body), Some(&agent.body), &mut found);

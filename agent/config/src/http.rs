@@ -36,7 +36,11 @@ pub(super) fn check(layer: &Layer) -> Result<HttpConfig, Error> {
     };
     Ok(HttpConfig {
         allow_write_http_from: networks("allow_write_http_from", &http.allow_write_http_from)?,
-        allowed_hosts: http.allowed_hosts.iter().map(|name| allowed_host(name)).collect::<Result<_, _>>()?,
+        allowed_hosts: http
+            .allowed_hosts
+            .iter()
+            .map(|name| allowed_host(name))
+            .collect::<Result<_, _>>()?,
         block_endpoints: http.block_endpoints.clone(),
         header_bytes_max: header_bytes,
         response_headers: http.response_headers.clone(),

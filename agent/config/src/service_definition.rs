@@ -3,6 +3,7 @@
 //! Both sources use Consul's fields: `DeregisterCriticalServiceAfter` in JSON is `deregister_critical_service_after` in
 //! a file. `shape.rs` normalizes both to the same form, which is also the persisted one.
 
+pub mod admission;
 mod check;
 mod field_error;
 pub mod form;
@@ -217,15 +218,24 @@ impl RawDefinition {
         Ok(all)
     }
 
-    /// Applies the rules that stored services are exempt from, so that those still load.
+    /// As [`RawDefinition::services`], for a new registration. Also applies the rules of [`admission`], and refuses unknown
+    /// fields of the mesh.
     ///
     /// # Errors
-    /// The service has an unknown field of the mesh.
-    pub fn check_new_service(&self) -> Result<(), Error> {
+    /// See [`Error`].
+    pub fn new_services(&self) -> Result<Vec<ServiceDefinition>, Error> {
         if let Some(path) = unknown_fields::first_in_mesh(&self.0) {
             return Err(Error::Field(FieldError::UnknownField(path)));
         }
-        Ok(())
+        let all = self.services()?;
+        for ServiceDefinition {
+            service, checks, ..
+        } in &all
+        {
+            admission::check_names(service)?;
+            admission::check_count(&service.id, checks.len())?;
+        }
+        Ok(all)
     }
 
     /// Validates the definition as a service.

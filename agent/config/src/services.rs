@@ -30,7 +30,7 @@ pub(super) fn services(
             warnings.push(invalid_definition("service", raw, place, &REPEATED).to_string());
             continue;
         }
-        let own = raw.check_new_service().and_then(|()| raw.services());
+        let own = raw.new_services();
         let own = own.map_err(|error| invalid_definition("service", raw, place, &error))?;
         for own in own {
             if own.checks.iter().any(|check| check.id == SERF_HEALTH) {

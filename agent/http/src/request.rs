@@ -259,7 +259,9 @@ impl Params {
 
     /// Removes the parameters for whose name and value `is_removed` returns true.
     pub(super) fn remove(&mut self, is_removed: impl Fn(&str, &str) -> bool) {
-        let pairs = self.pairs().filter(|(name, value)| !is_removed(name, value));
+        let pairs = self
+            .pairs()
+            .filter(|(name, value)| !is_removed(name, value));
         let parsed = Self::parse(&join_pairs(pairs));
         *self = Self {
             cache_control: self.cache_control,

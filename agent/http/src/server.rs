@@ -315,7 +315,8 @@ impl<A: Api> Server<A> {
             response
         };
 
-        let request = restrictions::check_origin(self.settings(), &head).and_then(|()| Request::new(head, http1));
+        let request = restrictions::check_origin(self.settings(), &head)
+            .and_then(|()| Request::new(head, http1));
         match request.map(|request| self.route(request, started, from)) {
             Ok(Either::Left(of_key)) => Box::pin(of_key.map(finish)),
             Ok(Either::Right(other)) => Box::pin(other.map(finish)),

@@ -69,8 +69,14 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Bound, StartError
         bound.map_err(StartError::Grpc)
     };
     Ok(Bound {
-        http: limited(http::bind(&*env.net, &config.http, sockets).await?, Protocol::Http),
-        https: limited(http::bind(&*env.net, &config.https, sockets).await?, Protocol::Https),
+        http: limited(
+            http::bind(&*env.net, &config.http, sockets).await?,
+            Protocol::Http,
+        ),
+        https: limited(
+            http::bind(&*env.net, &config.https, sockets).await?,
+            Protocol::Https,
+        ),
         grpc: limited(grpc(&config.grpc.addresses).await?, Protocol::Grpc),
         grpc_tls: limited(grpc(&config.grpc.tls_addresses).await?, Protocol::Grpc),
         dns: dns::bind(&*env.net, &config.dns.addresses).await?,

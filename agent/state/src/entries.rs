@@ -16,6 +16,7 @@ mod kinds;
 pub mod rate_limit;
 mod shape;
 pub mod source_limit;
+mod stray_spaces;
 pub(crate) mod validation;
 
 #[cfg(test)]
@@ -73,11 +74,13 @@ pub struct ConfigEntry {
 /// # Errors
 /// [`Error`], with Consul's message where it has one.
 pub fn read(raw: Value) -> Result<ConfigEntry, Error> {
-    parse(raw, None)
+    let entry = parse(raw, None)?;
+    stray_spaces::check("", &body(&entry)).map_err(ValidationError::StraySpace)?;
+    Ok(entry)
 }
 
 /// As [`read`], but for an entry that another release has stored. Fields that this release does not know are listed in `ignored`
-/// instead of causing an error.
+/// instead of causing an error, and names may have stray spaces.
 ///
 /// # Errors
 /// As [`read`].

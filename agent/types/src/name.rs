@@ -1,4 +1,4 @@
-//! Checks that a name can be used in a request path. Pure.
+//! Checks that a name can be used in a request path, and has no stray spaces. Pure.
 
 /// The error for a name with non-printable characters, which request paths cannot contain.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -7,6 +7,14 @@
 )]
 pub struct NotPrintable {
     what: &'static str,
+    name: String,
+}
+
+/// The error for a name that starts or ends with white space.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("Invalid {what} {name:?}: remove the space at its start or end")]
+pub struct StraySpace {
+    what: String,
     name: String,
 }
 
@@ -40,6 +48,20 @@ pub fn check(what: &'static str, name: &str) -> Result<(), NotPrintable> {
     }
     let name = name.to_owned();
     Err(NotPrintable { what, name })
+}
+
+/// Rejects a name that starts or ends with white space. It looks like the name without the space, but does not match it.
+///
+/// # Errors
+/// When the name has such a space. `what` describes the name in the message.
+pub fn check_trimmed(what: &str, name: &str) -> Result<(), StraySpace> {
+    if name.trim() == name {
+        return Ok(());
+    }
+    Err(StraySpace {
+        what: what.to_owned(),
+        name: name.to_owned(),
+    })
 }
 
 #[cfg(test)]

@@ -15,8 +15,7 @@ fn browser_under_a_foreign_name_is_refused_until_the_name_is_allowed() {
     let address = format!("{}:8500", cluster.address("A"));
     let get = |path: &str, host: &str, header: &str| {
         let mut stream = TcpStream::connect(&address).expect("a connection");
-        let head =
-            format!("GET {path} HTTP/1.0\r\nHost: {host}:8500\r\n{header}\r\n\r\n");
+        let head = format!("GET {path} HTTP/1.0\r\nHost: {host}:8500\r\n{header}\r\n\r\n");
         stream.write_all(head.as_bytes()).expect("sent");
         let mut response = String::new();
         stream.read_to_string(&mut response).expect("a response");

@@ -39,7 +39,11 @@ fn unknown_body_fields_are_refused_unless_they_are_empty() {
         ("POST query", r#"{"Name": "q", "Service": {"Service": "s"}, @}"#),
     ];
     for (request, body) in requests {
-        assert_eq!(send(request, body, r#"["dc2"]"#), (400, true), "{request} {body}");
+        assert_eq!(
+            send(request, body, r#"["dc2"]"#),
+            (400, true),
+            "{request} {body}"
+        );
         assert_eq!(send(request, body, "[]"), (200, false), "{request} {body}");
     }
 

@@ -132,7 +132,10 @@ pub fn parse(
     let proxy = proxy.map(with_api_names).transpose()?;
     let connect = connect.map(with_api_names).transpose()?;
     for (block, value) in [("proxy", &proxy), ("connect", &connect)] {
-        if let Some(path) = value.as_ref().and_then(|value| first_in_block(block, value)) {
+        if let Some(path) = value
+            .as_ref()
+            .and_then(|value| first_in_block(block, value))
+        {
             return Err(FieldError::UnknownField(path));
         }
     }

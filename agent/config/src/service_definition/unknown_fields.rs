@@ -92,7 +92,10 @@ mod tests {
     #[test]
     fn misplaced_mesh_fields_are_reported_and_empty_ones_are_not() {
         let misplaced = json!({"connect": {"Upstreams": [{"DestinationName": "db"}]}});
-        assert_eq!(first_in_mesh(&misplaced).as_deref(), Some("connect.Upstreams"));
+        assert_eq!(
+            first_in_mesh(&misplaced).as_deref(),
+            Some("connect.Upstreams")
+        );
         let newer = json!({"proxy": {"Newer": {"Mode": ""}, "Namespace": "default"}});
         assert_eq!(first_in_mesh(&newer), None);
     }

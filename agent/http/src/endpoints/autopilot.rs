@@ -167,8 +167,7 @@ pub(crate) async fn configuration<A: Api>(
     };
 
     let body = request.json_body(server.settings()).await?;
-    let sent =
-        json::parse_exact::<ConfigurationBody>(&body).map_err(malformed)?;
+    let sent = json::parse_exact::<ConfigurationBody>(&body).map_err(malformed)?;
     let config = sent.into_settings().map_err(malformed)?;
 
     let command = Command::SetAutopilot {

@@ -346,8 +346,7 @@ pub(crate) async fn authorize<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let asked: AuthorizeRequest =
-        json::decode_strict(&body, &["clientcertserial"])?;
+    let asked: AuthorizeRequest = json::decode_strict(&body, &["clientcertserial"])?;
     let refuse = |text: &'static str| Err(Error::bad_request(text));
     if asked.target.is_empty() {
         return refuse("Target service must be specified");

@@ -19,7 +19,7 @@ use crate::request::{Params, Request};
 use crate::response::{Response, Value, empty, text};
 use crate::result_filter::ResultFilter;
 use crate::{Api, Server};
-use agent_config::service_definition::RawDefinition;
+use agent_config::service_definition::{RawDefinition, admission};
 use agent_local::{self as local, InstanceHealth};
 use agent_state::CheckStatus;
 use agent_state::filter::schema;
@@ -139,9 +139,8 @@ pub(crate) async fn register_service<A: Api>(
     let (raw, mut unknown) = RawDefinition::service(body).map_err(local::Error::from)?;
     unknown.retain(|name| !(is_own_datacenter && name == "Datacenter"));
     refuse_unknown(unknown, IGNORED_IN_SERVICE)?;
-    raw.check_new_service().map_err(local::Error::from)?;
     let raw = raw.with_default_token(&request.token);
-    for service in raw.services().map_err(local::Error::from)? {
+    for service in raw.new_services().map_err(local::Error::from)? {
         if let Some(conflict) =
             agent_xds::upstream_conflict(&service.service, &server.settings().datacenter)
         {
@@ -213,9 +212,18 @@ pub(crate) async fn register_check<A: Api>(
     let (raw, unknown) = RawDefinition::check(body).map_err(local::Error::from)?;
     refuse_unknown(unknown, IGNORED_IN_CHECK)?;
     let raw = raw.with_default_token(&request.token);
-    raw.to_check().map_err(local::Error::from)?;
+    let check = raw.to_check().map_err(local::Error::from)?;
     let registrant = registrant(server, &request, &raw).await?;
     let local = registrant.as_ref().unwrap_or(server).local();
+    // The registration reports a service that is missing or hidden.
+    if let Ok(Some(health)) = local.health_by_id(&check.service_id) {
+        let rows = &health.checks.rows;
+        if !rows.iter().any(|row| row.check_id == check.id) {
+            let own = rows.iter().filter(|row| row.service_id == check.service_id);
+            admission::check_count(&check.service_id, own.count() + 1)
+                .map_err(local::Error::from)?;
+        }
+    }
     local.register_check(&raw).await?;
     Ok(empty(StatusCode::OK))
 }

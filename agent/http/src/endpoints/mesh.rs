@@ -85,8 +85,7 @@ struct Gateway {
 }
 
 fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<(), Error> {
-    let body: Overrides =
-        json::parse_strict(body, &[]).map_err(json::decoding_failed)?;
+    let body: Overrides = json::parse_strict(body, &[]).map_err(json::decoding_failed)?;
     let mode = body.overridemeshgateway.mode;
     if !matches!(mode.as_str(), "" | "none" | "local" | "remote") {
         return Err(Error::bad_request(

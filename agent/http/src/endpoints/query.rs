@@ -27,6 +27,7 @@ use agent_state::{
     Answer, Command, Outcome, PreparedQuery, PreparedQueryCommand, Query, QueryDns, QueryFailover,
     QueryService, QueryTemplate, Refusal, ServiceHealth,
 };
+use agent_types::name::check_trimmed;
 
 /// `/v1/query`: lists prepared queries, or creates one.
 pub(crate) async fn all<A: Api>(
@@ -366,6 +367,14 @@ async fn decode<A: Api>(
         ));
     }
     let query = body.into_query(id);
+    let names = [("name", &query.name), ("service", &query.service.service)];
+    let datacenters = query.service.failover.datacenters.iter();
+    for (what, name) in names
+        .into_iter()
+        .chain(datacenters.map(|name| ("datacenter", name)))
+    {
+        check_trimmed(what, name).map_err(|error| Error::bad_request(error.to_string()))?;
+    }
     prepared::check(&query)
         .map_err(|why| Error::internal(format!("Invalid prepared query: {why}")))?;
     Ok(query)

@@ -26,6 +26,9 @@ use agent_state::{
 };
 use indexes::{Position, floor_above_running, index_floor};
 
+/// Maximum value of `?index-above`. No cluster gets there by writing, and it leaves room for later restores to raise the indexes.
+const INDEX_ABOVE_MAX: u64 = agent_state::INDEX_MAX / 16;
+
 /// How long a client may take to send a snapshot.
 const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(600);
 
@@ -142,6 +145,11 @@ async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<
         other.ok_or_else(|| Error::bad_request("Invalid index-above: expected an index"))?;
     let own = state_index(server, request).await?;
     if let Some(above) = floor_above_running(other, own) {
+        if other > INDEX_ABOVE_MAX {
+            return Err(Error::bad_request(format!(
+                "Invalid index-above: {other} is more than {INDEX_ABOVE_MAX}, and indexes never go down again: use the X-Consul-Index of the other cluster"
+            )));
+        }
         if !server.api().servers_support(Feature::IndexOffset.tag()) {
             return Err(Error::bad_request(
                 "a server runs a release before 0.4.0: upgrade it first",

@@ -71,8 +71,7 @@ fn decode(body: &[u8]) -> Result<Vec<OpBody>, json::DecodeError> {
     } else {
         body
     };
-    let bodies: Vec<OpBody> =
-        json::parse_strict(body, super::catalog::bodies::IGNORED_FIELDS)?;
+    let bodies: Vec<OpBody> = json::parse_strict(body, super::catalog::bodies::IGNORED_FIELDS)?;
     let checks = bodies.iter().filter_map(|body| body.check.as_ref());
     let unknown = checks.flat_map(|op| op.check.unknown_fields()).next();
     match unknown {

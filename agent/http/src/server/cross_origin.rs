@@ -146,16 +146,35 @@ mod tests {
             // A page that has replaced the headers that it can.
             ("User-Agent: curl/8\nAccept-Language: ", true),
             ("User-Agent: curl/8\nOrigin: null", true),
-            ("User-Agent: Mozilla/5.0 PowerShell/7\nAccept-Language: *", true),
-            ("User-Agent: Mozilla/5.0\nX-Forwarded-Proto: https\nX-Consul-Token: t", true),
+            (
+                "User-Agent: Mozilla/5.0 PowerShell/7\nAccept-Language: *",
+                true,
+            ),
+            (
+                "User-Agent: Mozilla/5.0\nX-Forwarded-Proto: https\nX-Consul-Token: t",
+                true,
+            ),
             // A browser that uses HTTPS.
-            ("User-Agent: Mozilla/5.0\nSec-Fetch-Site: same-origin", false),
+            (
+                "User-Agent: Mozilla/5.0\nSec-Fetch-Site: same-origin",
+                false,
+            ),
             // Programs.
-            ("User-Agent: python-requests/2\nAccept-Encoding: gzip, deflate", false),
-            ("User-Agent: node\nAccept-Language: *\nSec-Fetch-Mode: cors", false),
-            ("User-Agent: Mozilla/5.0 (Windows NT) WindowsPowerShell/5.1", false),
+            (
+                "User-Agent: python-requests/2\nAccept-Encoding: gzip, deflate",
+                false,
+            ),
+            (
+                "User-Agent: node\nAccept-Language: *\nSec-Fetch-Mode: cors",
+                false,
+            ),
+            (
+                "User-Agent: Mozilla/5.0 (Windows NT) WindowsPowerShell/5.1",
+                false,
+            ),
         ] {
-            let wanted = is_suspected.then(|| Suspicion::UnverifiedHost("consul.example:8500".into()));
+            let wanted =
+                is_suspected.then(|| Suspicion::UnverifiedHost("consul.example:8500".into()));
             assert_eq!(inspected(&Method::GET, headers), wanted, "{headers}");
         }
     }

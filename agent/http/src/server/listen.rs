@@ -207,11 +207,17 @@ mod tests {
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
         assert!(path.exists());
         let first = UnixSocket::bind(&path, &PRIVATE).unwrap();
-        assert_eq!(kind(UnixSocket::bind(&path, &PRIVATE)), io::ErrorKind::AddrInUse);
+        assert_eq!(
+            kind(UnixSocket::bind(&path, &PRIVATE)),
+            io::ErrorKind::AddrInUse
+        );
         drop(first);
         assert!(!path.exists());
         std::fs::write(&path, "precious").unwrap();
-        assert_eq!(kind(UnixSocket::bind(&path, &PRIVATE)), io::ErrorKind::AlreadyExists);
+        assert_eq!(
+            kind(UnixSocket::bind(&path, &PRIVATE)),
+            io::ErrorKind::AlreadyExists
+        );
         assert_eq!(std::fs::read(&path).unwrap(), b"precious");
     }
 }

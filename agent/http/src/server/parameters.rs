@@ -82,7 +82,10 @@ fn check_unused(route: Route, method: &str, name: &str) -> Result<(), Error> {
 
     let used = COMMON.iter().chain(specific(route, method)).copied();
     let is_strict = is_strict(route, method);
-    let meant = suggest::closest(name, used.filter(|used| is_strict || SELECTING.contains(used)));
+    let meant = suggest::closest(
+        name,
+        used.filter(|used| is_strict || SELECTING.contains(used)),
+    );
     let name = quoted(name);
     match meant {
         Some(meant) => Err(Error::bad_request(format!(

@@ -63,7 +63,10 @@ async fn write_with_a_parameter_that_it_does_not_use_changes_nothing() {
         ("DELETE", "config/service-defaults/a?cas=", "is empty"),
     ] {
         let refused = bench.send(method, &format!("/v1/{path}"), "").await;
-        assert!(refused.status == 400 && refused.text().contains(wanted), "{path}: {refused:?}");
+        assert!(
+            refused.status == 400 && refused.body.contains(wanted),
+            "{path}: {refused:?}"
+        );
         bench.get("/v1/kv/a/k?raw&wait=1s;").await.is(200, "v");
     }
 }
@@ -102,23 +105,76 @@ async fn misspelt_nested_fields_are_refused() {
     let proxy = json!({"DestinationServiceName": "a", "Upstreams": [{"Datacentre": "dc2"}]});
     let check = json!({"Node": "n", "Name": "c", "Definition": {"Intervall": "5s"}});
     for (request, body, wanted) in [
-        ("PUT txn", json!([{"KV": {"Verb": "set", "Key": "k", "Val": "eA=="}}]), "Val"),
-        ("PUT txn", json!([{"KV": {"Verb": "set", "Key": "k", "Datacenter": "dc2"}}]), "Datacenter"),
-        ("PUT txn", json!([{"Check": {"Verb": "set", "Check": check}}]), "Intervall"),
-        ("PUT txn", json!([{"KV": {"Verb": "set", "Key": "k"}, "Session": {"Verb": "delete"}}]), "several"),
-        ("PUT catalog/register", json!({"Node": "n", "Address": "a", "Check": check}), "Intervall"),
-        ("PUT catalog/register", json!({"Node": "n", "Address": "a", "Service": {"Service": "p", "Proxy": proxy}}), "datacentre"),
-        ("PUT agent/service/register", json!({"Name": "a", "Check": {"TTL": "1s", "Stauts": "passing"}}), "Stauts"),
-        ("PUT agent/service/register", json!({"Name": "a", "Connect": {"SidecarService": {"Proxy": proxy}}}), "Datacentre"),
-        ("PUT agent/check/register", json!({"Name": "c", "TTL": "1s", "Service": "a"}), "Service"),
+        (
+            "PUT txn",
+            json!([{"KV": {"Verb": "set", "Key": "k", "Val": "eA=="}}]),
+            "Val",
+        ),
+        (
+            "PUT txn",
+            json!([{"KV": {"Verb": "set", "Key": "k", "Datacenter": "dc2"}}]),
+            "Datacenter",
+        ),
+        (
+            "PUT txn",
+            json!([{"Check": {"Verb": "set", "Check": check}}]),
+            "Intervall",
+        ),
+        (
+            "PUT txn",
+            json!([{"KV": {"Verb": "set", "Key": "k"}, "Session": {"Verb": "delete"}}]),
+            "several",
+        ),
+        (
+            "PUT catalog/register",
+            json!({"Node": "n", "Address": "a", "Check": check}),
+            "Intervall",
+        ),
+        (
+            "PUT catalog/register",
+            json!({"Node": "n", "Address": "a", "Service": {"Service": "p", "Proxy": proxy}}),
+            "datacentre",
+        ),
+        (
+            "PUT agent/service/register",
+            json!({"Name": "a", "Check": {"TTL": "1s", "Stauts": "passing"}}),
+            "Stauts",
+        ),
+        (
+            "PUT agent/service/register",
+            json!({"Name": "a", "Connect": {"SidecarService": {"Proxy": proxy}}}),
+            "Datacentre",
+        ),
+        (
+            "PUT agent/check/register",
+            json!({"Name": "c", "TTL": "1s", "Service": "a"}),
+            "Service",
+        ),
         ("PUT session/create", json!({"TLL": "10s"}), "TLL"),
-        ("PUT operator/autopilot/configuration", json!({"CleanupDeadServer": false}), "CleanupDeadServer"),
-        ("POST query", json!({"Name": "q", "Service": {"Service": "a", "OnlyPasing": true}}), "OnlyPasing"),
-        ("POST discovery-chain/web", json!({"Protocol": "http"}), "Protocol"),
+        (
+            "PUT operator/autopilot/configuration",
+            json!({"CleanupDeadServer": false}),
+            "CleanupDeadServer",
+        ),
+        (
+            "POST query",
+            json!({"Name": "q", "Service": {"Service": "a", "OnlyPasing": true}}),
+            "OnlyPasing",
+        ),
+        (
+            "POST discovery-chain/web",
+            json!({"Protocol": "http"}),
+            "Protocol",
+        ),
     ] {
         let (method, path) = request.split_once(' ').unwrap();
-        let refused = bench.send(method, &format!("/v1/{path}"), body.to_string()).await;
-        assert!(refused.status == 400 && refused.text().contains(wanted), "{body}: {refused:?}");
+        let refused = bench
+            .send(method, &format!("/v1/{path}"), body.to_string())
+            .await;
+        assert!(
+            refused.status == 400 && refused.body.contains(wanted),
+            "{body}: {refused:?}"
+        );
     }
 }
 
@@ -128,15 +184,81 @@ async fn objects_that_were_read_can_be_written_back() {
     let service = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {"Port": 81}}});
     let register = "/v1/agent/service/register";
     bench.put(register, service.to_string()).await.is(200, "");
-    let mut proxy = bench.get("/v1/agent/service/web-sidecar-proxy").await.json();
+    let mut proxy = bench
+        .get("/v1/agent/service/web-sidecar-proxy")
+        .await
+        .json();
 
     let node = json!({"Node": "n", "Address": "10.0.0.1", "Service": proxy});
-    bench.put("/v1/catalog/register", node.to_string()).await.is(200, "true");
+    bench
+        .put("/v1/catalog/register", node.to_string())
+        .await
+        .is(200, "true");
     proxy["Name"] = proxy["Service"].clone();
     bench.put(register, proxy.to_string()).await.is(200, "");
 
     let node = bench.get("/v1/catalog/node/n").await.json()["Node"].take();
     let set = json!([{"Node": {"Verb": "cas", "Node": node}}]);
     assert_eq!(bench.put("/v1/txn", set.to_string()).await.status, 200);
-    bench.put("/v1/catalog/deregister", node.to_string()).await.is(200, "true");
+    bench
+        .put("/v1/catalog/deregister", node.to_string())
+        .await
+        .is(200, "true");
+}
+
+#[tokio::test]
+async fn names_with_stray_spaces_are_refused() {
+    let bench = TestServer::new();
+    for (request, body) in [
+        ("PUT agent/service/register", json!({"Name": "web "})),
+        (
+            "PUT catalog/register",
+            json!({"Node": "n", "Address": "a", "Service": {"Service": " web"}}),
+        ),
+        (
+            "POST query",
+            json!({"Name": "q", "Service": {"Service": "web "}}),
+        ),
+        (
+            "POST connect/intentions",
+            json!({"SourceName": "a ", "DestinationName": "b", "Action": "deny"}),
+        ),
+        (
+            "PUT connect/intentions/exact?source=a&destination=b+",
+            json!({"Action": "deny"}),
+        ),
+    ] {
+        let (method, path) = request.split_once(' ').unwrap();
+        let refused = bench
+            .send(method, &format!("/v1/{path}"), body.to_string())
+            .await;
+        assert!(
+            refused.body.contains("remove the space"),
+            "{request}: {refused:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn service_has_at_most_a_thousand_checks() {
+    let bench = TestServer::new();
+    let checks = vec![json!({"TTL": "1h"}); 1000];
+    let service = json!({"Name": "web", "Checks": checks}).to_string();
+    bench
+        .put("/v1/agent/service/register", service)
+        .await
+        .is(200, "");
+    for (id, status) in [("another", 400), ("service:web:1", 200)] {
+        let check = json!({"Name": id, "ServiceID": "web", "TTL": "1h"}).to_string();
+        assert_eq!(
+            bench.put("/v1/agent/check/register", check).await.status,
+            status,
+            "{id}"
+        );
+    }
+
+    let checks = (0..1001).map(|n| json!({"Name": n.to_string(), "ServiceID": "web"}));
+    let node = json!({"Node": "n", "Address": "a", "Service": {"Service": "web"}, "Checks": Vec::from_iter(checks)});
+    let refused = bench.put("/v1/catalog/register", node.to_string()).await;
+    assert!(refused.body.contains("the limit is 1000"), "{refused:?}");
 }

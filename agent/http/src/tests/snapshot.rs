@@ -189,3 +189,11 @@ async fn gauges_are_read_when_metrics_are_requested() {
     });
     assert_eq!(entries.unwrap()["Value"], 1.0);
 }
+
+#[tokio::test]
+async fn absurd_index_above_is_refused() {
+    let bench = TestServer::new();
+    let path = format!("/v1/snapshot?index-above={}", u64::MAX);
+    assert_eq!(bench.put(&path, "").await.status, 400);
+    assert!(!bench.fake.shared.load().has_index_offset());
+}

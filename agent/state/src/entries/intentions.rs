@@ -8,8 +8,9 @@ use serde_json::{Map, Value};
 
 use super::ConfigEntry;
 use super::validation::{list, matches, text};
-use super::{Error, ValidationError, body, read};
+use super::{Error, ValidationError, body, parse, stray_spaces};
 use crate::name::is_same_name;
+use agent_types::name::{StraySpace, check_trimmed};
 
 /// Kind of the config entries.
 pub const KIND: &str = "service-intentions";
@@ -367,7 +368,22 @@ pub fn put(entry: Option<&ConfigEntry>, wanted: &IntentionRequest) -> Result<Con
         put("LegacyUpdateTime", wanted.now.as_str().into());
     }
     sources.push(Value::Object(source));
-    read(fields)
+    let entry = parse(fields, None)?;
+
+    // Check only this intention, so that stray spaces in stored ones block no change.
+    check_trimmed("source", &wanted.source)
+        .and_then(|()| check_trimmed("destination", &wanted.destination))
+        .and_then(|()| check_permissions_of(&entry, &wanted.source))
+        .map_err(ValidationError::StraySpace)?;
+    Ok(entry)
+}
+
+fn check_permissions_of(entry: &ConfigEntry, name: &str) -> Result<(), StraySpace> {
+    let fields = body(entry);
+    let mut own = list(&fields, "Sources")
+        .iter()
+        .filter(|source| is_source(source, name));
+    own.try_for_each(|source| stray_spaces::check("", source))
 }
 
 /// Removes intentions from the entry of a destination. Returns `None` when the last source was removed.
@@ -384,7 +400,7 @@ pub fn remove(
         return Ok(None);
     }
     sources.retain(|source| !gone(source));
-    read(fields).map(Some)
+    parse(fields, None).map(Some)
 }
 
 fn new_entry(destination: &str) -> Value {

@@ -164,7 +164,7 @@ fn load_balancer_log_and_host_settings_that_envoy_would_reject_produce_warnings(
         logs(json!({"Enabled": true, "JSONFormat": r#"{"a": "%RESPONSE_COD%"}"#})),
         logs(json!({"Enabled": true, "Type": "file"})),
         service(json!({"Name": "a", "RequestHeaders": {"Add": {"host": "a"}}})),
-        service(json!({"Name": "a", "Hosts": ["a\n"]})),
+        service(json!({"Name": "a", "Hosts": ["a\nb"]})),
     ] {
         assert_eq!(warnings(&entry).len(), 1, "{entry}");
     }

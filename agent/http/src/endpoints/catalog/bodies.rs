@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::check_definition;
 use crate::error::Error;
 use crate::json::undecodable;
-use agent_config::service_definition::{PortFields, parse_mesh, read_ports};
+use agent_config::service_definition::{PortFields, admission, parse_mesh, read_ports};
 use agent_state::{
     Check, CheckStatus, Locality, Node, Register, Service, ServiceAddress, SmallMap, Weights,
 };
@@ -172,7 +172,8 @@ impl Registration {
         let services = self.service.map(ServiceBody::into_row).transpose()?;
         let checks = self.check.into_iter().chain(self.checks);
         let checks = checks.map(|check| check.into_row(&self.node));
-        let checks = checks.collect::<Result<_, _>>()?;
+        let checks: Vec<Check> = checks.collect::<Result<_, _>>()?;
+        check_counts(&checks)?;
         Ok(Register {
             node: Node {
                 id,
@@ -243,6 +244,7 @@ impl ServiceBody {
             create_index: 0,
             modify_index: 0,
         };
+        admission::check_names(&service).map_err(|error| Error::bad_request(error.to_string()))?;
         Ok(service.with_locality(self.locality).with_ports(&ports))
     }
 }
@@ -307,6 +309,21 @@ impl CheckBody {
             ..Check::default()
         })
     }
+}
+
+/// Refuses a registration that gives a service too many checks.
+fn check_counts(checks: &[Check]) -> Result<(), Error> {
+    if checks.len() <= admission::CHECKS_MAX {
+        return Ok(());
+    }
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for check in checks.iter().filter(|check| !check.service_id.is_empty()) {
+        *counts.entry(&check.service_id).or_default() += 1;
+    }
+    counts
+        .into_iter()
+        .try_for_each(|(id, count)| admission::check_count(id, count))
+        .map_err(|error| Error::bad_request(error.to_string()))
 }
 
 /// Infers the type of an externally run check from the type-specific field in its definition.

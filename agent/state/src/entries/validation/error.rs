@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use agent_types::name::NotPrintable;
+use agent_types::name::{NotPrintable, StraySpace};
 
 use super::{MATCH_TYPES, META_KEY_MAX, META_MAX, META_VALUE_MAX};
 use crate::entries::{UnknownKind, together};
@@ -21,6 +21,8 @@ pub enum ValidationError {
     UnknownKind(UnknownKind),
     #[error(transparent)]
     NameNotPrintable(NotPrintable),
+    #[error(transparent)]
+    StraySpace(StraySpace),
     #[error("{}", together(.0))]
     Several(Vec<ValidationError>),
     #[error("invalid name ({name:?}), only {only:?} is supported")]
