@@ -13,6 +13,7 @@ import { may } from "./lib/rights.js";
 import { address, find, isOtherPart } from "./lib/routes.js";
 import { applyScroll, persistScroll, restoreScroll, saveScroll } from "./lib/scroll.js";
 import { isEnded, onTokenChange } from "./lib/token.js";
+import { resetWarnings, warningEvents } from "./lib/warnings.js";
 
 const DATACENTERS_MS = 60_000;
 const MESSAGE_MS = 6_000;
@@ -233,6 +234,7 @@ function moved({ state }) {
       saveScroll(position);
       position = state.position;
       restoreScroll(position);
+      resetWarnings();
       open();
     } else {
       history.go(position - state.position);
@@ -269,9 +271,13 @@ addEventListener("click", (event) => {
   const isInside = link?.origin === location.origin && link.pathname.startsWith(config.ContentPath) && !link.hash;
   if (link && isPlain && isInside && !link.target && !link.hasAttribute("download") && !event.defaultPrevented) {
     event.preventDefault();
+    resetWarnings();
     go(link.href);
   }
 });
+// Warnings outlive the navigation that follows a save, but not the user's next step.
+addEventListener("submit", resetWarnings);
+warningEvents.addEventListener("change", update);
 addEventListener("pointerdown", press);
 addEventListener("pointerup", release);
 addEventListener("pointercancel", release);

@@ -106,6 +106,14 @@ export async function open(
       errors.push(message.text());
     }
   });
+  page.on("response", (response) => {
+    const { "x-consul-query-warning": query, "x-consul-body-warning": body } = response.headers();
+    // The interface must send nothing that the agent ignores.
+    const ignored = query ?? body;
+    if (ignored && !expected.test(ignored)) {
+      errors.push(`${response.request().method()} ${response.url()}: ${ignored}`);
+    }
+  });
   test.after(async () => {
     await context.close();
     assert.deepEqual(errors, []);

@@ -1,9 +1,11 @@
 /** What surrounds every page: where one is, the way to the other pages, and whether the cluster answers. */
 
 import { config } from "../lib/config.js";
+import { plural } from "../lib/format.js";
 import { h } from "../lib/render.js";
 import { address } from "../lib/routes.js";
-import { notice } from "./parts.js";
+import { dismissWarnings, warnings } from "../lib/warnings.js";
+import { button, notice } from "./parts.js";
 
 /** @typedef {import("../lib/render.js").Children} Children */
 
@@ -101,6 +103,7 @@ export function frame(state, page) {
       { id: "page", tabindex: "-1" },
       // Apart from the page, so that its elements stay the same when a notice comes or goes.
       h("div", { key: "notices" }, notices(state)),
+      warningNotice(),
       h("div", { key: state.opened }, page),
     ),
     h(
@@ -169,6 +172,19 @@ function datacenter({ dc, datacenters, go }) {
   );
 }
 
+/** The warnings of the API. They stay in view, because the button that saves may be far down the page. */
+function warningNotice() {
+  const lines = warnings().map(({ text, requests: [first, ...others] }) => [
+    h("p", null, h("strong", null, "Warning: "), text),
+    h("p", { class: "detail" }, first, others.length > 0 ? ` and ${plural(others.length, "more request")}` : null),
+  ]);
+  return h(
+    "div",
+    { key: "warnings", class: "warnings", "aria-live": "polite" },
+    lines.length > 0 ? notice("warning", lines, button("Dismiss", { onclick: dismissWarnings })) : null,
+  );
+}
+
 /** @param {FrameState} state */
 function notices({ dc, segments, access, leader }) {
   return [outage(dc, leader, segments[0] === "overview"), segments[0] === "login" ? null : access.notice()];
@@ -179,12 +195,13 @@ function notices({ dc, segments, access, leader }) {
  * @param {FrameState["leader"]} leader
  * @param {boolean} isOverview The overview explains an outage itself.
  */
-function outage(dc, { isAgentDown, isMissing, serverError }, isOverview) {
+function outage(dc, { isAgentDown, isMissing, serverError, serverHosts }, isOverview) {
   if (isAgentDown) {
     return notice(
       "critical",
       h("strong", null, "The agent is not responding."),
       " Data on this page may be stale. Retrying…",
+      otherServers(serverHosts),
     );
   }
   if (isOverview || !(isMissing || serverError)) {
@@ -200,4 +217,19 @@ function outage(dc, { isAgentDown, isMissing, serverError }, isOverview) {
         ],
     h("a", { href: address(dc, "overview") }, "See the overview"),
   );
+}
+
+/**
+ * Links to this page on the servers. Their HTTP ports are not known, so the links keep the port of this page.
+ * @param {string[]} hosts
+ */
+function otherServers(hosts) {
+  const links = hosts
+    .filter((host) => host !== location.hostname)
+    .map((host, at) => {
+      const url = new URL(location.href);
+      url.hostname = host;
+      return [at > 0 ? ", " : null, h("a", { href: url.href }, url.host)];
+    });
+  return links.length > 0 ? h("p", null, "These servers may serve the interface too: ", links) : null;
 }

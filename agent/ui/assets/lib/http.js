@@ -1,6 +1,7 @@
 /** Requests to the agent's HTTP API. */
 
 import { endToken, token } from "./token.js";
+import { collectWarnings } from "./warnings.js";
 
 /** What the agent answers to a token that it does not know, or no longer. */
 const UNKNOWN_TOKEN = "ACL not found";
@@ -112,6 +113,7 @@ export async function request(method, path, { query = {}, body, signal, decode, 
     signal,
     cache: "no-store",
   });
+  collectWarnings(method, path, response.headers);
   const text = await response.text();
   if (!response.ok) {
     const error = new ApiError(response.status, text.trim() || `The agent answered ${response.status}.`);

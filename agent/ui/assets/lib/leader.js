@@ -5,6 +5,7 @@ import { allowStale } from "./http.js";
 import { Live } from "./live.js";
 
 const POLL_MS = 3_000;
+const PEERS_POLL_MS = 60_000;
 
 export class Leader {
   /** @private */
@@ -19,6 +20,9 @@ export class Leader {
     this.local = this.ask(new AbortController().signal);
     /** @private */
     this.current = this.local;
+    const { signal } = new AbortController();
+    /** Read in advance, for the time when the agent is down. @private @type {Live<string[]>} */
+    this.peers = new Live("/v1/status/peers", { signal, changed: update, every: PEERS_POLL_MS });
   }
 
   /** @param {string} dc The datacenter of the open page. */
@@ -34,6 +38,11 @@ export class Leader {
 
   get isAgentDown() {
     return this.local.error?.status === 0;
+  }
+
+  /** The IP addresses of the servers in the agent's datacenter, as last known. */
+  get serverHosts() {
+    return [...new Set((this.peers.data ?? []).map((address) => address.replace(/:\d+$/, "")))].sort();
   }
 
   get isMissing() {
