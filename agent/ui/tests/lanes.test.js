@@ -1,16 +1,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { episodesOf, lanesOf } from "../assets/pages/overview/lanes.js";
+import { withOutagesInOrder } from "../assets/pages/overview/outages.js";
 
 const BOOTSTRAP = `bootstrapped a, running a 1.0, joined b, voter b, running b 1.0, leader b,
   left a, bootstrap-ended a, joined a, voter a, running a 1.0`;
 
 /**
- * Events that are a second apart.
+ * Events that are a second apart, unless `&` joins them.
  * @param {string} script Such as `stopped a 1.0, removed b#2`, with the release and the Raft ID.
  */
 function eventsOf(script) {
-  return script.split(",").map((line, at) => {
+  const lines = script.split(",").flatMap((batch, at) => batch.split("&").map((line) => ({ line, at })));
+  return lines.map(({ line, at }) => {
     const [Event = "", server = "", Release = null] = line.trim().split(" ");
     const [Node = "", RaftID = "1"] = server.split("#");
     return { UnixMilliseconds: at * 1_000, Event, Node, RaftID, Release, Text: line, Evidence: "" };
@@ -60,4 +62,30 @@ test("a rollout restarts different servers, one after the other", () => {
   assert.deepEqual(rollouts("stopped a 1.0, running a 1.0, stopped a 1.0, running a 1.0"), []);
   assert.deepEqual(rollouts("stopped a 1.0, stopped b 1.0, running a 1.0, running b 1.0"), []);
   assert.deepEqual(rollouts("failed a 1.0, running a 1.0, failed b 1.0, running b 1.0"), []);
+});
+
+const THREE = "formed a & voter b & voter c & leader a & running a 1.0 & running b 1.0 & running c 1.0";
+
+test("during an outage nobody leads, and the missing servers are down", () => {
+  const recorded = eventsOf(`${THREE}, leader b & outage b & running c 1.0, failed a 1.0, stopped b 1.0`);
+  const events = withOutagesInOrder(recorded);
+  const lanes = lanesOf(events, []).map(({ spans }) => spans.map(({ state }) => state).join(" "));
+  assert.deepEqual(lanes, ["voter leader down", "voter leader restarting", "voter down voter"]);
+  assert.deepEqual(episodesOf(events).at(-1), { title: "No leader", from: 7, to: 8, isOutage: true });
+});
+
+test("a leader that outlasts an outage leads again after it", () => {
+  const [lane] = lanesOf(withOutagesInOrder(eventsOf(`${THREE}, outage a & running b 1.0`)), []);
+  assert.equal(lane?.spans.map(({ state }) => state).join(" "), "voter leader voter leader");
+});
+
+test("only a restart without an announced stop is marked as a crash", () => {
+  const crashes = (/** @type {string} */ script) =>
+    lanesOf(withOutagesInOrder(eventsOf(`${THREE}, ${script}`)), []).flatMap(({ name, marks }) =>
+      marks.filter(({ kind }) => kind === "crash").map(() => name),
+    );
+  assert.deepEqual(crashes("running b 1.0"), ["b"]);
+  assert.deepEqual(crashes("stopped b 1.0, running b 1.0"), []);
+  // Without a leader, a stop cannot be recorded.
+  assert.deepEqual(crashes("outage a & running a 1.0 & running b 1.0, running c 1.0"), []);
 });

@@ -88,3 +88,44 @@ variant("backticks in a remedy become code, and markup stays text", async (conte
   await page.getByText("Remove -bootstrap on <b>a</b>.").waitFor();
   assert.deepEqual(await page.getByRole("alert").locator("code").allTextContents(), ["<i>", "-bootstrap"]);
 });
+
+test("the timeline keeps a past outage, and tells long names apart on a phone", async (context) => {
+  const cluster = await api("GET", "/v1/internal/ui/cluster");
+  /** @type {[number, string, number][]} */
+  const script = [
+    [0, "formed", 0],
+    [0, "leader", 0],
+    [0, "running", 0],
+    [0, "running", 1],
+    [0, "running", 2],
+    [1, "outage", 0],
+    [1, "running", 1],
+    [1, "failed", 2],
+    [2, "running", 2],
+    [3, "running", 1],
+  ];
+  const Timeline = script.map(([minute, Event, server]) => ({
+    UnixMilliseconds: Date.UTC(2026, 0, 1, 0, minute),
+    Event,
+    Node: `three-servers-server-${server}`,
+    RaftID: String(server),
+    Release: ["running", "failed"].includes(Event) ? "0.8.0" : null,
+    Text: Event,
+    Evidence: "",
+  }));
+  const page = await open(context, "dc1/overview", { viewport: { width: 390, height: 800 } });
+  await page.route("**/v1/internal/ui/cluster*", (route) => route.fulfill({ json: { ...cluster, Timeline } }));
+  const drawing = page.getByRole("img", { name: "No leader" });
+  await drawing.getByText("crash").waitFor();
+  await page.locator(".states-key").getByText("crash").waitFor();
+  const lanes = page.getByRole("list", { name: "States of each server" }).getByRole("listitem");
+  const isCut = (/** @type {Element} */ lane) => {
+    const name = new Range();
+    name.selectNode(/** @type {Node} */ (lane.firstChild));
+    const [text, box] = [name.getBoundingClientRect(), lane.getBoundingClientRect()];
+    return text.right > box.right + 1 || text.bottom > box.bottom + 1;
+  };
+  assert.equal(await lanes.first().evaluate(isCut), false);
+  await lanes.filter({ hasText: "server-2: voter, release 0.8.0, down, voter." }).waitFor();
+  await assertAccessible(page);
+});

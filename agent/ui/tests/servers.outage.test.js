@@ -57,6 +57,10 @@ test("an open page follows a new leader, and says when the cluster and the agent
 
   kill(near);
   await page.getByText("The agent is not responding").waitFor();
+  await page.getByText("The leader and the quorum are unknown").waitFor();
+  assert.equal(await page.getByText(/voters alive|^healthy$/).count(), 0);
+  const other = new URL(String(servers[far])).hostname;
+  await page.getByRole("alert").getByRole("link", { name: other }).waitFor();
 });
 
 /**

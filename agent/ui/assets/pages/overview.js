@@ -86,6 +86,8 @@ function elsewhere(context) {
  * @param {import("../lib/http.js").ApiError} [error] Of the last request, if `cluster` is older.
  */
 function show(context, cluster, parts, error) {
+  const isStale = error !== undefined;
+  const catalog = cluster.Catalog && { ...cluster.Catalog, Stale: cluster.Catalog.Stale || isStale };
   return [
     error && error.status >= 500
       ? notice("critical", `Stale data: this page cannot be updated (${error.message}).`)
@@ -96,13 +98,13 @@ function show(context, cluster, parts, error) {
     cluster.Problems.some((problem) => problem.Steps.length > 0 && !problem.CausedBy)
       ? notice("info", `Run these commands with an agent of ${context.dc}.`)
       : null,
-    h("div", { class: "cards", key: "cards" }, raftCard(cluster), catalogCards(context, cluster.Catalog)),
+    h("div", { class: "cards", key: "cards" }, raftCard(cluster, isStale), catalogCards(context, catalog)),
     h(
       "div",
       { key: "sections" },
-      section("History", parts.history.view(cluster)),
+      section("History", parts.history.view(cluster, isStale)),
       section("Activity since this page was opened", parts.charts.view(cluster)),
-      section("Servers", serverTable(context, cluster, parts.servers)),
+      section("Servers", serverTable(context, cluster, parts.servers, isStale)),
       section(
         "Identity and certificates",
         facts([
@@ -130,18 +132,23 @@ function isLiveVoter({ Status, Healthy, LastContact }) {
   return Status !== "non-voter" && (Healthy || /^(0s|\d+ms)$/.test(LastContact));
 }
 
-/** @param {Cluster} cluster */
-function raftCard({ Leader, Voters, Quorum, FailureTolerance, Servers }) {
+/**
+ * @param {Cluster} cluster
+ * @param {boolean} isStale
+ */
+function raftCard({ Leader, Voters, Quorum, FailureTolerance, Servers }, isStale) {
   const alive = Servers.filter(isLiveVoter).length;
   return h(
     "section",
     { class: "tile" },
     h("h2", null, "Raft"),
-    facts([
-      ["Leader", Leader || health("critical", "none")],
-      ["Quorum", Voters > 0 ? `${alive} of ${Voters} voters alive, ${Quorum} needed` : UNKNOWN],
-      ["Failure tolerance", Leader ? number(FailureTolerance) : UNKNOWN],
-    ]),
+    isStale
+      ? h("p", { class: "detail" }, "The leader and the quorum are unknown while this page cannot be updated.")
+      : facts([
+          ["Leader", Leader || health("critical", "none")],
+          ["Quorum", Voters > 0 ? `${alive} of ${Voters} voters alive, ${Quorum} needed` : UNKNOWN],
+          ["Failure tolerance", Leader ? number(FailureTolerance) : UNKNOWN],
+        ]),
   );
 }
 

@@ -4,18 +4,21 @@ import { exactTime } from "../../components/parts.js";
 import { plural } from "../../lib/format.js";
 import { h } from "../../lib/render.js";
 import { episodesOf, lanesOf } from "./lanes.js";
+import { withOutagesInOrder } from "./outages.js";
 import { drawing } from "./timeline.js";
 
 /** @typedef {import("../overview.js").Cluster} Cluster */
 /** @typedef {import("./lanes.js").ServerEvent} ServerEvent */
 /** @typedef {import("./lanes.js").Lane} Lane */
 
-const LEGEND = ["joined", "voter", "leader", "restarting", "down"];
+const LEGEND = ["joined", "voter", "leader", "restarting", "down", "crash", "repaired", "no leader"];
 
 /** The section of the overview. It keeps the width that the timeline may use. */
 export class History {
   /** In pixels; 0 until it is measured. @private */
   width = 0;
+  /** The last time at which the data was current. @private */
+  currentAt = Date.now();
 
   /** @param {import("../../lib/page.js").Context} context */
   constructor(context) {
@@ -28,13 +31,19 @@ export class History {
     context.signal.addEventListener("abort", () => this.observer.disconnect());
   }
 
-  /** @param {Cluster} cluster */
-  view(cluster) {
-    const recorded = cluster.Timeline;
+  /**
+   * @param {Cluster} cluster
+   * @param {boolean} isStale Whether the cluster may have changed since. The timeline then ends at the last update.
+   */
+  view(cluster, isStale) {
+    if (!isStale) {
+      this.currentAt = Date.now();
+    }
+    const recorded = withOutagesInOrder(cluster.Timeline);
     if (recorded.length === 0) {
       return h("p", { class: "empty" }, "No events are recorded.");
     }
-    const events = [...recorded, ...unrecorded(cluster)];
+    const events = [...recorded, ...unrecorded(cluster, this.currentAt)];
     const lanes = lanesOf(events, cluster.Restarting);
     const episodes = episodesOf(events);
     return h(
@@ -59,16 +68,21 @@ export class History {
             "aria-label": ["Timeline of the servers", ...episodes.map(({ title }) => title)].join(". "),
             created: (element) => this.observer.observe(element),
           },
-          this.width > 0 ? drawing({ events, lanes, episodes }, this.width) : null,
+          this.width > 0 ? drawing({ events, lanes, episodes, end: this.currentAt, isStale }, this.width) : null,
         ),
       ),
       h(
         "p",
         { class: "states-key", "aria-hidden": "true" },
-        LEGEND.map((state) => h("span", { class: state }, state)),
+        LEGEND.map((state) => h("span", { class: state.replace(" ", "-") }, state)),
         "Time is not to scale.",
       ),
-      h("details", null, h("summary", null, `Details of ${plural(recorded.length, "event")}`), eventList(recorded)),
+      h(
+        "details",
+        null,
+        h("summary", null, `Details of ${plural(recorded.length, "event")}`),
+        eventList(recorded, lanes),
+      ),
     );
   }
 }
@@ -76,20 +90,21 @@ export class History {
 /**
  * The events that the history lacks because there is no leader to record them.
  * @param {Cluster} cluster
+ * @param {number} now
  * @returns {ServerEvent[]}
  */
-function unrecorded({ Leader, Servers, Restarting }) {
+function unrecorded({ Leader, Servers, Restarting }, now) {
   if (Leader) {
     return [];
   }
   /** @type {(Event: string, Node: string) => ServerEvent} */
   const event = (Event, Node) => {
-    return { UnixMilliseconds: Date.now(), Event, Node, RaftID: "", Release: null, Text: "", Evidence: "" };
+    return { UnixMilliseconds: now, Event, Node, RaftID: "", Release: null, Text: "", Evidence: "" };
   };
   const absent = Servers.filter((server) => !server.Healthy);
   return [
-    ...absent.map(({ Name }) => event(Restarting.includes(Name) ? "stopped" : "failed", Name)),
-    event("leader", ""),
+    ...absent.filter(({ Name }) => Restarting.includes(Name)).map(({ Name }) => event("stopped", Name)),
+    { ...event("outage", ""), Away: absent.map(({ Name }) => Name) },
   ];
 }
 
@@ -109,18 +124,25 @@ function laneText({ spans, marks, bootstrap }) {
     .join(", ");
 }
 
-/** @param {ServerEvent[]} events */
-function eventList(events) {
+/**
+ * @param {ServerEvent[]} events
+ * @param {Lane[]} lanes
+ */
+function eventList(events, lanes) {
+  const crashes = lanes.flatMap(({ marks }) => marks.filter(({ kind }) => kind === "crash").map(({ at }) => at));
   return h(
     "ol",
     { class: "timeline" },
-    events.map(({ UnixMilliseconds, Text, Evidence }) =>
+    events.map(({ UnixMilliseconds, Text, Evidence }, at) =>
       h(
         "li",
         null,
         exactTime(UnixMilliseconds),
         h("p", null, Text),
         Evidence ? h("p", { class: "detail" }, Evidence) : null,
+        crashes.includes(at)
+          ? h("p", { class: "detail" }, "It had crashed or was killed: it announced no stop.")
+          : null,
       ),
     ),
   );

@@ -13,14 +13,16 @@
  * @property {string | null} Release
  * @property {string} Text
  * @property {string} Evidence
+ * @property {number} [SinceUnixMilliseconds] The start of an `outage`, if it is known.
+ * @property {string[]} [Away] The servers that were missing in an `outage`. Added by `outages.js`.
  */
 
 /** @typedef {"joined" | "voter" | "leader" | "restarting" | "down"} State */
 /** @typedef {{from: number, to: number}} Range */
 /** @typedef {Range & {state: State}} Span */
-/** @typedef {{at: number, kind: "release" | "repaired" | "back", text: string}} Mark */
+/** @typedef {{at: number, kind: "release" | "repaired" | "crash", text: string}} Mark */
 /** @typedef {{name: string, spans: Span[], marks: Mark[], bootstrap?: Range}} Lane */
-/** @typedef {Range & {title: string}} Episode */
+/** @typedef {Range & {title: string, isOutage?: boolean}} Episode */
 /** @typedef {Range & {node: string, upgrade?: string}} Restart */
 
 /** Longest pause between two restarts of one rollout. */
@@ -54,7 +56,7 @@ export function lanesOf(events, restarting) {
 }
 
 /**
- * The bootstrap and the rollouts, the oldest first.
+ * The bootstrap, the rollouts and the outages, each kind the oldest first.
  * @param {ServerEvent[]} events
  * @returns {Episode[]}
  */
@@ -70,7 +72,13 @@ export function episodesOf(events) {
     }
   }
   const bootstrap = bootstrapOf(events);
-  return [...(bootstrap ? [bootstrap] : []), ...rollouts.filter((rollout) => rollout.length > 1).map(rolloutEpisode)];
+  return [
+    ...(bootstrap ? [bootstrap] : []),
+    ...rollouts.filter((rollout) => rollout.length > 1).map(rolloutEpisode),
+    ...events.flatMap(({ Event }, at) =>
+      Event === "outage" ? { title: "No leader", from: at, to: at + 1, isOutage: true } : [],
+    ),
+  ];
 }
 
 /**
@@ -85,11 +93,13 @@ function spansOf(events, name, isRestarting) {
   let own;
   let raftId = "";
   let leads = false;
-  for (const [at, { Event, Node, RaftID }] of events.entries()) {
+  for (const [at, { Event, Node, RaftID, Away }] of events.entries()) {
     if (Event === "leader" || Event === "bootstrapped") {
       leads = Node === name;
     }
-    if (Node === name && STATE_AFTER[Event]) {
+    if (Away?.includes(name) && own !== "restarting") {
+      own = "down";
+    } else if (Node === name && STATE_AFTER[Event]) {
       own = STATE_AFTER[Event];
       raftId = RaftID;
     } else if (Node === name && RaftID === raftId && (Event === "left" || Event === "removed")) {
@@ -98,7 +108,7 @@ function spansOf(events, name, isRestarting) {
       own = at === flagLeave(events) && returns ? "restarting" : undefined;
     }
 
-    const state = own === "voter" && leads ? "leader" : own;
+    const state = own === "voter" && leads && Event !== "outage" ? "leader" : own;
     const last = spans.at(-1);
     if (last && last.to === at && last.state === state) {
       last.to = at + 1;
@@ -124,8 +134,9 @@ function marksOf(events, name) {
     if (Event === "repaired") {
       marks.push({ at, kind: "repaired", text: "repaired" });
     }
-    if (Event === "running" && previousRun(events, at)?.Event === "running") {
-      marks.push({ at, kind: "back", text: "back" });
+    const before = previousRun(events, at);
+    if (Event === "running" && before?.Event === "running" && before.Release === Release) {
+      marks.push({ at, kind: "crash", text: "crash" });
     }
     if (Release && Release !== release) {
       marks.push({ at, kind: "release", text: Release });
@@ -137,13 +148,14 @@ function marksOf(events, name) {
 
 /**
  * The event about the same server's process before a position, unless the server has joined in between. Two events
- * `running` in a row mean that the server was away too briefly for gossip to notice.
+ * `running` in a row mean that the server announced no stop, and was away too briefly for gossip to notice.
  * @param {ServerEvent[]} events
  * @param {number} at
  */
 function previousRun(events, at) {
-  const before = events.slice(0, at).filter(({ Node }) => Node === events[at]?.Node);
-  const last = before.findLast(({ Event, Release }) => Release !== null || Event === "joined");
+  const name = events[at]?.Node ?? "";
+  const before = events.slice(0, at).filter(({ Node, Away }) => Node === name || Away?.includes(name));
+  const last = before.findLast(({ Event, Release }) => Release !== null || ["joined", "outage"].includes(Event));
   return last?.Event === "joined" ? undefined : last;
 }
 

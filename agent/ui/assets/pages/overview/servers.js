@@ -24,8 +24,11 @@ import { h } from "../../lib/render.js";
  * @param {import("../../lib/page.js").Context} context
  * @param {import("../overview.js").Cluster} cluster
  * @param {import("../../components/table.js").TableState} state
+ * @param {boolean} isStale Whether the cluster may have changed since.
  */
-export function serverTable(context, { Servers, Restarting }, state) {
+export function serverTable(context, { Servers, Restarting }, state, isStale) {
+  const current = (/** @type {Server} */ server) =>
+    Restarting.includes(server.Name) ? health("warning", "restarting") : serverHealth(server);
   return table({
     label: "Servers",
     rows: Servers,
@@ -41,13 +44,13 @@ export function serverTable(context, { Servers, Restarting }, state) {
       {
         label: "Health",
         sort: ({ Healthy }) => Number(Healthy),
-        cell: (server) => (Restarting.includes(server.Name) ? health("warning", "restarting") : serverHealth(server)),
+        cell: (server) => (isStale ? health("unknown") : current(server)),
       },
-      { label: "Role", sort: ({ Status }) => Status, cell: role },
+      { label: isStale ? "Last known role" : "Role", sort: ({ Status }) => Status, cell: role },
       {
         label: "Last contact",
         kind: "number",
-        cell: ({ Status, LastContact }) => (Status !== "leader" && LastContact) || UNKNOWN,
+        cell: ({ Status, LastContact }) => (!isStale && Status !== "leader" && LastContact) || UNKNOWN,
       },
       {
         label: "Last log index",

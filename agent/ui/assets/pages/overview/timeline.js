@@ -27,6 +27,8 @@ const STEP_WIDTH_MIN = 8;
 const PAUSE_STEPS_MAX = 5;
 /** Leaves room for the word "restarting". */
 const ABSENCE_STEPS = 8;
+/** Leaves room for the title "No leader". */
+const OUTAGE_STEPS = 10;
 
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 const day = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" });
@@ -36,10 +38,12 @@ const day = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" 
  * @param {ServerEvent[]} history.events
  * @param {Lane[]} history.lanes
  * @param {Episode[]} history.episodes
+ * @param {number} history.end The time of the right edge.
+ * @param {boolean} history.isStale Whether that is the last update instead of now.
  * @param {number} visibleWidth In pixels.
  */
-export function drawing({ events, lanes, episodes }, visibleWidth) {
-  const times = [...events.map((event) => event.UnixMilliseconds), Date.now()];
+export function drawing({ events, lanes, episodes, end, isStale }, visibleWidth) {
+  const times = [...events.map((event) => event.UnixMilliseconds), end];
   const steps = stepsOf(events, lanes, times);
   const total = steps.at(-1) ?? 1;
   const step = Math.max((visibleWidth - 2 * MARGIN) / total, STEP_WIDTH_MIN);
@@ -51,19 +55,48 @@ export function drawing({ events, lanes, episodes }, visibleWidth) {
   return h(
     "svg",
     { width: now + MARGIN, height: bottom + AXIS, "aria-hidden": "true" },
-    episodes.map(({ from, to }) =>
-      h("rect", { class: "episode", x: x(from) - 4, width: x(to) - x(from) + 8, height: bottom, rx: 6 }),
+    episodes.map(({ from, to, isOutage }) =>
+      h("rect", {
+        class: isOutage ? "episode no-leader" : "episode",
+        x: x(from) - 4,
+        width: x(to) - x(from) + 8,
+        height: bottom,
+        rx: 6,
+      }),
     ),
-    withoutOverlap(
-      episodes.map(({ from, title }) => ({ x: Math.min(x(from) + 2, now - textWidth(title)), text: title })),
-    ).map((label) => h("text", { class: "title", x: label.x, y: 18 }, label.text)),
-    axis(times, x, bottom),
+    titles(episodes, x, now).map((label) => h("text", { class: "title", x: label.x, y: 18 }, label.text)),
+    axis(events, x, bottom, isStale ? "last update" : "now"),
     lanes.map((lane, row) =>
-      h("g", { key: lane.name, transform: `translate(0 ${HEAD + row * LANE})` }, laneParts(lane, times, x)),
+      h("g", { key: lane.name, transform: `translate(0 ${HEAD + row * LANE})` }, laneParts(lane, events, x)),
     ),
     h("line", { class: "now", x1: now, x2: now, y1: HEAD - 6, y2: bottom }),
-    h("circle", { class: "pulse", cx: now, cy: HEAD - 8, r: 4 }),
+    isStale ? null : h("circle", { class: "pulse", cx: now, cy: HEAD - 8, r: 4 }),
   );
+}
+
+/**
+ * The titles that have room. Those of outages come first.
+ * @param {Episode[]} episodes
+ * @param {Scale} x
+ * @param {number} end
+ */
+function titles(episodes, x, end) {
+  const label = (/** @type {Episode} */ { from, title }) => ({
+    x: Math.min(x(from) + 2, end - textWidth(title)),
+    text: title,
+  });
+  const outages = withoutOverlap(episodes.filter(({ isOutage }) => isOutage).map(label));
+  const isFree = (/** @type {Label} */ title) =>
+    outages.every((outage) => withoutOverlap([title, outage].sort((left, right) => left.x - right.x)).length === 2);
+  return [
+    ...outages,
+    ...withoutOverlap(
+      episodes
+        .filter(({ isOutage }) => !isOutage)
+        .map(label)
+        .filter(isFree),
+    ),
+  ];
 }
 
 /**
@@ -86,6 +119,9 @@ function stepsOf(events, lanes, times) {
     if (absences.some(({ from }) => from === at)) {
       distance = Math.max(distance, ABSENCE_STEPS);
     }
+    if (events[at]?.Event === "outage") {
+      distance = Math.max(distance, OUTAGE_STEPS);
+    }
     steps.push((steps[at] ?? 0) + distance);
   }
   return steps;
@@ -93,10 +129,10 @@ function stepsOf(events, lanes, times) {
 
 /**
  * @param {Lane} lane
- * @param {number[]} times
+ * @param {ServerEvent[]} events
  * @param {Scale} x
  */
-function laneParts({ spans, marks, bootstrap }, times, x) {
+function laneParts({ spans, marks, bootstrap }, events, x) {
   /** @type {Label[]} */
   const notes = marks.map(({ at, kind, text }) => ({ x: x(at), text, kind }));
   if (bootstrap) {
@@ -105,10 +141,11 @@ function laneParts({ spans, marks, bootstrap }, times, x) {
   return [
     spans.map(({ state, from, to }) => {
       const width = Math.max(x(to) - x(from) - 1, 1);
+      const since = hasUnknownStart(events[from]) ? "from before" : "from";
       return h(
         "g",
         { class: `span ${state}` },
-        h("title", null, `${state} from ${dateTime(times[from] ?? 0)}`),
+        h("title", null, `${state} ${since} ${dateTime(events[from]?.UnixMilliseconds ?? 0)}`),
         h("rect", { x: x(from), width, height: BAR, rx: 3 }),
         textWidth(state) + 4 <= width ? h("text", { x: x(from) + 6, y: 15 }, state) : null,
       );
@@ -117,27 +154,29 @@ function laneParts({ spans, marks, bootstrap }, times, x) {
     marks
       .filter(({ kind }) => kind !== "release")
       .map(({ at, kind }) => h("path", { class: `mark ${kind}`, d: `M${x(at)} ${BAR - 6}l6 6-6 6-6-6z` })),
-    sideBySide(notes, x(times.length - 1)).map((note) =>
+    sideBySide(notes, x(events.length)).map((note) =>
       h("text", { class: `note ${note.kind}`, x: note.x, y: BAR + 16 }, note.text),
     ),
   ];
 }
 
 /**
- * The times of those events that have room for one, and "now".
- * @param {number[]} times
+ * The times of those events that have room for one, and the name of the right edge.
+ * @param {ServerEvent[]} events
  * @param {Scale} x
  * @param {number} y
+ * @param {string} edge
  */
-function axis(times, x, y) {
-  const now = x(times.length - 1);
+function axis(events, x, y, edge) {
+  const now = x(events.length);
   const today = day.format(Date.now());
-  const labels = times.slice(0, -1).map((time, at) => ({
-    x: x(at),
-    text: day.format(time) === today ? clock.format(time) : `${day.format(time)} ${clock.format(time)}`,
-  }));
+  const text = (/** @type {number} */ time) =>
+    day.format(time) === today ? clock.format(time) : `${day.format(time)} ${clock.format(time)}`;
+  const labels = events.flatMap((event, at) =>
+    hasUnknownStart(event) ? [] : { x: x(at), text: text(event.UnixMilliseconds) },
+  );
   const distinct = labels.filter((label, at) => label.text !== labels[at - 1]?.text);
-  const shown = withoutOverlap(distinct).filter((label) => label.x + textWidth(`${label.text} now `) < now);
+  const shown = withoutOverlap(distinct).filter((label) => label.x + textWidth(`${label.text} ${edge} `) < now);
   return h(
     "g",
     { class: "axis" },
@@ -145,7 +184,7 @@ function axis(times, x, y) {
       h("line", { x1: label.x, x2: label.x, y1: y, y2: y + 5 }),
       h("text", { x: label.x, y: y + 17 }, label.text),
     ]),
-    h("text", { x: now + 4, y: y + 17, "text-anchor": "end" }, "now"),
+    h("text", { x: now + 4, y: y + 17, "text-anchor": "end" }, edge),
   );
 }
 
@@ -182,6 +221,11 @@ function sideBySide(labels, end) {
     limit = label.x - 6;
   }
   return moved;
+}
+
+/** @param {ServerEvent | undefined} event */
+function hasUnknownStart(event) {
+  return event?.Event === "outage" && event.SinceUnixMilliseconds === undefined;
 }
 
 /** @param {string} text */
