@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { api, assertAccessible, open, variant } from "./browser.js";
+import { api, assertAccessible, hold, open, variant } from "./browser.js";
 
 after(async () => {
   await api("DELETE", "/v1/config/rate-limit/global");
@@ -24,20 +24,60 @@ test("a deleted folder is listed, and comes back with the history of its keys", 
   await assertAccessible(page);
 });
 
+test("undoing the creation of a key says that it deletes the key", async (context) => {
+  await api("PUT", "/v1/kv/accidents/created/a", 1);
+  await api("PUT", "/v1/kv/accidents/created/a", 2);
+  const page = await open(context, "dc1/kv/accidents/created/a/edit");
+  await page.getByRole("row", { name: "Created" }).getByRole("button", { name: "Undo" }).click();
+  const dialog = page.getByRole("dialog", { name: "Delete accidents/created/a?" });
+  await dialog.getByText("and so deletes it. It also undoes 1 later change.").waitFor();
+  await dialog.getByRole("button", { name: "Delete key" }).click();
+  await page.getByText("Deleted accidents/created/a.").waitFor();
+  await page.getByText("There is no key with this name.").waitFor();
+});
+
+test("a deleted folder is restored after a write into it, and keeps that write", async (context) => {
+  const folder = "/v1/kv/accidents/written/";
+  for (const name of ["a", "b", "deep/c"]) {
+    await api("PUT", folder + name, "old");
+  }
+  await api("DELETE", `${folder}?recurse`);
+  await api("PUT", `${folder}b`, "new");
+  const page = await open(context, "dc1/kv/accidents/written/");
+  await page.getByRole("button", { name: "Restore all" }).click();
+  await page.getByText("This restores 2 keys. Existing keys stay as they are.").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
+  await page.getByText("Restored 2 keys.").waitFor();
+  const values = (await api("GET", `${folder}?recurse`)).map((/** @type {{Value: string}} */ { Value }) => atob(Value));
+  assert.deepEqual(values, ["old", "new", "old"]);
+});
+
+variant("Restore never reverts a write that has arrived since the list was read", async (context) => {
+  await api("PUT", "/v1/kv/accidents/late/gone/a", "old");
+  await api("DELETE", "/v1/kv/accidents/late/gone/?recurse");
+  const page = await open(context, "dc1/kv/accidents/late/");
+  const preview = await hold(page, /\/v1\/undo\//);
+  await page.getByRole("button", { name: "Restore" }).click();
+  await api("PUT", "/v1/kv/accidents/late/gone/b", "new");
+  preview.release();
+  await page.getByText("has been written since it was deleted").waitFor();
+  assert.equal(await page.getByRole("dialog").getByRole("button", { name: "Restore" }).isDisabled(), true);
+});
+
 variant("a change of a config entry is undone, and so is its creation", async (context) => {
   const url = "/v1/config/service-defaults/accident";
   for (const Protocol of ["http", "grpc"]) {
     await api("PUT", "/v1/config", { Kind: "service-defaults", Name: "accident", Protocol });
   }
   const page = await open(context, "dc1/config/service-defaults/accident");
-  const undo = async (/** @type {string} */ name) => {
+  const undo = async (/** @type {string} */ name, /** @type {string} */ action) => {
     await page.getByRole("row", { name }).getByRole("button", { name: "Undo" }).click();
-    await page.getByRole("button", { name: "Restore" }).click();
+    await page.getByRole("button", { name: action }).click();
     await page.getByRole("dialog").waitFor({ state: "detached" });
   };
-  await undo("Changed");
+  await undo("Changed", "Restore");
   assert.equal((await api("GET", url)).Protocol, "http");
-  await undo("Created");
+  await undo("Created", "Delete config entry");
   await page.getByRole("row", { name: "Deleted" }).waitFor();
 });
 

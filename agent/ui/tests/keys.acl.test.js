@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, assertAccessible, open, variant, waitForValue } from "./browser.js";
+import { api, assertAccessible, logIn, open, variant, waitForValue } from "./browser.js";
 
 const ROOT = "ui-keys-acl/";
 const management = { token: process.env.TOKEN ?? "" };
@@ -70,6 +70,24 @@ test("a token that may read is offered no change", async (context) => {
   await form.getByLabel(/^Name/).fill("other");
   await form.getByRole("button", { name: "Create key" }).click();
   await form.getByText("Your token lacks key:write for this name.").waitFor();
+});
+
+test("a draft stays visible when the token ends", async (context) => {
+  await api("PUT", kv("draft"), "stored", management);
+  const made = await api("PUT", "/v1/acl/token", { Policies: [{ Name: "global-management" }] }, management);
+  const page = await open(context, `dc1/kv/${ROOT}draft/edit`, { token: made.SecretID });
+  await page.getByLabel("Value").fill("typed");
+  const refused = page.waitForResponse((response) => response.url().includes("/v1/kv/") && response.status() === 403);
+  await api("DELETE", `/v1/acl/token/${made.AccessorID}`, undefined, management);
+  // A write ends the page's blocking query.
+  await api("PUT", kv("draft"), "changed", management);
+  await refused;
+  await page.getByRole("button", { name: "Log in again" }).click();
+  await page.getByRole("dialog").waitFor();
+  assert.equal(await page.locator("#value").isVisible(), true);
+  await logIn(page, management.token);
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  await waitForValue(page.getByLabel("Value"), "typed");
 });
 
 variant("a folder with keys that the token may not read says so", async (context) => {

@@ -88,8 +88,13 @@ test("a folder and a key are created, and the folder is deleted after its name w
   await assertAccessible(page);
   const confirm = question.getByRole("button", { name: "Delete folder" });
   assert.equal(await confirm.isDisabled(), true);
-  await question.getByLabel("To confirm, type the name of the folder").fill("ui-keys/made");
-  await confirm.click();
+  const name = question.getByLabel("To confirm, type the name of the folder: made/");
+  await name.fill("other/");
+  await name.press("Enter");
+  assert.equal(await confirm.isDisabled(), true);
+  await name.fill("made/");
+  await confirm.and(page.locator(":enabled")).waitFor();
+  await name.press("Enter");
   await page.getByRole("heading", { level: 1, name: "ui-keys/" }).waitFor();
   assert.equal(
     (await api("GET", `${kv(ROOT)}?keys`)).filter((/** @type {string} */ key) => key.includes("made/")).length,
@@ -109,7 +114,6 @@ variant("a key that exists is not created again", async (context) => {
 
 const NAMES = [
   MARKUP,
-  "double//slash",
   "100%",
   "%2F",
   "%2E",
@@ -142,17 +146,12 @@ variant("every name that a key can have works", async (context) => {
 
     // The way through the folders leads to the same key.
     await trail.getByRole("link", { name: "names/" }).click();
-    for (const part of name.split(/(?<=\/)/)) {
-      await page.getByRole("row").getByRole("link", { name: part.trim(), exact: true }).click();
-    }
+    await page.getByRole("row").getByRole("link", { name: name.trim(), exact: true }).click();
     await page.getByRole("button", { name: "Delete" }).click();
     await waitForValue(page.getByLabel("Value"), `of ${name}`);
     await page.getByRole("button", { name: "Delete key" }).click();
     await page.getByRole("link", { name: "Create", exact: true }).waitFor();
     assert.deepEqual(await api("GET", `${kv(folder)}?keys`), [folder]);
-    if (name.includes("//")) {
-      await trail.getByRole("link", { name: "names/" }).click();
-    }
   }
 });
 

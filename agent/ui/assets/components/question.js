@@ -51,17 +51,22 @@ export class Question {
     return dialog(
       asked.title,
       { close: () => this.end() },
-      asked.text(),
-      error === undefined ? null : failure(error),
       h(
-        "div",
-        { class: "actions" },
-        button(asked.action, {
-          kind: asked.kind ?? "danger",
-          disabled: asked.isReady?.() === false,
-          onclick: (event) => this.run(asked, dialogOf(event)),
-        }),
-        button("Cancel", { autofocus: true, onclick: (event) => dialogOf(event)?.close() }),
+        "form",
+        {
+          onsubmit: (event) => {
+            event.preventDefault();
+            this.run(asked, dialogOf(event));
+          },
+        },
+        asked.text(),
+        error === undefined ? null : failure(error),
+        h(
+          "div",
+          { class: "actions" },
+          button(asked.action, { type: "submit", kind: asked.kind ?? "danger", disabled: asked.isReady?.() === false }),
+          button("Cancel", { autofocus: true, onclick: (event) => dialogOf(event)?.close() }),
+        ),
       ),
     );
   }
@@ -72,7 +77,7 @@ export class Question {
    * @param {HTMLDialogElement | null} element
    */
   async run(asked, element) {
-    if (this.isRunning) {
+    if (this.isRunning || asked.isReady?.() === false) {
       return;
     }
     this.isRunning = true;
@@ -100,7 +105,7 @@ export class Question {
   }
 }
 
-/** @param {MouseEvent} event */
+/** @param {Event} event */
 function dialogOf({ currentTarget }) {
   return currentTarget instanceof Element ? currentTarget.closest("dialog") : null;
 }

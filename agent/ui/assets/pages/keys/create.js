@@ -1,7 +1,8 @@
 /** The form for a new key or folder. */
 
-import { field, heading } from "../../components/parts.js";
+import { field, heading, notice } from "../../components/parts.js";
 import { path } from "../../lib/http.js";
+import { withoutExtraSlashes } from "../../lib/key-names.js";
 import { h } from "../../lib/render.js";
 import { may } from "../../lib/rights.js";
 import { Draft } from "./draft.js";
@@ -22,14 +23,15 @@ export function create(context, folder) {
   const fields = editor(draft, context);
   const proposed = context.option("name");
   let name = proposed;
-  draft.rename(folder + name);
+  const fullName = () => withoutExtraSlashes(folder + name);
+  draft.rename(fullName());
   /** What is wrong with the name. */
   let problem = "";
   let isCreated = false;
 
   const checkName = async () => {
     const checked = name;
-    const found = await findProblem(context.dc, folder, checked);
+    const found = await findProblem(context.dc, checked === "" ? "" : fullName());
     if (checked === name) {
       problem = found;
       update();
@@ -42,7 +44,7 @@ export function create(context, folder) {
       document.getElementById("name")?.focus();
       return;
     }
-    const key = folder + name;
+    const key = fullName();
     const isFolder = key.endsWith("/");
     await saving.run(isFolder ? new Draft(key) : draft, async (content) => {
       if (await writeKey(context, key, content, 0)) {
@@ -79,13 +81,20 @@ export function create(context, folder) {
             spellcheck: "false",
             oninput: (event) => {
               name = event.currentTarget.value;
-              draft.rename(folder + name);
+              draft.rename(fullName());
               problem = "";
               update();
             },
             onchange: checkName,
           },
         }),
+        h(
+          "div",
+          { key: "renamed", "aria-live": "polite" },
+          name !== "" && fullName() !== "" && fullName() !== folder + name
+            ? notice("info", "Extra slashes are dropped, so the name will be ", h("code", null, fullName()), ".")
+            : null,
+        ),
         name.endsWith("/") ? null : fields(false),
         saving.view(),
         h(
@@ -101,17 +110,16 @@ export function create(context, folder) {
 /**
  * Why there cannot be a key of this name; empty if there can.
  * @param {string} dc
- * @param {string} folder
- * @param {string} name
+ * @param {string} key
  */
-async function findProblem(dc, folder, name) {
-  if (name === "") {
+async function findProblem(dc, key) {
+  if (key === "") {
     return "Enter a name.";
   }
   try {
-    path`/v1/kv/${folder + name}`;
+    path`/v1/kv/${key}`;
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
   }
-  return (await may(dc, "key", "write", folder + name)) ? "" : "Your token lacks key:write for this name.";
+  return (await may(dc, "key", "write", key)) ? "" : "Your token lacks key:write for this name.";
 }

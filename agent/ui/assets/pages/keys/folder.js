@@ -39,7 +39,7 @@ export function folder(context, folder) {
   const title = folder === "" ? "Key/Value" : lastPart(folder);
 
   const view = () => {
-    if (live.error && (live.data === undefined || live.error.status === 403)) {
+    if (live.error && (live.data === undefined || (live.error.status === 403 && !live.error.isUnknownToken))) {
       return failure(live.error);
     }
     if (live.data === undefined) {
@@ -183,6 +183,8 @@ function askToDelete(context, question, folder) {
   /** @type {string | undefined} */
   let forbidden;
   let typed = "";
+  const names = [folder, lastPart(folder)];
+  const isConfirmed = () => typed !== "" && (names.includes(typed) || names.includes(`${typed}/`));
   question.ask({
     title: "Delete this folder?",
     action: "Delete folder",
@@ -190,7 +192,7 @@ function askToDelete(context, question, folder) {
       keys = await keysBelow(context, folder);
       forbidden = await findForbidden(context.dc, keys);
     },
-    isReady: () => keys !== undefined && !forbidden && (typed === folder || `${typed}/` === folder),
+    isReady: () => keys !== undefined && !forbidden && isConfirmed(),
     text: () => [
       h(
         "p",
@@ -202,7 +204,7 @@ function askToDelete(context, question, folder) {
       forbidden
         ? notice("warning", `Your token lacks key:write for ${forbidden}, so it cannot delete the folder.`)
         : null,
-      field("To confirm, type the name of the folder", {
+      field(`To confirm, type the name of the folder: ${lastPart(folder)}`, {
         input: {
           id: "confirm",
           autofocus: true,
@@ -217,8 +219,9 @@ function askToDelete(context, question, folder) {
       }),
     ],
     run: async () => {
+      keys = await keysBelow(context, folder);
       await deleteFolder(context, folder);
-      context.say(`Deleted ${folder} with ${plural(keys?.length ?? 0, "key")}.`);
+      context.say(`Deleted ${folder} with ${plural(keys.length, "key")}.`);
       context.go(folderLink(context, folderOf(folder)));
     },
   });

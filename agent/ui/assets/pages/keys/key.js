@@ -5,6 +5,7 @@ import { button, facts, failure, heading, notice } from "../../components/parts.
 import { Question } from "../../components/question.js";
 import { saveFile } from "../../lib/files.js";
 import { path } from "../../lib/http.js";
+import { exactly } from "../../lib/key-names.js";
 import { Live } from "../../lib/live.js";
 import { h } from "../../lib/render.js";
 import { Draft, isSame } from "./draft.js";
@@ -40,7 +41,7 @@ export function key(context, key) {
   /** @type {Live<Entry>} */
   const live = new Live(path`/v1/kv/${key}`, {
     signal,
-    query: { dc },
+    query: { dc, ...exactly(key) },
     decode: decodeEntry,
     changed: () => {
       if (!live.error || live.error.status === 404) {
@@ -116,7 +117,8 @@ export function key(context, key) {
 
   const view = () => {
     const { error } = live;
-    if (error && error.status !== 404 && (live.data === undefined || error.status === 403)) {
+    const isDenied = error?.status === 403 && !error.isUnknownToken;
+    if (error && error.status !== 404 && (live.data === undefined || isDenied) && !draft.isChanged()) {
       return failure(error);
     }
     if (live.data === undefined && !error) {
@@ -138,6 +140,7 @@ export function key(context, key) {
     }
     // With keys, what appears and disappears above the form leaves the cursor in it.
     return [
+      isDenied ? h("div", { key: "denied" }, failure(error)) : null,
       stored ? h("div", { key: "about" }, about(stored, holder)) : null,
       write.isKnown && !write.allowed
         ? h(

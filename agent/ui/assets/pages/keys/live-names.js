@@ -1,6 +1,7 @@
 /** Reads the names in a folder page by page, and afterwards only their changes. */
 
 import { get, path } from "../../lib/http.js";
+import { exactly } from "../../lib/key-names.js";
 import { Live } from "../../lib/live.js";
 
 /**
@@ -20,7 +21,7 @@ import { Live } from "../../lib/live.js";
  * @returns {Live<string[]>}
  */
 export function liveNames({ signal, update: changed, dc }, folder, separator) {
-  const query = { dc, keys: true, separator };
+  const query = { dc, keys: true, separator, ...exactly(folder) };
   return new Live(path`/v1/kv/${folder}`, { signal, changed, query, request: namesQuery() });
 }
 

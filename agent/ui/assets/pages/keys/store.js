@@ -2,6 +2,7 @@
 
 import { size } from "../../lib/format.js";
 import { ApiError, find, path, request } from "../../lib/http.js";
+import { exactly } from "../../lib/key-names.js";
 import { fromBase64 } from "./value.js";
 
 /** @typedef {import("../../lib/page.js").Context} Context */
@@ -39,7 +40,7 @@ export function decodeEntry(answer) {
  * @returns {Promise<Entry | undefined>} Undefined if there is no such key.
  */
 export function readKey({ dc, signal }, key) {
-  return find(path`/v1/kv/${key}`, { query: { dc }, decode: decodeEntry, signal });
+  return find(path`/v1/kv/${key}`, { query: { dc, ...exactly(key) }, decode: decodeEntry, signal });
 }
 
 /**
@@ -52,7 +53,7 @@ export function readKey({ dc, signal }, key) {
  */
 export async function writeKey({ dc }, key, { value, flags }, modified) {
   try {
-    const query = { dc, cas: modified, flags };
+    const query = { dc, cas: modified, flags, ...exactly(key) };
     return (await request("PUT", path`/v1/kv/${key}`, { query, body: new Blob([value]) })).data;
   } catch (error) {
     const limit = error instanceof ApiError && error.status === 413 && /max size: (\d+)/.exec(error.message)?.[1];
@@ -74,7 +75,7 @@ export async function writeKey({ dc }, key, { value, flags }, modified) {
  * @returns {Promise<boolean>} False if somebody has.
  */
 export async function deleteKey({ dc }, key, modified) {
-  return (await request("DELETE", path`/v1/kv/${key}`, { query: { dc, cas: modified } })).data;
+  return (await request("DELETE", path`/v1/kv/${key}`, { query: { dc, cas: modified, ...exactly(key) } })).data;
 }
 
 /**
@@ -82,7 +83,7 @@ export async function deleteKey({ dc }, key, modified) {
  * @param {string} folder Ends with a slash.
  */
 export async function deleteFolder({ dc }, folder) {
-  await request("DELETE", path`/v1/kv/${folder}`, { query: { dc, recurse: true } });
+  await request("DELETE", path`/v1/kv/${folder}`, { query: { dc, recurse: true, ...exactly(folder) } });
 }
 
 /**
@@ -92,5 +93,5 @@ export async function deleteFolder({ dc }, folder) {
  * @returns {Promise<string[]>}
  */
 export async function keysBelow({ dc, signal }, folder) {
-  return (await find(path`/v1/kv/${folder}`, { query: { dc, keys: true }, signal })) ?? [];
+  return (await find(path`/v1/kv/${folder}`, { query: { dc, keys: true, ...exactly(folder) }, signal })) ?? [];
 }

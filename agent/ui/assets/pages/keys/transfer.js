@@ -5,6 +5,7 @@ import { isPartial } from "../../components/hidden.js";
 import { chooseFile, saveFile } from "../../lib/files.js";
 import { number, plural, size } from "../../lib/format.js";
 import { ApiError, get, path } from "../../lib/http.js";
+import { exactly, withoutExtraSlashes } from "../../lib/key-names.js";
 import { h } from "../../lib/render.js";
 import { parseExact, readArchive, writeArchive } from "./archive.js";
 import { isSame } from "./draft.js";
@@ -72,8 +73,14 @@ export function importFolder(context, question, folder) {
       text: () =>
         planned && [
           planned.prefix ? h("p", null, "The keys get the prefix ", h("code", null, planned.prefix), ".") : null,
-          preview(plural(planned.added.length, "new key"), planned.added),
-          preview(`${plural(planned.changed.length, "existing key")} with a different value or flags`, planned.changed),
+          planned.renamed.length > 0
+            ? preview(`Extra slashes are dropped from ${plural(planned.renamed.length, "name")}`, planned.renamed)
+            : null,
+          preview(plural(planned.added.length, "new key"), planned.added.map(keyOf)),
+          preview(
+            `${plural(planned.changed.length, "existing key")} with a different value or flags, to be ${overwrites ? "overwritten" : "kept"}`,
+            planned.changed.map(keyOf),
+          ),
           h("p", null, plural(planned.unchanged, "unchanged key")),
           planned.changed.length > 0
             ? checkbox("Overwrite existing keys", { input: { id: "overwrite", checked: overwrites, onchange: choose } })
@@ -92,7 +99,9 @@ export function importFolder(context, question, folder) {
           done.add(write.key);
           context.update();
         }
-        context.say(`Imported ${plural(done.size, "key")}.`);
+        const kept = overwrites ? 0 : (planned?.changed.length ?? 0);
+        const skipped = kept > 0 ? ` Kept ${plural(kept, "existing key")} with a different value or flags.` : "";
+        context.say(`Imported ${plural(done.size, "key")}.${skipped}`);
       },
     });
   });
@@ -123,20 +132,49 @@ async function plan(context, folder, file) {
     throw new Error(`The file is larger than ${size(FILE_BYTES_MAX)}. Import it with: agent kv import @FILE`);
   }
   const items = readArchive(await file.text());
-  const prefix = items.every(({ key }) => key.startsWith(folder)) ? "" : folder;
-  const stored = new Map((await readFolder(context, folder)).rows.map((row) => [row.Key, row]));
+  const target = withoutExtraSlashes(folder);
+  const prefix = items.every(({ key }) => withoutExtraSlashes(key).startsWith(target)) ? "" : target;
+  const nameOf = (/** @type {string} */ key) => withoutExtraSlashes(prefix + key);
+  checkNames(items.map(keyOf), nameOf);
+  const stored = new Map((await readFolder(context, target)).rows.map((row) => [row.Key, row]));
   const writes = items.flatMap((item) => {
-    const key = prefix ? prefix + item.key.replace(/^\/+/, "") : item.key;
+    const key = nameOf(item.key);
     const row = stored.get(key);
     const isUnchanged = row && isSame(item, { flags: row.Flags, value: fromBase64(row.Value ?? "") });
     return isUnchanged ? [] : [{ ...item, key, modified: Number(row?.ModifyIndex ?? 0) }];
   });
   return {
     prefix,
+    renamed: items.map(keyOf).flatMap((key) => (key === withoutExtraSlashes(key) ? [] : `${key} → ${nameOf(key)}`)),
     added: writes.filter(({ modified }) => modified === 0),
     changed: writes.filter(({ modified }) => modified > 0),
     unchanged: items.length - writes.length,
   };
+}
+
+/**
+ * Fails if a key of a file would have no name, or the name of another one.
+ * @param {string[]} keys As in the file.
+ * @param {(key: string) => string} nameOf
+ */
+function checkNames(keys, nameOf) {
+  /** @type {Map<string, string>} */
+  const byName = new Map();
+  for (const key of keys) {
+    const name = nameOf(key);
+    if (name === "") {
+      throw new Error(`The key ${key} has no name without its extra slashes. Rename or remove it in the file.`);
+    }
+    if (byName.has(name)) {
+      throw new Error(`The keys ${byName.get(name)} and ${key} would both become ${name}. Rename one in the file.`);
+    }
+    byName.set(name, key);
+  }
+}
+
+/** @param {{key: string}} item */
+function keyOf({ key }) {
+  return key;
 }
 
 /**
@@ -146,7 +184,7 @@ async function plan(context, folder, file) {
  */
 async function readFolder({ dc, signal }, folder) {
   try {
-    const options = { query: { dc, recurse: true }, decode: parseExact, signal };
+    const options = { query: { dc, recurse: true, ...exactly(folder) }, decode: parseExact, signal };
     const { data, headers } = await get(path`/v1/kv/${folder}`, options);
     return { rows: data, isFiltered: headers.get("X-Consul-Results-Filtered-By-ACLs") === "true" };
   } catch (error) {
@@ -159,11 +197,11 @@ async function readFolder({ dc, signal }, folder) {
 
 /**
  * @param {string} title
- * @param {Write[]} writes
+ * @param {string[]} keys
  */
-function preview(title, writes) {
-  const names = writes.slice(0, NAMED_MAX).map(({ key }) => h("li", { key }, h("code", null, key)));
-  const rest = writes.length > NAMED_MAX ? h("li", null, `and ${number(writes.length - NAMED_MAX)} more`) : null;
+function preview(title, keys) {
+  const names = keys.slice(0, NAMED_MAX).map((key) => h("li", { key }, h("code", null, key)));
+  const rest = keys.length > NAMED_MAX ? h("li", null, `and ${number(keys.length - NAMED_MAX)} more`) : null;
   return h("div", null, h("p", null, title), names.length > 0 ? h("ul", { class: "preview" }, names, rest) : null);
 }
 

@@ -1,6 +1,7 @@
 /** Finds out which keys are locked. The API has no list of them, so this reads the keys, when the user asks for it. */
 
 import { ApiError, find, path, request } from "../../lib/http.js";
+import { exactly } from "../../lib/key-names.js";
 
 /** How many operations an agent takes in one transaction. */
 const OPERATIONS_MAX = 128;
@@ -44,8 +45,9 @@ export class Locks {
    */
   async readFolder(folder) {
     const { dc, signal } = this.context;
+    const query = { dc, keys: true, separator: "/", ...exactly(folder) };
     /** @type {string[]} */
-    const names = (await find(path`/v1/kv/${folder}`, { query: { dc, keys: true, separator: "/" }, signal })) ?? [];
+    const names = (await find(path`/v1/kv/${folder}`, { query, signal })) ?? [];
     for (let at = 0; at < names.length; at += OPERATIONS_MAX) {
       await this.readAll(names.slice(at, at + OPERATIONS_MAX), folder);
     }
@@ -62,7 +64,7 @@ export class Locks {
     const body = names.map((Key) => ({ KV: { Verb: isFolder(Key, parent) ? "get-tree" : "get-or-empty", Key } }));
     try {
       /** @type {{Results: Result[] | null}} */
-      const { Results } = (await request("PUT", "/v1/txn", { query: { dc }, body, signal })).data;
+      const { Results } = (await request("PUT", "/v1/txn", { query: { dc, ...exactly(...names) }, body, signal })).data;
       for (const { KV } of Results ?? []) {
         this.add(KV);
       }
