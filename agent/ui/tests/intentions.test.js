@@ -223,3 +223,38 @@ variant("names are only ever names", async (context) => {
     await page.getByRole("heading", { level: 1, name: "Intentions", exact: true }).waitFor();
   }
 });
+
+test("spaces around a typed name are dropped, so that a denial denies", async (context) => {
+  const page = await open(context, "dc1/intentions/create");
+  await page.getByLabel("Source").fill(" spaced-web ");
+  await page.getByLabel("Destination").fill("spaced-db ");
+  await page.getByLabel("Deny").check();
+  await page.getByRole("button", { name: "Create intention" }).click();
+  await page.getByText("Created the intention.").waitFor();
+  context.after(() => api("DELETE", "/v1/config/service-intentions/spaced-db"));
+  const { Allowed } = await api("GET", "/v1/connect/intentions/check?source=spaced-web&destination=spaced-db");
+  assert.equal(Allowed, false);
+});
+
+test("a stored intention with spaces around a name is not shown as a denial, and can be deleted", async (context) => {
+  // The agent refuses to store a new one, so the responses are made up.
+  const stored = { SourceName: "web ", DestinationName: "db", Action: "deny", Precedence: 9 };
+  const page = await open(context, "dc1/nodes");
+  await page.route(/\/v1\/connect\/intentions\?/, (route) => route.fulfill({ json: [stored] }));
+  await page.route(/\/v1\/connect\/intentions\/exact/, (route) =>
+    route.fulfill({ json: route.request().method() === "GET" ? stored : true }),
+  );
+  await page.getByRole("link", { name: "Intentions", exact: true }).click();
+  const row = page.getByRole("row").filter({ hasText: "no effect spaces around a name" });
+  await row.waitFor();
+  assert.doesNotMatch(await row.innerText(), /deny/);
+  await row.getByRole("link").click();
+  await page.getByText("This intention does not deny web → db").waitFor();
+  await assertAccessible(page);
+  await page.getByRole("button", { name: "Delete" }).click();
+  const [deletion] = await Promise.all([
+    page.waitForRequest((request) => request.method() === "DELETE"),
+    page.getByRole("button", { name: "Delete intention" }).click(),
+  ]);
+  assert.equal(new URL(deletion.url()).searchParams.get("source"), "web ");
+});

@@ -67,8 +67,8 @@ export class AclUsage {
     }
     const groups = this.groups(name);
     return groups.length === 0
-      ? "Not in use."
-      : `It is used by ${groups.map(([title]) => title).join(" and ")}, which will lose its permissions.`;
+      ? `This deletes the ${this.kind}, which is not in use.`
+      : `It is used by ${groups.map(([title]) => title).join(" and ")}, which will lose its permissions. Its deny rules will no longer restrict them.`;
   }
 
   /**

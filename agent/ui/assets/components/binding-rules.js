@@ -135,7 +135,7 @@ export class BindingRules {
         h(
           "p",
           null,
-          `New logins will no longer get the ${TYPES[BindType].toLowerCase()} ${BindName}. Existing tokens keep it.`,
+          `New logins will no longer get the ${TYPES[BindType].toLowerCase()} ${BindName} from this rule. Existing tokens keep it.`,
         ),
       action: "Delete binding rule",
       run: async () => {
@@ -195,14 +195,14 @@ export class BindingRules {
     const body = {
       AuthMethod: this.method,
       BindType: data.get("type"),
-      BindName: data.get("name"),
+      BindName: String(data.get("name")).trim(),
       BindVars: name === "" ? undefined : { Name: name },
       Selector: data.get("selector"),
       Description: data.get("description"),
     };
     const target = ID ? path`/v1/acl/binding-rule/${ID}` : "/v1/acl/binding-rule";
     await request("PUT", target, { query: { dc: this.context.dc }, body });
-    this.context.say("Saved the binding rule.");
+    this.context.say("Saved the binding rule. It applies to new logins.");
   }
 }
 

@@ -35,6 +35,20 @@ export function text(path, label, { hint, ...input } = {}) {
 }
 
 /**
+ * A name. Spaces around it are dropped, because a rule for such a name would match nothing.
+ * @param {string} path
+ * @param {string} label
+ * @param {Props & {hint?: string}} [options]
+ * @returns {FormField}
+ */
+export function identifier(path, label, options) {
+  return (slot) => {
+    const oninput = (/** @type {FieldEvent} */ event) => slot.write(path, event.currentTarget.value.trim());
+    return text(path, label, { ...options, oninput })(slot);
+  };
+}
+
+/**
  * A number. Anything else stays as it was typed, and the agent says what is wrong with it.
  * @param {string} path
  * @param {string} label
@@ -157,7 +171,7 @@ export function lines(path, label, { hint = "One per line." } = {}) {
         onchange: (event) =>
           slot.write(
             path,
-            typed(event).filter((line) => line.trim() !== ""),
+            typed(event).flatMap((line) => line.trim() || []),
           ),
       },
     });
@@ -270,7 +284,11 @@ export function comparison(path, label, ways, { none } = {}) {
               spellcheck: "false",
               oninput: (event) => {
                 slot.form.errors.delete(id);
-                slot.write(within(way), event.currentTarget.value, { keepsEmpty: true });
+                // Neither a path nor the value of a header has spaces around it.
+                const { value: typed } = event.currentTarget;
+                slot.write(within(way), /Path(Prefix|Exact)|^Exact/.test(way) ? typed.trim() : typed, {
+                  keepsEmpty: true,
+                });
               },
             },
           })

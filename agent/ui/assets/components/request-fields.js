@@ -1,6 +1,6 @@
 /** The fields for what an HTTP request must have, in intentions and in routes. */
 
-import { anyOf, comparison, flag, text } from "./object-fields.js";
+import { anyOf, comparison, flag, identifier } from "./object-fields.js";
 import { list } from "./object-lists.js";
 
 const METHODS = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "CONNECT", "TRACE"];
@@ -26,7 +26,7 @@ export function requestFields(path) {
       one: "header",
       fresh: { Name: "", Present: true },
       fields: [
-        text("Name", "Name"),
+        identifier("Name", "Name"),
         comparison("", "Condition", [
           ["Present", "is present"],
           ["Exact", "is"],

@@ -44,7 +44,19 @@ export function parseIntentionId(id) {
 
 /** @param {string} name */
 export function serviceName(name) {
+  if (name !== name.trim()) {
+    // A page shows no ordinary space at the edge of a text.
+    return `"${name.replace(/\s/g, "␣")}"`;
+  }
   return name === "*" ? "all services" : name;
+}
+
+/**
+ * Whether a name of an intention has spaces around it, so that it misses the service that was meant.
+ * @param {Pick<Intention, "SourceName" | "DestinationName">} intention
+ */
+export function hasStraySpaces({ SourceName, DestinationName }) {
+  return [SourceName, DestinationName].some((name) => name !== name.trim());
 }
 
 /**

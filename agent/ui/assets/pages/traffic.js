@@ -89,6 +89,7 @@ export default function traffic(context) {
       throw new Error("Not saved: someone else has changed the limits, or this is not the primary datacenter.");
     }
     entry.refresh();
+    context.say(rate === undefined ? `Removed the limit of ${name}.` : `Limited ${name} to ${number(rate)}/s.`);
   };
 
   /** @type {(who: Who, name: string) => void} */
@@ -98,11 +99,14 @@ export default function traffic(context) {
       title: `Limit ${name}?`,
       text: () =>
         field("Requests per second", {
-          hint: "For each server. Further requests get the status 429.",
+          hint: "For each server, in all datacenters. Further requests get the status 429.",
           input: {
             id: "rate",
             type: "number",
             min: "0",
+            step: "any",
+            required: true,
+            autofocus: true,
             value: rate,
             oninput: ({ currentTarget }) => {
               rate = currentTarget.value;

@@ -1,6 +1,6 @@
 /** The forms for the kinds of config entries that are edited often. All others are edited as JSON. */
 
-import { choice, flag, lines, number, pairs, part, text } from "../../components/object-fields.js";
+import { choice, flag, identifier, lines, number, pairs, part, text } from "../../components/object-fields.js";
 import { list, map } from "../../components/object-lists.js";
 import { requestFields } from "../../components/request-fields.js";
 import { SERVICE_NAMES } from "../../components/service-names.js";
@@ -33,14 +33,14 @@ const PROXY_MODE = choice("Mode", "Proxy mode", [
 
 const DURATION = "Such as 500ms, 15s or 1m.";
 
-const SUBSET = text("ServiceSubset", "Subset", {
+const SUBSET = identifier("ServiceSubset", "Subset", {
   hint: "Leave empty for all instances.",
 });
-const DATACENTER = text("Datacenter", "Datacenter", { hint: "Defaults to this datacenter." });
+const DATACENTER = identifier("Datacenter", "Datacenter", { hint: "Defaults to this datacenter." });
 
 /** @param {string} [hint] */
 function service(hint = "Defaults to this service.") {
-  return text("Service", "Service", { hint, list: SERVICE_NAMES });
+  return identifier("Service", "Service", { hint, list: SERVICE_NAMES });
 }
 
 /** @type {Record<string, FormField[]>} */
@@ -54,7 +54,7 @@ const ALL = {
     number("MaxInboundConnections", "Maximum inbound connections", { hint: "Per instance. Leave empty for no limit." }),
     number("LocalConnectTimeoutMs", "Local connect timeout (ms)"),
     number("LocalRequestTimeoutMs", "Local request timeout (ms)"),
-    text("ExternalSNI", "External SNI", { hint: "The TLS server name of a service outside the mesh." }),
+    identifier("ExternalSNI", "External SNI", { hint: "The TLS server name of a service outside the mesh." }),
     META,
   ],
   "proxy-defaults": [
@@ -76,16 +76,16 @@ const ALL = {
         flag("OnlyPassing", "Only passing instances"),
       ],
     }),
-    text("DefaultSubset", "Default subset", {
+    identifier("DefaultSubset", "Default subset", {
       hint: "Used when a request names no subset. Leave empty for all instances.",
     }),
     part("Redirect", [
-      text("Redirect.Service", "Service", {
+      identifier("Redirect.Service", "Service", {
         hint: "Receives the traffic instead of this service. Leave empty for no redirect.",
         list: SERVICE_NAMES,
       }),
-      text("Redirect.ServiceSubset", "Subset"),
-      text("Redirect.Datacenter", "Datacenter"),
+      identifier("Redirect.ServiceSubset", "Subset"),
+      identifier("Redirect.Datacenter", "Datacenter"),
     ]),
     map("Failover", "Failover", {
       one: "failover",
@@ -131,8 +131,8 @@ const ALL = {
       fields: [
         ...requestFields("Match.HTTP"),
         part("Destination", [
-          text("Destination.Service", "Service", { hint: "Defaults to this service.", list: SERVICE_NAMES }),
-          text("Destination.ServiceSubset", "Subset"),
+          identifier("Destination.Service", "Service", { hint: "Defaults to this service.", list: SERVICE_NAMES }),
+          identifier("Destination.ServiceSubset", "Subset"),
           text("Destination.PrefixRewrite", "Prefix rewrite", { hint: "Replaces the matched path prefix." }),
           text("Destination.RequestTimeout", "Timeout", { hint: DURATION }),
           number("Destination.NumRetries", "Retries"),

@@ -2,7 +2,7 @@
 
 import { Draft } from "../../components/draft.js";
 import { editor } from "../../components/editor.js";
-import { text } from "../../components/object-fields.js";
+import { identifier } from "../../components/object-fields.js";
 import { FieldError } from "../../components/object-form.js";
 import { heading } from "../../components/parts.js";
 import { SERVICE_NAMES, ServiceNames } from "../../components/service-names.js";
@@ -30,9 +30,9 @@ export function newEntry(context) {
     };
   }
   const draft = new Draft("entry", context.update, { asJson: !FORMS.get(kind) });
-  const Name = known.only ?? context.option("name");
+  const Name = known.only ?? context.option("name").trim();
   draft.follow(kind === "mesh" ? { Kind: kind, ...known.example } : { Kind: kind, Name, ...known.example });
-  const name = text(
+  const name = identifier(
     "Name",
     "Name",
     known.right === "service" ? { hint: "The name of the service.", list: SERVICE_NAMES } : {},

@@ -8,6 +8,7 @@ import { Question } from "../../components/question.js";
 import { ServiceNames } from "../../components/service-names.js";
 import { config } from "../../lib/config.js";
 import { managedBy } from "../../lib/external-source.js";
+import { plural } from "../../lib/format.js";
 import { get, path } from "../../lib/http.js";
 import { showJson } from "../../lib/json.js";
 import { h } from "../../lib/render.js";
@@ -54,13 +55,13 @@ export function oneEntry(context, kind, name) {
       context.say("Saved the config entry.");
     }
   };
-  const askToDelete = () =>
+  const askToDelete = (/** @type {Entry} */ seen) =>
     question.ask({
       title: "Delete this config entry?",
-      text: () => h("p", null, `This deletes ${kind} ${name}. Entries that refer to it must be changed first.`),
+      text: () => h("p", null, `This deletes ${kind} ${name}. ${consequence(seen)}`),
       action: "Delete config entry",
       run: async () => {
-        await remove(context, url, entry.data?.ModifyIndex ?? 0);
+        await remove(context, url, seen.ModifyIndex ?? 0);
         context.say(`Deleted ${kind} ${name}.`);
         context.go(context.link("config"), true);
       },
@@ -93,7 +94,7 @@ export function oneEntry(context, kind, name) {
       return [
         heading(name, {
           above: [h("a", { href: context.link("config") }, "Config entries"), ` / ${kind}`],
-          actions: mayDelete ? button("Delete", { kind: "danger", onclick: askToDelete }) : null,
+          actions: mayDelete ? button("Delete", { kind: "danger", onclick: () => askToDelete(data) }) : null,
         }),
         known ? h("p", null, known.about) : null,
         services.view(),
@@ -107,6 +108,20 @@ export function oneEntry(context, kind, name) {
       ];
     },
   };
+}
+
+/**
+ * What follows from deleting an entry.
+ * @param {Entry} entry
+ */
+function consequence({ Kind, Sources }) {
+  if (Kind === "service-intentions") {
+    const intentions = plural(Sources?.length ?? 0, "intention");
+    return `It holds ${intentions}. Connections that it denies may then be allowed, and the reverse.`;
+  }
+  return Kind === "rate-limit"
+    ? "The limits of all tokens and addresses end with it."
+    : "The agent refuses that if other entries depend on it.";
 }
 
 /**

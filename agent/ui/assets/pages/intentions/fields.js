@@ -1,6 +1,6 @@
 /** The form for an intention. */
 
-import { json, radios, text } from "../../components/object-fields.js";
+import { identifier, json, radios, text } from "../../components/object-fields.js";
 import { list } from "../../components/object-lists.js";
 import { requestFields } from "../../components/request-fields.js";
 import { SERVICE_NAMES } from "../../components/service-names.js";
@@ -9,8 +9,11 @@ import { SERVICE_NAMES } from "../../components/service-names.js";
 
 /** Whom a new intention is about. @type {FormField[]} */
 export const SERVICES = [
-  text("SourceName", "Source", { hint: "The service that connects. * stands for all services.", list: SERVICE_NAMES }),
-  text("DestinationName", "Destination", {
+  identifier("SourceName", "Source", {
+    hint: "The service that connects. * stands for all services.",
+    list: SERVICE_NAMES,
+  }),
+  identifier("DestinationName", "Destination", {
     hint: "The service that it connects to. * stands for all services.",
     list: SERVICE_NAMES,
   }),

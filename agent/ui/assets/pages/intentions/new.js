@@ -12,16 +12,16 @@ import { checkNew, remedy, save } from "./requests.js";
 /** @typedef {import("../../lib/intentions.js").Intention} Intention */
 
 /**
- * @param {import("../../lib/page.js").Context} context The address may propose services, as options of the same names.
+ * @param {import("../../lib/page.js").Context} context The address may propose `source`, `destination` and `action`, as options.
  * @returns {import("../../lib/page.js").Page}
  */
 export function newIntention(context) {
   const services = new ServiceNames(context);
   const draft = new Draft("intention", context.update);
   draft.follow({
-    SourceName: context.option("source"),
-    DestinationName: context.option("destination"),
-    Action: "allow",
+    SourceName: context.option("source").trim(),
+    DestinationName: context.option("destination").trim(),
+    Action: context.option("action") === "deny" ? "deny" : "allow",
   });
   const create = () =>
     draft.save(async (object) => {

@@ -6,7 +6,7 @@ import { button, facts, heading, loaded, notice } from "../../components/parts.j
 import { Question } from "../../components/question.js";
 import { managedBy } from "../../lib/external-source.js";
 import { get } from "../../lib/http.js";
-import { describePermission, serviceName } from "../../lib/intentions.js";
+import { describePermission, hasStraySpaces, serviceName } from "../../lib/intentions.js";
 import { h } from "../../lib/render.js";
 import { decision } from "./decision.js";
 import { RULE } from "./fields.js";
@@ -23,6 +23,7 @@ import { EXACT, editable, remedy, remove, save } from "./requests.js";
 export function oneIntention(context, services) {
   const { source, destination } = services;
   const title = `${serviceName(source)} → ${serviceName(destination)}`;
+  const isMisspelled = hasStraySpaces({ SourceName: source, DestinationName: destination });
   const draft = new Draft("intention", context.update);
   const question = new Question(context);
   const mayWrite = context.right("intention", "write", destination);
@@ -41,7 +42,14 @@ export function oneIntention(context, services) {
   const askToDelete = () =>
     question.ask({
       title: "Delete this intention?",
-      text: () => h("p", null, `The next matching intention, or else the default policy, will then apply to ${title}.`),
+      text: () =>
+        h(
+          "p",
+          null,
+          isMisspelled
+            ? `This deletes ${title}. The intentions for the names without spaces stay as they are.`
+            : `The next matching intention, or else the default policy, will then apply to ${title}.`,
+        ),
       action: "Delete intention",
       run: async () => {
         await remove(context, { SourceName: source, DestinationName: destination });
@@ -53,11 +61,12 @@ export function oneIntention(context, services) {
   const view = (/** @type {Intention} */ data) => {
     const manager = managedBy(data.Meta);
     return [
+      isMisspelled ? misspelled(context, data) : null,
       facts([
         ["Precedence", data.Precedence],
         ["Managed by", manager],
       ]),
-      manager || !mayWrite.allowed
+      manager || isMisspelled || !mayWrite.allowed
         ? fixed(data, manager)
         : editor(draft, {
             fields: RULE,
@@ -82,6 +91,23 @@ export function oneIntention(context, services) {
       ];
     },
   };
+}
+
+/**
+ * Explains an intention with stray spaces.
+ * @param {Context} context
+ * @param {Intention} intention
+ */
+function misspelled(context, { SourceName, DestinationName, Action }) {
+  const options = { source: SourceName.trim(), destination: DestinationName.trim(), action: Action ?? "" };
+  const meant = `${serviceName(options.source)} → ${serviceName(options.destination)}`;
+  const href = `${context.link("intentions", "create")}?${new URLSearchParams(options)}`;
+  return notice(
+    "warning",
+    `This intention does not ${Action ?? "apply to"} ${meant}, because a name has spaces around it. `,
+    h("a", { href }, "Create it without the spaces"),
+    ", and delete this one.",
+  );
 }
 
 /**

@@ -1,6 +1,6 @@
 /** The form for a prepared query. */
 
-import { choice, flag, lines, number, pairs, part, text } from "../../components/object-fields.js";
+import { choice, flag, identifier, lines, number, pairs, part, text } from "../../components/object-fields.js";
 import { SERVICE_NAMES } from "../../components/service-names.js";
 
 /** @typedef {import("../../components/object-form.js").FormField} FormField */
@@ -23,12 +23,12 @@ const OF_TEMPLATES = [
 
 /** @type {FormField[]} */
 export const QUERY = [
-  text("Name", "Name", { hint: "Clients look up the query by this name." }),
+  identifier("Name", "Name", { hint: "Clients look up the query by this name." }),
   TEMPLATE,
   (slot) => (slot.read("Template.Type") ? OF_TEMPLATES.map((field) => field(slot)) : null),
   part("Instances", [
-    text("Service.Service", "Service", { list: SERVICE_NAMES }),
-    text("Service.Near", "Near", {
+    identifier("Service.Service", "Service", { list: SERVICE_NAMES }),
+    identifier("Service.Near", "Near", {
       hint: "Sorts by round-trip time from this node, or from the queried agent with _agent. Leave empty for random order.",
     }),
     lines("Service.Tags", "Tags", { hint: "One per line. Prefix a tag with ! to exclude it." }),
@@ -44,6 +44,6 @@ export const QUERY = [
     }),
   ]),
   text("DNS.TTL", "DNS TTL", { hint: "Such as 10s. Defaults to the agent's setting." }),
-  text("Session", "Session", { hint: "The query is deleted when this session is invalidated. Optional." }),
-  text("Token", "Token", { hint: "The query runs with this token. Defaults to the token of the request." }),
+  identifier("Session", "Session", { hint: "The query is deleted when this session is invalidated. Optional." }),
+  identifier("Token", "Token", { hint: "The query runs with this token. Defaults to the token of the request." }),
 ];

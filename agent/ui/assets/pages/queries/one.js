@@ -48,7 +48,7 @@ export function oneQuery(context, id) {
   const askToDelete = (/** @type {string} */ title) =>
     question.ask({
       title: "Delete this query?",
-      text: () => h("p", null, `Lookups of ${title} will fail.`),
+      text: () => h("p", null, `Lookups that use ${title} will fail, unless a template matches their name.`),
       action: "Delete query",
       run: async () => {
         await request("DELETE", url, { query });

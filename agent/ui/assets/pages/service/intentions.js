@@ -3,8 +3,9 @@
 import { nothing } from "../../components/hidden.js";
 import { health, loaded, section } from "../../components/parts.js";
 import { TableState, table } from "../../components/table.js";
-import { describeRequests } from "../../lib/intentions.js";
+import { describeRequests, hasStraySpaces, serviceName } from "../../lib/intentions.js";
 import { h } from "../../lib/render.js";
+import { NO_EFFECT } from "../intentions/decision.js";
 
 /** @typedef {import("../../lib/intentions.js").Intention} Intention */
 /** @typedef {import("../../lib/page.js").Context} Context */
@@ -61,7 +62,9 @@ function matching(context, name, by) {
  * @param {string} name
  */
 function party(context, name) {
-  return name === "*" ? "all services" : h("a", { href: context.link("services", name, "intentions") }, name);
+  return name === "*"
+    ? "all services"
+    : h("a", { href: context.link("services", name, "intentions") }, serviceName(name));
 }
 
 /**
@@ -76,7 +79,11 @@ function link(context, { SourceName, DestinationName }) {
 }
 
 /** @param {Intention} intention */
-function decision({ Action, Permissions = [] }) {
+function decision(intention) {
+  const { Action, Permissions = [] } = intention;
+  if (hasStraySpaces(intention)) {
+    return NO_EFFECT;
+  }
   if (Permissions.length === 0) {
     return outcome(Action);
   }
