@@ -173,10 +173,11 @@ pub(crate) struct Flags {
     /// Port of LAN gossip, UDP and TCP [default: 8301]
     #[arg(long)]
     serf_lan_port: Option<i64>,
-    /// Network (CIDR) in which members of the LAN pool must be; may be repeated [default: all]
+    /// Network (CIDR) in which members of the LAN pool must be; may be repeated [default: private networks; all with a
+    /// gossip key or verified TLS]
     #[arg(long)]
     serf_lan_allowed_cidrs: Vec<String>,
-    /// Network (CIDR) in which members of the WAN pool must be; may be repeated [default: all]
+    /// Network (CIDR) in which members of the WAN pool must be; may be repeated [default: as for the LAN pool]
     #[arg(long)]
     serf_wan_allowed_cidrs: Vec<String>,
     /// Address on which WAN gossip, between the servers of all datacenters, listens [default: -bind]

@@ -14,6 +14,7 @@ use super::{CommandResult, Failure, Io};
 use agent_client::{Client, Error, api};
 use agent_raft::recovery::LostServer;
 use agent_rpc::StateUsage;
+use agent_types::access::Access;
 use agent_types::colour::{Palette, Tone};
 use agent_types::diagnosis::{self, CatalogHealth, Problem, Severity, Step, Survivor};
 use agent_types::table::{self, Cell, toned};
@@ -30,6 +31,12 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum number of repairs to show, latest first.
 const REPAIRS_MAX: usize = 3;
+
+/// Time limit for asking whether the agent knows a leader. An agent without servers takes longer to respond.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The advice to print if a request without a token is refused.
+const WITHOUT_TOKEN: &str = "Give a token with operator:read: set CONSUL_HTTP_TOKEN, or use -token or -token-file.";
 
 /// The advice to print if the agent may have refused a valid token.
 const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent cannot reach such a server, run the command on that server. If no such server is alive, use the token in acl.tokens.agent_recovery; the agent loads it from the configuration on SIGHUP.";
@@ -74,6 +81,7 @@ pub(super) struct Diagnosis {
     servers: Vec<Server>,
     catalog: Option<CatalogHealth>,
     state: Option<StateUsage>,
+    access: Option<Access>,
     pub(super) problems: Vec<Problem>,
     pub(super) survivor: Option<Survivor>,
     history: Vec<HistoryEntry>,
@@ -183,12 +191,20 @@ pub(super) async fn fetch(
         status == StatusCode::FORBIDDEN
             || (status == StatusCode::INTERNAL_SERVER_ERROR && datacenter.is_none())
     };
-    let json = client.send(&request).await.map_err(|error| match &error {
-        Error::Status { status, .. } if may_be_unresolved(*status) => {
-            Failure::Message(format!("{FAILED}: {error}\n{WITHOUT_SERVERS}"))
+    let json = match client.send(&request).await {
+        Ok(json) => json,
+        Err(error @ Error::Status { status, .. }) if may_be_unresolved(status) => {
+            let mut text = format!("{FAILED}: {error}");
+            if status == StatusCode::FORBIDDEN && !client.has_token() {
+                text = format!("{text}\n{WITHOUT_TOKEN}");
+            }
+            if !knows_leader(client).await {
+                text = format!("{text}\n{WITHOUT_SERVERS}");
+            }
+            return Err(Failure::Message(text));
         }
-        _ => Failure::because(FAILED)(error),
-    })?;
+        Err(error) => return Err(Failure::because(FAILED)(error)),
+    };
     if !json["Problems"].is_array() {
         let text = format!(
             "{FAILED}: the response is not that of a {} agent",
@@ -198,6 +214,12 @@ pub(super) async fn fetch(
     }
     let diagnosis = Diagnosis::deserialize(&json).map_err(Failure::because(FAILED))?;
     Ok((diagnosis, json))
+}
+
+/// Whether the agent knows a leader, and can therefore resolve tokens. The request needs no token.
+async fn knows_leader(client: &Client) -> bool {
+    let leader = tokio::time::timeout(LEADER_TIMEOUT, client.leader()).await;
+    matches!(leader, Ok(Ok(Some(_))))
 }
 
 fn or<'a>(text: &'a str, empty: &'a str) -> &'a str {
@@ -323,6 +345,9 @@ impl Diagnosis {
         };
         facts.extend([row(["Services", &services]), row(["Nodes", &nodes])]);
         facts.extend(self.state.iter().flat_map(state_facts));
+        if let Some(access) = &self.access {
+            facts.push(row(["Access", &access.to_string()]));
+        }
         let repairs = self
             .history
             .iter()

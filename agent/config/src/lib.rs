@@ -205,7 +205,8 @@ pub struct Config {
     pub default_intention_policy: Option<DefaultPolicy>,
     /// Timing of gossip. Block `gossip_lan`.
     pub gossip_lan: GossipTimes,
-    /// Networks from which members of the LAN pool are accepted. Default: all.
+    /// Networks from which members of the LAN pool are accepted. Default: private networks, and all with a gossip key or
+    /// verified TLS.
     pub serf_lan_allowed_cidrs: Vec<IpNet>,
     /// How long a failed member is kept before it is removed. At least 8h. Default 72h.
     pub reconnect_timeout: Duration,

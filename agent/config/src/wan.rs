@@ -27,7 +27,7 @@ pub struct Wan {
     pub retry_max: u32,
     /// Timing of gossip. Block `gossip_wan`.
     pub gossip: GossipTimes,
-    /// Networks from which members are accepted. Key `serf_wan_allowed_cidrs`. Default: all.
+    /// Networks from which members are accepted. Key `serf_wan_allowed_cidrs`. Default: as for the LAN pool.
     pub allowed_cidrs: Vec<IpNet>,
     /// How long a failed member is kept before it is removed. Key `reconnect_timeout_wan`. At least 8h. Default 72h.
     pub reconnect_timeout: Duration,

@@ -67,7 +67,7 @@ pub(crate) struct Conflicts {
 }
 
 /// A bounded map whose entries expire.
-struct Recent<K, V>(Mutex<BTreeMap<K, (V, Instant)>>);
+pub(crate) struct Recent<K, V>(Mutex<BTreeMap<K, (V, Instant)>>);
 
 impl Conflicts {
     /// Records a conflict, replacing an earlier one with the same member.
@@ -78,7 +78,7 @@ impl Conflicts {
 
     /// Clears the foreign-cluster conflict of a member that now belongs to this cluster.
     pub(crate) fn end_foreign(&self, id: Uuid) {
-        self.alarms.lock().remove(&(AlarmKind::ForeignCluster, id));
+        self.alarms.remove(&(AlarmKind::ForeignCluster, id));
     }
 
     /// All recent conflicts.
@@ -103,11 +103,22 @@ impl<K, V> Default for Recent<K, V> {
 }
 
 impl<K: Ord, V: Clone> Recent<K, V> {
-    fn insert(&self, key: K, value: V) {
+    pub(crate) fn insert(&self, key: K, value: V) {
         let mut all = self.lock();
         if all.len() < CONFLICTS_MAX || all.contains_key(&key) {
             all.insert(key, (value, Instant::now()));
         }
+    }
+
+    pub(crate) fn remove(&self, key: &K) {
+        self.lock().remove(key);
+    }
+
+    pub(crate) fn keys(&self) -> Vec<K>
+    where
+        K: Copy,
+    {
+        self.lock().keys().copied().collect()
     }
 
     fn values(&self) -> Vec<V> {

@@ -17,7 +17,7 @@ use super::encryption::Sealer;
 use super::identity::Identity;
 use super::record::Record;
 use super::snapshot::{self, Snapshot};
-use super::{JoinError, RefusalKind, Settings, StartError, Status, sync};
+use super::{Certificates, JoinError, RefusalKind, Settings, StartError, Status, sync};
 use agent_env::{Env, Shortage};
 
 /// Time limit for a response after the connection was accepted.
@@ -59,6 +59,7 @@ pub(crate) enum Occupant {
 pub(crate) struct Prober<'a> {
     pub(crate) env: &'a Env,
     pub(crate) sealer: Option<&'a Sealer>,
+    pub(crate) certificates: Option<&'a dyn Certificates>,
     pub(crate) pool: &'a str,
     /// Time after which a silent address counts as gone.
     pub(crate) connect_time: Duration,
@@ -73,9 +74,11 @@ impl Prober<'_> {
     async fn presence(&self, address: SocketAddr, request: &Exchange) -> Presence {
         match self.ask(address, FrameKind::Fetch, request).await {
             None => Presence::Frozen,
-            Some(Err(JoinError::Refused { kind, .. })) if kind != RefusalKind::Gone => {
-                Presence::Alive
-            }
+            // A stranger is refused before its request is read, so that refusal does not show which node is there.
+            Some(Err(JoinError::Refused {
+                kind: RefusalKind::IdInUse(_) | RefusalKind::Other,
+                ..
+            })) => Presence::Alive,
             // This machine may have run out of descriptors or ports, which says nothing about the other.
             Some(Err(JoinError::Connect { source, .. })) if is_local_failure(&source) => {
                 sleep(self.connect_time).await;
@@ -110,6 +113,19 @@ impl Prober<'_> {
 
     /// Sends a request; `None` if the connection is accepted and no answer comes.
     async fn ask(
+        &self,
+        address: SocketAddr,
+        kind: FrameKind,
+        request: &Exchange,
+    ) -> Option<Result<Exchange, JoinError>> {
+        let answer = self.ask_once(address, kind, request).await?;
+        if sync::is_stranger(&answer) && sync::prove(self.env, self.certificates, address).await {
+            return self.ask_once(address, kind, request).await;
+        }
+        Some(answer)
+    }
+
+    async fn ask_once(
         &self,
         address: SocketAddr,
         kind: FrameKind,
@@ -165,6 +181,7 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
     let prober = Prober {
         env,
         sealer: sealer.as_deref(),
+        certificates: settings.verified_certificates(),
         pool: &settings.pool,
         connect_time: CONNECT_TIME_MIN,
     };

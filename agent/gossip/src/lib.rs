@@ -41,6 +41,7 @@ use uuid::Uuid;
 use agent_env::Env;
 use agent_types::coordinate::Coordinate;
 
+mod admission;
 pub mod affiliation;
 mod codec;
 mod conflicts;
@@ -78,6 +79,7 @@ use refusal::Refusal;
 use shared::Shared;
 use snapshot::KnownMember;
 
+pub use admission::{Certificates, Refusals};
 pub use conflicts::Conflict;
 pub use encryption::Encryption;
 pub use holder::check_not_running;
@@ -672,7 +674,7 @@ impl Gossip {
         };
 
         // Refuse before connecting, because the request would reveal all members to that address.
-        self.settings().check_address(address).map_err(refused)?;
+        self.shared.check_address(address).map_err(refused)?;
 
         let kind = FrameKind::Join;
         let request = self

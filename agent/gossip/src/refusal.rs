@@ -1,12 +1,13 @@
 //! Refusals of state exchanges. Only their text is sent, so the wording that [`RefusalKind::decode`] matches is part of the
 //! protocol and must not change.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use uuid::Uuid;
 
 use super::identity::Identity;
 use super::settings::ALL_DATACENTERS;
+use agent_types::access::STRANGER_REMEDY;
 use agent_types::alarm::Alarm;
 
 /// Prefix of the refusal that a node sends when a request is addressed to a different node.
@@ -14,6 +15,9 @@ const OTHER_NODE: &str = "this is another node than the expected one";
 
 /// The refusal that a node sends after it has left.
 const HAS_LEFT: &str = "this node has left the pool";
+
+/// Prefix of the refusal of an agent that has a public address and has proved no secret.
+const STRANGER: &str = "unauthenticated agent at the public address";
 
 /// Suffix of a refusal that is sent after a probe confirmed that the holder of the node id is running.
 const VERIFIED: &str = ", which is running";
@@ -38,6 +42,9 @@ pub(crate) enum Refusal {
         pool: &'static str,
         own_name: String,
     },
+    /// The address is public, and nothing authenticates it. The text is sent to strangers, so it reveals nothing about this node.
+    #[error("{STRANGER} {0}: {STRANGER_REMEDY}")]
+    Stranger(IpAddr),
     /// The sender is in the pool of another datacenter, or only one side is in the WAN pool.
     #[error(
         "'{}' at {} is {}, '{}' at {} {}",
@@ -93,6 +100,8 @@ pub enum RefusalKind {
     Gone,
     /// Another running process has this node id.
     IdInUse(Uuid),
+    /// This node has a public address, and has proved no secret.
+    Stranger,
     /// Any other reason.
     Other,
 }
@@ -102,6 +111,9 @@ impl RefusalKind {
     pub(crate) fn decode(text: &str) -> Self {
         if text.starts_with(OTHER_NODE) || text == HAS_LEFT {
             return Self::Gone;
+        }
+        if text.starts_with(STRANGER) {
+            return Self::Stranger;
         }
         id_in_use(text).map_or(Self::Other, Self::IdInUse)
     }

@@ -145,6 +145,7 @@ impl Gossip {
         let prober = Prober {
             env: &self.env,
             sealer: self.shared.sealer.as_deref(),
+            certificates: self.settings.verified_certificates(),
             pool: &self.settings.pool,
             connect_time: REJOIN_LIMIT,
         };

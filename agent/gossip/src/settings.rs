@@ -1,7 +1,8 @@
 //! Settings of a gossip pool.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_types::cidr::{self, IpNet};
@@ -10,7 +11,7 @@ use uuid::Uuid;
 use super::encryption::Encryption;
 use super::identity::Identity;
 use super::refusal::Refusal;
-use super::{Member, Status, Tags};
+use super::{Certificates, Member, Status, Tags};
 
 /// Default of [`Settings::events`].
 const EVENTS: usize = 1024;
@@ -62,8 +63,13 @@ pub struct Settings {
     pub events: usize,
     /// Encryption settings; `None` disables encryption.
     pub encryption: Option<Encryption>,
-    /// Networks in which other members must be. Empty for all.
+    /// Networks in which other members must be. If empty, a pool with a key or certificates allows all addresses, and any other
+    /// pool only private ones.
     pub allowed_cidrs: Vec<IpNet>,
+    /// Networks that count as private although their addresses are public.
+    pub trusted_networks: Vec<IpNet>,
+    /// The certificates with which agents at public addresses authenticate if they have no gossip key.
+    pub certificates: Option<Arc<dyn Certificates>>,
 }
 
 impl Settings {
@@ -90,6 +96,8 @@ impl Settings {
             events: EVENTS,
             encryption: None,
             allowed_cidrs: Vec::new(),
+            trusted_networks: Vec::new(),
+            certificates: None,
         }
     }
 
@@ -108,11 +116,33 @@ impl Settings {
         self.large_pool * 16
     }
 
+    /// Whether the members of this running pool can authenticate, by a gossip key or by certificates.
+    pub fn has_secret(&self) -> bool {
+        self.encryption.is_some() || self.verified_certificates().is_some()
+    }
+
+    /// The certificates, if the current TLS settings verify them.
+    pub(crate) fn verified_certificates(&self) -> Option<&dyn Certificates> {
+        let certificates = self.certificates.as_deref();
+        certificates.filter(|certificates| certificates.are_verified())
+    }
+
+    /// Whether an agent at this address needs no secret.
+    pub(crate) fn trusts(&self, ip: IpAddr) -> bool {
+        let mut networks = self.allowed_cidrs.iter().chain(&self.trusted_networks);
+        cidr::is_private(ip)
+            || ip == self.advertise.ip()
+            || ip == self.bind.ip()
+            || networks.any(|network| cidr::contains(network, ip))
+    }
+
     /// Whether a member may have this address.
     pub(crate) fn allows(&self, address: SocketAddr) -> bool {
         let networks = &self.allowed_cidrs;
-        networks.is_empty()
-            || address == self.advertise
+        if networks.is_empty() {
+            return self.trusts(address.ip()) || self.has_secret();
+        }
+        address == self.advertise
             || networks
                 .iter()
                 .any(|network| cidr::contains(network, address.ip()))
@@ -122,6 +152,9 @@ impl Settings {
     pub(crate) fn check_address(&self, address: SocketAddr) -> Result<(), Refusal> {
         if self.allows(address) {
             return Ok(());
+        }
+        if self.allowed_cidrs.is_empty() {
+            return Err(Refusal::Stranger(address.ip()));
         }
         let pool = if self.pool == ALL_DATACENTERS {
             "wan"

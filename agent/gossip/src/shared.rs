@@ -9,18 +9,20 @@ use arc_swap::ArcSwap;
 use tokio::sync::{broadcast, watch};
 use uuid::Uuid;
 
+use super::admission::{Proofs, Refusals};
 use super::affiliation::Summary;
 use super::conflicts::Conflicts;
 use super::consul_agents::ConsulAgents;
 use super::encryption::{self, Sealer};
 use super::keyring::KeyringOp;
 use super::metadata::{MemberMetadata, SharedMetadata};
-use super::{Event, KeyringError, Member, MemberList, UserEvent, codec};
+use super::{Event, KeyringError, Member, MemberList, Settings, UserEvent, codec};
 use agent_types::ReportedErrors;
 use agent_types::coordinate::Coordinate;
 
 /// State published by the driver. Readers wait only for the lock of `metadata`.
 pub(crate) struct Shared {
+    pub(super) settings: Arc<Settings>,
     pub(super) members: ArcSwap<MemberList>,
     pub(super) local: Arc<ArcSwap<Member>>,
     pub(super) metadata: SharedMetadata,
@@ -41,6 +43,8 @@ pub(crate) struct Shared {
     pub(super) reported: ReportedErrors,
     pub(super) consul_agents: ConsulAgents,
     pub(super) conflicts: Conflicts,
+    pub(super) proofs: Proofs,
+    pub(super) refusals: Refusals,
     /// Describes this node's cluster; unset on clients.
     pub(super) summarize: OnceLock<Box<dyn Fn() -> Summary + Send + Sync>>,
     /// Encryption; `None` for an unencrypted pool.
@@ -48,9 +52,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(local: Member, events: usize, sealer: Option<Arc<Sealer>>) -> Self {
+    pub(super) fn new(local: Member, settings: Arc<Settings>, sealer: Option<Arc<Sealer>>) -> Self {
         let local = Arc::new(local);
+        let events = settings.events;
         Self {
+            settings,
             members: ArcSwap::from_pointee(MemberList::from_iter([Arc::clone(&local)])),
             metadata: SharedMetadata::new(MemberMetadata::new(local.id)),
             local: Arc::new(ArcSwap::new(local)),
@@ -69,6 +75,8 @@ impl Shared {
             reported: ReportedErrors::default(),
             consul_agents: ConsulAgents::default(),
             conflicts: Conflicts::default(),
+            proofs: Proofs::default(),
+            refusals: Refusals::default(),
             summarize: OnceLock::new(),
             sealer,
         }

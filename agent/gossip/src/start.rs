@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
+use super::admission::GuardedSocket;
 use super::affiliation::{MEMBER_OF, is_server};
 use super::driver::{Command, Driver, Parts};
 use super::encryption::{EncryptedSocket, Sealer};
@@ -53,6 +54,9 @@ pub(crate) async fn start_through(
     let sealer = Sealer::of(&env, &settings)?;
     if let (Some(sealer), Some(encryption)) = (&sealer, &settings.encryption) {
         sealer.warn_about_ignored_key(encryption);
+    } else {
+        // Neither the settings nor a keyring file have a key.
+        settings.encryption = None;
     }
 
     let (listener, socket, bound) = bind(&env, settings.bind).await?;
@@ -72,7 +76,14 @@ pub(crate) async fn start_through(
     let settings = Arc::new(settings);
     let identity = settings.identity(snapshot.generation);
     let local = settings.member(identity.generation);
-    let shared = Arc::new(Shared::new(local, settings.events, sealer.clone()));
+    let shared = Arc::new(Shared::new(local, settings.clone(), sealer.clone()));
+    let socket: Arc<dyn Datagrams> = match &sealer {
+        Some(sealer) if sealer.requires_encryption() => socket,
+        _ => Arc::new(GuardedSocket {
+            socket,
+            shared: Arc::clone(&shared),
+        }),
+    };
     let socket = match sealer {
         None => socket,
         Some(sealer) => {

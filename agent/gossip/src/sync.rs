@@ -1,7 +1,7 @@
 //! The TCP exchange: one framed request and one framed response per connection.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::conflicts::Conflict;
 use super::driver::Command;
 use super::encryption::{self, OpenError, Sealer, is_encrypted_stream, is_of_consul, was_closed};
 use super::keyring::KeyringOp;
-use super::{JoinError, KeyringError, RefusalKind, Shared, Tags};
+use super::{Certificates, JoinError, KeyringError, RefusalKind, Shared, Tags};
 use agent_env::{BoxStream, Env, Listener};
 
 /// Time limit of an exchange, on both sides.
@@ -26,6 +26,8 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 pub(crate) const STREAMS_MAX: usize = 32;
 /// Pause after an error of the listener, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// First bytes of a stream that only proves a certificate: a TLS handshake follows, and the receiver confirms it with one byte.
+const PROOF_MAGIC: [u8; 4] = [0xC7, b'g', b'c', 1];
 
 /// Error of a stream.
 #[derive(Debug, thiserror::Error)]
@@ -81,8 +83,20 @@ pub(crate) async fn exchange(
     kind: FrameKind,
     request: &Exchange,
 ) -> Result<Exchange, JoinError> {
-    let stream = connect(env, addr, DEADLINE).await?;
-    let answer = exchange_on(stream, shared.sealer.as_deref(), addr, kind, request).await;
+    let send = || async move {
+        let stream = connect(env, addr, DEADLINE).await?;
+        exchange_on(stream, shared.sealer.as_deref(), addr, kind, request).await
+    };
+    let mut answer = send().await;
+    if is_stranger(&answer) && prove(env, shared.settings.verified_certificates(), addr).await {
+        answer = send().await;
+    }
+    if is_stranger(&answer) {
+        shared.refusals.record_refused_by(addr);
+    } else if answer.is_ok() {
+        shared.refusals.end_refused_by(addr);
+    }
+
     let own = &request.hello.identity;
     if let Err(JoinError::Refused { reason, kind, .. }) = &answer
         && *kind == RefusalKind::IdInUse(own.id)
@@ -91,6 +105,29 @@ pub(crate) async fn exchange(
         shared.conflicts.record(conflict);
     }
     answer
+}
+
+/// Whether the other side has refused this node because of its public address.
+pub(crate) fn is_stranger(answer: &Result<Exchange, JoinError>) -> bool {
+    matches!(answer, Err(JoinError::Refused { kind, .. }) if *kind == RefusalKind::Stranger)
+}
+
+/// Presents this node's certificate to the node at `addr`. Returns whether that node now admits this node's source address.
+pub(crate) async fn prove(
+    env: &Env,
+    certificates: Option<&dyn Certificates>,
+    addr: SocketAddr,
+) -> bool {
+    let Some(certificates) = certificates else {
+        return false;
+    };
+    let proof = async {
+        let mut stream = env.net.connect(addr).await?;
+        stream.write_all(&PROOF_MAGIC).await?;
+        let mut secured = certificates.present(stream).await?;
+        secured.read_u8().await
+    };
+    matches!(timeout(DEADLINE, proof).await, Ok(Ok(_)))
 }
 
 /// Sends one request on a new connection to `addr` and reads the answer.
@@ -270,7 +307,7 @@ pub(crate) async fn serve(
         let requests = requests.clone();
         let shared = Arc::clone(&shared);
         tasks.spawn(async move {
-            let outcome = timeout(DEADLINE, serve_one(stream, requests, &shared)).await;
+            let outcome = timeout(DEADLINE, serve_one(stream, from.ip(), requests, &shared)).await;
             if let Err(e) = outcome.unwrap_or(Err(StreamError::Deadline)) {
                 shared.streams_dropped.fetch_add(1, Ordering::Relaxed);
                 match &e {
@@ -288,6 +325,7 @@ pub(crate) async fn serve(
 /// Reads a request, has the driver answer it, and sends the response.
 async fn serve_one(
     mut stream: BoxStream,
+    source: IpAddr,
     requests: mpsc::Sender<Command>,
     shared: &Shared,
 ) -> Result<(), StreamError> {
@@ -306,12 +344,22 @@ async fn serve_one(
         (Some(sealer), false) if sealer.requires_encryption() => {
             return Err(OpenError::Plain.into());
         }
+        _ if first == PROOF_MAGIC => return accept_proof(stream, source, shared).await,
         (_, false) => (read_frame(&mut stream, &first).await?, None),
         (Some(sealer), true) => {
             let (frame, key) = sealer.accept(&mut stream).await??;
+            shared.record_proof(source);
             (decode_frame(&frame)?, Some(key))
         }
     };
+    if key.is_none()
+        && let Err(refusal) = shared.check_source(source)
+    {
+        let frame = encode_frame(FrameKind::Refuse, refusal.to_string().as_bytes())?;
+        stream.write_all(&frame).await?;
+        return Ok(stream.shutdown().await?);
+    }
+
     let (kind, payload) = request;
     let frame = match kind {
         FrameKind::Keyring if key.is_some() => handle_keyring(shared, &payload).await?,
@@ -326,6 +374,21 @@ async fn serve_one(
     }
     stream.shutdown().await?;
     Ok(())
+}
+
+/// Verifies the certificate of the agent at `source`, and admits that address.
+async fn accept_proof(
+    stream: BoxStream,
+    source: IpAddr,
+    shared: &Shared,
+) -> Result<(), StreamError> {
+    let Some(certificates) = shared.settings.verified_certificates() else {
+        return Err(StreamError::Kind);
+    };
+    let mut stream = certificates.verify(stream).await?;
+    shared.record_proof(source);
+    stream.write_u8(1).await?;
+    Ok(stream.shutdown().await?)
 }
 
 /// Handles an operation on the keyring and encodes the response.

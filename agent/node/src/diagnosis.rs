@@ -17,6 +17,7 @@ mod quorum;
 mod quota;
 mod restarts;
 mod servers;
+mod strangers;
 mod sync;
 mod takeover;
 
@@ -52,6 +53,7 @@ pub fn problems(
     found.extend(sync::not_stored(observed));
     found.extend(sync::not_loaded(observed));
     found.extend(alarms::problems(observed));
+    found.extend(strangers::problems(observed));
     found.extend(
         observed
             .refused_servers

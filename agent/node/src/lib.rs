@@ -54,6 +54,7 @@ pub use health::server_status::KnownAddress;
 pub use limits::Limiter;
 pub use local::ReloadError;
 pub use membership::Membership;
+pub use membership::strangers::Strangers;
 pub use membership::visible::{AgentVersions, Members};
 pub use membership::wan::UnreachableDatacenter;
 pub use membership::wan::node_of_wan_name;

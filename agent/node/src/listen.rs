@@ -377,6 +377,13 @@ async fn connection(
             tls.report_expired(from, &from.to_string(), &e);
             transport::Error::Protocol(format!("no TLS handshake: {e}"))
         })?;
+        let has_certificate = matches!(peer, Peer::Client | Peer::Server);
+        if !has_certificate && !admits_address(&calls.node, calls.from) {
+            transport::refuse_stranger(stream).await?;
+            let refusals = &calls.node.membership().server_port;
+            refusals.record_refused(calls.from.ip());
+            return Ok(None);
+        }
         let (connection, purpose) = transport::accept(stream, versions, calls.named).await?;
         Ok(Some((connection, purpose, peer)))
     };
@@ -469,6 +476,14 @@ async fn unless_takeover_probe(stream: BoxStream, node: &Node) -> Option<BoxStre
         .ok()?
 }
 
+/// Whether the address of a connection admits it without a certificate. A gossip key does not protect this port, so the gossip
+/// pools vouch for the addresses of the agents that have the key.
+fn admits_address(node: &Node, from: SocketAddr) -> bool {
+    let membership = node.membership();
+    // A starting server contacts its peers before it gossips (safety rules 9 and 27).
+    membership.admits(from.ip()) || (membership.lan.settings().has_secret() && is_peer(node, from))
+}
+
 /// Whether a connection comes from the address of a server in the Raft configuration.
 fn is_peer(node: &Node, from: SocketAddr) -> bool {
     node.inner.server.as_ref().is_some_and(|server| {
@@ -514,8 +529,8 @@ impl TlsChanges {
         while self.changes.changed().await.is_ok() {
             let has_removed = *self.changes.borrow_and_update() != self.removals;
             let tls = &calls.node.inner.tls;
-            let lacks_certificate =
-                tls.requires_certificates() && (peer == Peer::Unidentified || has_removed);
+            let lacks_certificate = (peer == Peer::Unidentified || has_removed)
+                && (tls.requires_certificates() || !admits_address(&calls.node, calls.from));
             if lacks_certificate || refusal(tls, peer, purpose).is_some() {
                 break;
             }

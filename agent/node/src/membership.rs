@@ -6,6 +6,7 @@ pub(super) mod formation;
 pub(super) mod join;
 pub(super) mod join_again;
 pub(super) mod leave;
+pub(super) mod strangers;
 pub(super) mod versions;
 pub(super) mod visible;
 pub(super) mod wan;
@@ -22,7 +23,7 @@ use super::Error;
 use agent_config::Config;
 use agent_env::Env;
 use agent_gossip::affiliation::LAST_RESTORE;
-use agent_gossip::{Conflict, Gossip, Member, Status};
+use agent_gossip::{Conflict, Gossip, Member, Refusals, Status};
 use agent_leader::peers::server_addr;
 use agent_local::MemberPeriod;
 use agent_raft::transport::Versions;
@@ -42,6 +43,8 @@ pub struct Membership {
     pub(crate) wan: Option<Wan>,
     /// Versions of the server protocol.
     pub(crate) versions: Arc<Versions>,
+    /// The recent refusals of public addresses on the server port of this agent, and on those of other agents.
+    pub(crate) server_port: Arc<Refusals>,
     /// Becomes true once every address to join has been tried.
     pub(crate) join_attempted: tokio::sync::watch::Sender<bool>,
 }
@@ -61,6 +64,9 @@ impl Membership {
         versions.set_lookup(move |address| versions::announced(&same, address));
         versions
             .set_cluster_lookup(move |address| expected_cluster(&pools[0], pools.get(1), address));
+        let server_port = Arc::<Refusals>::default();
+        let refusals = server_port.clone();
+        versions.set_refusal_handler(move |server| refusals.record_refused_by(server));
         Arc::new(Self {
             env: env.clone(),
             config: config.clone(),
@@ -68,6 +74,7 @@ impl Membership {
             lan,
             wan,
             versions,
+            server_port,
             join_attempted: tokio::sync::watch::Sender::new(false),
         })
     }

@@ -1,6 +1,14 @@
-//! Finds the ConsulCluster that owns the pod in which the agent runs.
+//! Finds the ConsulCluster that owns the pod in which the agent runs, and the network of that pod.
 
 use std::fs;
+use std::net::IpAddr;
+
+use agent_types::cidr::{self, IpNet};
+
+/// The assumed prefix lengths of a pod network, which Kubernetes does not reveal to a pod. They are those of the largest common
+/// defaults: GKE's range for IPv4, and an AWS VPC for IPv6.
+const NETWORK_PREFIX_IPV4: u8 = 14;
+const NETWORK_PREFIX_IPV6: u8 = 56;
 
 /// `NAMESPACE/NAME` of the ConsulCluster that owns this server pod. `None` outside a server pod.
 pub fn of_pod(variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
@@ -18,6 +26,24 @@ pub(crate) fn of_process() -> Option<String> {
                 &fs::read_to_string("/etc/resolv.conf").ok()?,
             )
         })
+}
+
+/// The pod network, if this process runs in a pod of a ConsulCluster whose address is not private. Such a pod never uses the
+/// network of its node, so the neighbouring addresses belong to pods too.
+pub(crate) fn public_network() -> Option<IpNet> {
+    let address = std::env::var("POD_IP").ok()?.parse().ok()?;
+    of_process().and(public_network_around(address))
+}
+
+fn public_network_around(address: IpAddr) -> Option<IpNet> {
+    if cidr::is_private(address) {
+        return None;
+    }
+    let prefix = match address {
+        IpAddr::V4(_) => NETWORK_PREFIX_IPV4,
+        IpAddr::V6(_) => NETWORK_PREFIX_IPV6,
+    };
+    Some(IpNet::new(address, prefix).ok()?.trunc())
 }
 
 fn of_pod_in(role: &str, variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
@@ -51,6 +77,18 @@ fn namespace(hosts: &str, pod_and_service: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pod_with_a_public_address_trusts_the_network_around_it() {
+        for (address, network) in [
+            ("10.244.1.7", None),
+            ("11.5.1.7", Some("11.4.0.0/14")),
+            ("2001:db8:1:2ff::7", Some("2001:db8:1:200::/56")),
+        ] {
+            let found = public_network_around(address.parse().unwrap());
+            assert_eq!(found, network.and_then(cidr::parse));
+        }
+    }
 
     #[test]
     fn daemon_set_pod_derives_its_cluster_from_its_name_and_resolv_conf() {

@@ -24,6 +24,7 @@ use super::health::state_check::check_states;
 use super::limits::follow_rate_limit_entries;
 use super::membership::affiliation::{offer_summary, publish_cluster, remote_server_at};
 use super::membership::formation::Formation;
+use super::membership::strangers::RpcCertificates;
 use super::membership::versions;
 use super::membership::wan::{PRIMARY_DATACENTER, WAN_JOIN_PORT, Wan};
 use super::replication::replicate_from_primary;
@@ -162,9 +163,7 @@ pub async fn start_with_gossip(
     config: Config,
     gossip: impl FnOnce(Env, agent_gossip::Settings) -> Gossip,
 ) -> Result<Node, StartError> {
-    let join = |env, config: Arc<Config>, id, tags| {
-        std::future::ready(Ok((gossip(env, gossip_settings(&config, id, tags)), None)))
-    };
+    let join = |env, _, lan| std::future::ready(Ok((gossip(env, lan), None)));
     start_with(
         transport::CURRENT,
         env,
@@ -185,8 +184,8 @@ pub(super) async fn start_speaking(
     damaged: Arc<Notify>,
 ) -> Result<Node, StartError> {
     let threads = env.threads.clone();
-    let join = move |env, config, id, tags| {
-        result_of(threads.spawn_timer(start_gossip(env, config, id, tags)))
+    let join = move |env, config, lan| {
+        result_of(threads.spawn_timer(start_gossip(env, config, lan)))
     };
     start_with(own_versions, env, config, raft_runtime, damaged, join).await
 }
@@ -198,7 +197,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     config: Config,
     raft_runtime: Handle,
     damaged: Arc<Notify>,
-    join: impl FnOnce(Env, Arc<Config>, Uuid, Tags) -> F,
+    join: impl FnOnce(Env, Arc<Config>, agent_gossip::Settings) -> F,
 ) -> Result<Node, StartError> {
     let config = Arc::new(config);
     let protocol = Arc::new(Versions::new(own_versions));
@@ -211,7 +210,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     })?;
 
     let node_id = node_id::load_or_create(&env, &config)?;
-    let pool = gossip_settings(&config, node_id, tags(&config, node_id));
+    let pool = gossip_settings(&config, &tls, node_id, tags(&config, node_id));
     agent_gossip::check_not_running(&env, &pool).await?;
     let policy = EffectivePolicy::load(&env, &config);
     let local = Local::new(
@@ -259,6 +258,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
                     env: &env,
                     server_env: &servers,
                     config: &config,
+                    tls: &tls,
                     node_id,
                     tags: &tags,
                     own_versions,
@@ -279,7 +279,8 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     }
     let (listener, raft) = raft.unzip();
 
-    let pools = match join(env.clone(), config.clone(), node_id, tags).await {
+    let lan = gossip_settings(&config, &tls, node_id, tags);
+    let pools = match join(env.clone(), config.clone(), lan).await {
         Ok(started) => started,
         Err(error) => {
             if let Some((consensus, _)) = raft {
@@ -339,6 +340,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     if let Some(wan) = &membership.wan {
         node.spawn(follow_remote_servers(router.clone(), wan.gossip.clone()));
     }
+    node.spawn(membership.clone().follow_refusals());
     let user_events = membership.lan.user_events();
     node.spawn(follow_user_events(node.clone(), user_events));
     if let (Some(server), Some(listener)) = (server, listener) {
@@ -501,11 +503,10 @@ impl Node {
 async fn start_gossip(
     env: Env,
     config: Arc<Config>,
-    id: Uuid,
-    tags: Tags,
+    lan: agent_gossip::Settings,
 ) -> Result<(Gossip, Option<Wan>), agent_gossip::StartError> {
-    let wan = Wan::start(&env, &config, id, &tags).await?;
-    match agent_gossip::start(env, gossip_settings(&config, id, tags)).await {
+    let wan = Wan::start(&env, &config, &lan).await?;
+    match agent_gossip::start(env, lan).await {
         Ok(gossip) => Ok((gossip, wan)),
         Err(error) => {
             if let Some(wan) = wan {
@@ -557,7 +558,7 @@ async fn start_raft(
     Ok((listener, consensus.await?))
 }
 
-fn gossip_settings(config: &Config, id: Uuid, tags: Tags) -> agent_gossip::Settings {
+fn gossip_settings(config: &Config, tls: &Arc<Tls>, id: Uuid, tags: Tags) -> agent_gossip::Settings {
     let times = config.gossip_lan;
     let name = config.node_name.clone();
     let snapshot = config.data_dir.join(LAN_SNAPSHOT);
@@ -572,6 +573,8 @@ fn gossip_settings(config: &Config, id: Uuid, tags: Tags) -> agent_gossip::Setti
         gossip_interval: times.gossip_interval,
         reconnect_timeout: config.reconnect_timeout,
         allowed_cidrs: config.serf_lan_allowed_cidrs.clone(),
+        trusted_networks: Vec::from_iter(crate::pod::public_network()),
+        certificates: Some(Arc::new(RpcCertificates(Arc::downgrade(tls)))),
         coordinates: !config.disable_coordinates,
         encryption: Some(encryption(config, "local.keyring")),
         ..agent_gossip::Settings::lan(name, id, config.gossip_bind(), snapshot)

@@ -14,7 +14,7 @@ mod reconnects;
 mod versions;
 
 pub use frame::{MAX_FRAME, put_frame, put_frame_start, read_frame, write_frame};
-pub use handshake::{Negotiated, accept, open};
+pub use handshake::{Negotiated, accept, open, refuse_stranger};
 pub use mux::{Caller, Handler, IncomingCall, REPLACED_TIME_MAX, serve};
 pub use pool::Pool;
 pub(crate) use reconnects::Reconnects;

@@ -94,6 +94,8 @@ struct ActiveConfig {
     /// Verifier of client certificates on the server port, with `auto_encrypt.allow_tls`.
     verifier: Option<Arc<ClientVerifier>>,
     rpc_out: Option<Arc<ClientConfig>>,
+    /// Like `rpc_out`, for a connection to any agent, whose certificate need not have the name of a server.
+    agent_out: Option<Arc<ClientConfig>>,
     /// Configuration without a client certificate, for a client that requests its first certificate.
     without_certificate: Option<Arc<ClientConfig>>,
     https: Option<Arc<ServerConfig>>,
@@ -269,6 +271,11 @@ impl Tls {
         active.rpc_in.is_some() && active.settings.rpc.verify_incoming
     }
 
+    /// Whether this agent verifies the certificates of other agents, in either direction.
+    pub fn verifies_agents(&self) -> bool {
+        self.active.load().rpc_out.is_some() || self.requires_certificates()
+    }
+
     /// The files with the agent's own certificates that are in use.
     pub fn certificate_files(&self) -> Vec<CertificateFile> {
         self.active.load().certificate_files.clone()
@@ -421,22 +428,25 @@ impl ActiveConfig {
         let digest = digest(&settings.rpc)?;
         let rpc_in = setup::incoming(&settings.rpc, None, mesh.as_ref())?;
         let https = setup::api(&settings.https, own.as_ref())?;
-        let certificate = own
-            .as_ref()
-            .map_or(ClientCertificate::Files, ClientCertificate::Automatic);
         let to_servers =
             |verify_name, certificate| setup::outgoing(&settings.rpc, verify_name, certificate);
+        let with_certificate = |verify_name| {
+            if !settings.rpc.verify_outgoing {
+                return Ok(None);
+            }
+            let certificate = own
+                .as_ref()
+                .map_or(ClientCertificate::Files, ClientCertificate::Automatic);
+            to_servers(verify_name, certificate).map(Some)
+        };
 
         Ok(Self {
             digest,
             defect: defect::find(settings, server_name),
             verifier: rpc_in.as_ref().and_then(|rpc| rpc.verifier.clone()),
             rpc_in: rpc_in.map(|rpc| rpc.config),
-            rpc_out: if settings.rpc.verify_outgoing {
-                Some(to_servers(verify_name, certificate)?)
-            } else {
-                None
-            },
+            rpc_out: with_certificate(verify_name)?,
+            agent_out: with_certificate(false)?,
             without_certificate: match own {
                 Some(_) => Some(to_servers(true, ClientCertificate::None)?),
                 None => None,

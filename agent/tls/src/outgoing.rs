@@ -90,6 +90,17 @@ impl Tls {
         Ok(Box::new(handshake.await?))
     }
 
+    /// Performs the TLS handshake with a server or client of any datacenter on an open connection.
+    ///
+    /// # Errors
+    /// The handshake fails, or `verify_outgoing` is off.
+    pub async fn secure_to_agent(&self, stream: BoxStream) -> io::Result<BoxStream> {
+        let config = self.active.load().agent_out.clone();
+        let config = config.ok_or_else(|| io::Error::other("verify_outgoing is off"))?;
+        let handshake = TlsConnector::from(config).connect(self.server_name.clone(), stream);
+        Ok(Box::new(handshake.await?))
+    }
+
     fn first_config(&self) -> Option<Arc<ClientConfig>> {
         let active = self.active.load();
         if self.waits_for_certificate() {

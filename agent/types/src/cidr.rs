@@ -15,9 +15,33 @@ pub fn contains(network: &IpNet, ip: IpAddr) -> bool {
     network.contains(&ip.to_canonical())
 }
 
+/// Whether an address cannot come from the internet: loopback, link-local, or in a range for private networks.
+pub fn is_private(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => {
+            // 100.64.0.0/10, 198.18.0.0/15 and 240.0.0.0/4 are not routed on the internet, and serve as VPN and pod networks.
+            let is_reserved = matches!(ip.octets(), [100, 64..=127, ..] | [198, 18 | 19, ..] | [240..=255, ..]);
+            ip.is_loopback() || ip.is_private() || ip.is_link_local() || is_reserved
+        }
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_addresses_that_the_internet_does_not_route_are_private() {
+        let private = "127.9.0.1 10.0.0.1 172.31.0.1 192.168.0.1 100.64.0.1 100.127.0.1 169.254.0.1 198.19.0.1 240.0.0.1 \
+                       ::1 fd00::1 fe80::1 ::ffff:10.0.0.1";
+        let public = "11.0.0.1 172.32.0.1 100.128.0.1 198.20.0.1 203.0.113.1 2001:db8::1 ::ffff:203.0.113.1 64:ff9b::a00:1";
+        for (addresses, wanted) in [(private, true), (public, false)] {
+            for ip in addresses.split_whitespace() {
+                assert_eq!(is_private(ip.parse().expect("valid")), wanted, "{ip}");
+            }
+        }
+    }
 
     #[test]
     fn network_contains_only_its_own_addresses() {

@@ -96,6 +96,8 @@ pub enum Kind {
     ServerNotVoting,
     /// The ACL settings of clients differ from those of the servers.
     AclMismatch,
+    /// This agent refuses another one, or is refused, because of a public address without a gossip key or a certificate.
+    PublicAddress,
     /// A server stopped gracefully a short time ago and is expected back. No action is needed, but no other server should be
     /// stopped meanwhile.
     ServerRestarting,
@@ -134,6 +136,7 @@ impl Kind {
             | Self::MeshRootExpiry
             | Self::FailedMembers
             | Self::AclMismatch
+            | Self::PublicAddress
             | Self::ServerRestarting
             | Self::Takeover
             | Self::CriticalNodes

@@ -149,12 +149,11 @@ fn messages() -> impl Strategy<Value = Message<Identity>> {
 fn codec() -> Codec {
     let bind = ([127, 0, 0, 1], 1).into();
     Codec {
-        settings: Arc::new(crate::Settings::lan(
-            "a".to_owned(),
-            Uuid::nil(),
-            bind,
-            "snapshot".into(),
-        )),
+        settings: Arc::new(crate::Settings {
+            // The tests draw any address.
+            allowed_cidrs: vec!["0.0.0.0/0".parse().unwrap(), "::/0".parse().unwrap()],
+            ..crate::Settings::lan("a".to_owned(), Uuid::nil(), bind, "snapshot".into())
+        }),
         sender: None,
         incarnation: Arc::new(AtomicU16::new(0)),
         metadata: SharedMetadata::new(super::super::metadata::MemberMetadata::new(Uuid::nil())),

@@ -191,7 +191,7 @@ impl Driver {
         if hello.instance == self.instance {
             return Ok(false);
         }
-        self.settings.check_address(hello.identity.addr)?;
+        self.shared.check_address(hello.identity.addr)?;
 
         if hello.datacenter != self.settings.pool {
             return Err(Refusal::OtherPool {

@@ -84,6 +84,7 @@ impl Driver {
             let prober = &Prober {
                 env: &env,
                 sealer: sealer.as_deref(),
+                certificates: settings.verified_certificates(),
                 pool: &settings.pool,
                 connect_time: (settings.probe_timeout).clamp(CONNECT_TIME_MIN, CONNECT_TIME_MAX),
             };

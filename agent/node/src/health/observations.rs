@@ -12,7 +12,7 @@ use crate::membership::visible::{node_in_wan, redacted};
 use crate::membership::wan::PRIMARY_DATACENTER;
 use crate::{
     Cause, Consistency, Error, KnownAddress, Node, Obstacle, RaftServer, ReadOptions, Server,
-    UnreachableDatacenter,
+    Strangers, UnreachableDatacenter,
 };
 use agent_acl::Permissions;
 use agent_ca::user_provided_validity;
@@ -27,6 +27,7 @@ use agent_local::SyncReport;
 use agent_rpc::{ProxyStatus, ReplicationProblems, ServerStatus, StateUsage, call};
 use agent_state::{Answer, CaRoot, Check, Feature, HistoryEntry, Query};
 use agent_tls::expiry::CertificateFile;
+use agent_types::access::Access;
 use agent_types::alarm::Alarm;
 use agent_types::diagnosis::CatalogHealth;
 
@@ -48,6 +49,10 @@ pub struct ClusterObservations {
     pub primary: Option<String>,
     /// Whether this agent has ACLs enabled.
     pub has_acls: bool,
+    /// Who can join this agent and who can write; `None` if the observations are about another datacenter.
+    pub access: Option<Access>,
+    /// The recent refusals of public addresses, by this agent and of this agent.
+    pub strangers: Strangers,
     /// The status reported by each server that responds. Collected only if there is no leader.
     pub statuses: Vec<ServerStatus>,
     /// The servers that may be running although they are not in this agent's gossip pool: either a server with data answers at
@@ -195,6 +200,8 @@ impl Node {
             observations.store_error = node.local().store_error();
             observations.damaged_files = node.local().damaged_files();
             observations.has_acls = node.has_acls();
+            observations.access = Some(node.access_settings());
+            observations.strangers = node.membership().strangers();
             observations.refused_servers = node.membership().lan.refused_servers();
             observations.consul_agents = node.membership().lan.consul_agents();
             observations.unreachable = node.membership().unreachable_datacenters();

@@ -16,7 +16,7 @@ use crate::{Error, Membership};
 use agent_config::Config;
 use agent_env::Env;
 use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};
-use agent_gossip::{self, Gossip, JoinError, Member, Status, Tags};
+use agent_gossip::{self, Gossip, JoinError, Member, Status};
 use agent_leader::peers::server_addr;
 use agent_rpc::Datacenter;
 use agent_state::{Feature, Query, Store};
@@ -52,10 +52,9 @@ impl Wan {
     pub(crate) async fn start(
         env: &Env,
         config: &Config,
-        id: Uuid,
-        tags: &Tags,
+        lan: &agent_gossip::Settings,
     ) -> Result<Option<Self>, agent_gossip::StartError> {
-        let Some(settings) = settings(config, id, tags) else {
+        let Some(settings) = settings(config, lan) else {
             return Ok(None);
         };
         Ok(Some(Self {
@@ -88,7 +87,8 @@ impl Wan {
     }
 }
 
-fn settings(config: &Config, id: Uuid, tags: &Tags) -> Option<agent_gossip::Settings> {
+fn settings(config: &Config, lan: &agent_gossip::Settings) -> Option<agent_gossip::Settings> {
+    let tags = &lan.tags;
     let bind = config.wan_bind()?;
     let advertise = config.wan_advertise()?;
     let times = config.wan.gossip;
@@ -108,9 +108,12 @@ fn settings(config: &Config, id: Uuid, tags: &Tags) -> Option<agent_gossip::Sett
         gossip_interval: times.gossip_interval,
         reconnect_timeout: config.wan.reconnect_timeout,
         allowed_cidrs: config.wan.allowed_cidrs.clone(),
+        // The servers of this datacenter are in both pools, so one list admits them to both.
+        trusted_networks: [&lan.allowed_cidrs[..], &lan.trusted_networks[..]].concat(),
+        certificates: lan.certificates.clone(),
         coordinates: !config.disable_coordinates,
         encryption: Some(crate::start::encryption(config, "remote.keyring")),
-        ..agent_gossip::Settings::wan(name, id, bind, snapshot)
+        ..agent_gossip::Settings::wan(name, lan.id, bind, snapshot)
     })
 }
 

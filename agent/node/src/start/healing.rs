@@ -25,6 +25,7 @@ use agent_leader::peers::server_addr;
 use agent_raft::identity;
 use agent_raft::transport::{Pool, Purpose, VersionRange, Versions};
 use agent_rpc::{RaftServer, call};
+use agent_tls::Tls;
 use agent_types::repair::{DAMAGED_TAG, Repair, RepairKind};
 
 /// Maximum wait for a leader. Long enough for an election after a power failure, and shorter than systemd's start timeout. When
@@ -88,6 +89,7 @@ pub(super) struct Healing<'a> {
     /// For connections to servers, which may need TLS.
     pub(super) server_env: &'a Env,
     pub(super) config: &'a Arc<Config>,
+    pub(super) tls: &'a Arc<Tls>,
     pub(super) node_id: Uuid,
     /// The gossip tags of a healthy server, before Raft has started.
     pub(super) tags: &'a Tags,
@@ -169,7 +171,7 @@ impl Healing<'_> {
         tags.insert(CLUSTER, cluster.to_string());
         tags.insert(DAMAGED_TAG, "1".to_owned());
 
-        let settings = gossip_settings(self.config, self.node_id, tags);
+        let settings = gossip_settings(self.config, self.tls, self.node_id, tags);
         let start = agent_gossip::start(self.env.clone(), settings);
         let lan = result_of(self.env.threads.spawn_timer(start)).await?;
         let versions = Arc::new(Versions::new(self.own_versions));

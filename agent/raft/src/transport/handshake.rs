@@ -13,9 +13,14 @@ use uuid::Uuid;
 
 use super::{Error, Purpose, VersionRange, Versions};
 use agent_env::{BoxStream, Net};
+use agent_types::access::STRANGER_REMEDY;
 
 /// First bytes of every connection, before the version.
 const MAGIC: [u8; 3] = *b"ccr";
+
+/// Sent instead of the version to an unauthenticated agent at a public address. No cluster ID follows, so an agent that does not
+/// know this byte sees a closed connection.
+const STRANGER: u8 = 0;
 
 /// An open connection, and the version that both sides speak on it.
 pub struct Negotiated {
@@ -45,8 +50,16 @@ pub async fn open(
             let preamble = [a, b, c, version, purpose as u8];
             stream.write_all(&preamble).await?;
             stream.flush().await?;
-            if !is_confirmed(&mut stream).await? {
-                continue;
+            match read_confirmation(&mut stream).await? {
+                None => continue,
+                Some(STRANGER) => {
+                    versions.report_refusal(address);
+                    let why = format!(
+                        "the server refuses unauthenticated agents at public addresses: {STRANGER_REMEDY}"
+                    );
+                    return Err(io::Error::other(why));
+                }
+                Some(_) => {}
             }
             let cluster = Uuid::from_u128(stream.read_u128().await?);
             // Raft connections need no check here: Raft messages name their cluster, and the receiver reports a mismatch.
@@ -66,12 +79,12 @@ pub async fn open(
         .map_err(|source| Error::Connect { address, source })
 }
 
-/// Waits until the server confirms the version of a connection. False if it closes the connection instead.
-async fn is_confirmed(stream: &mut BoxStream) -> io::Result<bool> {
+/// Waits until the server confirms the version of a connection. `None` if it closes the connection instead.
+async fn read_confirmation(stream: &mut BoxStream) -> io::Result<Option<u8>> {
     match stream.read_u8().await {
-        Ok(_) => Ok(true),
+        Ok(byte) => Ok(Some(byte)),
         Err(error) => match error.kind() {
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => Ok(false),
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => Ok(None),
             _ => Err(error),
         },
     }
@@ -105,13 +118,7 @@ pub async fn accept(
     own: VersionRange,
     cluster: Option<Uuid>,
 ) -> Result<(Negotiated, Purpose), Error> {
-    let mut preamble = [0; 5];
-    let read = stream.read_exact(&mut preamble).await;
-    read.map_err(|e| Error::Protocol(format!("no preamble: {e}")))?;
-    let [magic @ .., version, purpose] = preamble;
-    if magic != MAGIC {
-        return Err(Error::Protocol(format!("unknown preamble {preamble:?}")));
-    }
+    let (version, purpose) = read_preamble(&mut stream).await?;
     if !own.contains(version) {
         let found = VersionRange::only(version);
         return Err(Error::Version { found, own });
@@ -121,6 +128,28 @@ pub async fn accept(
     stream.write_all(&answer).await.map_err(Error::Lost)?;
     stream.flush().await.map_err(Error::Lost)?;
     Ok((Negotiated { stream, version }, purpose))
+}
+
+/// Reads the start of an accepted connection, and tells the agent that its public address is refused. Has no timeout.
+///
+/// # Errors
+/// The other side is not an agent, or has closed the connection.
+pub async fn refuse_stranger(mut stream: BoxStream) -> Result<(), Error> {
+    read_preamble(&mut stream).await?;
+    stream.write_u8(STRANGER).await.map_err(Error::Lost)?;
+    stream.flush().await.map_err(Error::Lost)
+}
+
+/// Reads the version and the purpose of a connection.
+async fn read_preamble(stream: &mut BoxStream) -> Result<(u8, u8), Error> {
+    let mut preamble = [0; 5];
+    let read = stream.read_exact(&mut preamble).await;
+    read.map_err(|e| Error::Protocol(format!("no preamble: {e}")))?;
+    let [magic @ .., version, purpose] = preamble;
+    if magic != MAGIC {
+        return Err(Error::Protocol(format!("unknown preamble {preamble:?}")));
+    }
+    Ok((version, purpose))
 }
 
 #[cfg(test)]

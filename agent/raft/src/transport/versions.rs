@@ -24,6 +24,7 @@ pub struct Versions {
     own: VersionRange,
     announced: OnceLock<Lookup<VersionRange>>,
     clusters: OnceLock<Lookup<Uuid>>,
+    on_refusal: OnceLock<Box<dyn Fn(SocketAddr) + Send + Sync>>,
 }
 
 impl Default for Versions {
@@ -39,6 +40,7 @@ impl Versions {
             own,
             announced: OnceLock::new(),
             clusters: OnceLock::new(),
+            on_refusal: OnceLock::new(),
         }
     }
 
@@ -62,6 +64,19 @@ impl Versions {
         lookup: impl Fn(SocketAddr) -> Option<Uuid> + Send + Sync + 'static,
     ) {
         let _ = self.clusters.set(Box::new(lookup));
+    }
+
+    /// Sets the function that is told the address of a server that refuses this agent's public address. Only the first call has
+    /// an effect.
+    pub fn set_refusal_handler(&self, handler: impl Fn(SocketAddr) + Send + Sync + 'static) {
+        let _ = self.on_refusal.set(Box::new(handler));
+    }
+
+    /// Reports that the server at `address` refuses this agent's public address.
+    pub(super) fn report_refusal(&self, address: SocketAddr) {
+        if let Some(handler) = self.on_refusal.get() {
+            handler(address);
+        }
     }
 
     /// The cluster that the server at `address` must belong to; `None` if any will do.

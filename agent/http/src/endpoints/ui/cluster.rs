@@ -19,6 +19,7 @@ use agent_node::diagnosis::observed::{last_contact, member, quorum, servers};
 use agent_node::diagnosis::{problems, restarting, survivor};
 use agent_rpc::{ServerActivity, StateUsage};
 use agent_state::{HistoryEntry, HistoryEvent, RunStage};
+use agent_types::access::Access;
 use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
 
 /// Timeout for collecting `?activity`.
@@ -62,6 +63,8 @@ struct Overview<'a> {
     servers: Vec<ServerView<'a>>,
     catalog: Option<CatalogHealth>,
     state: Option<&'a StateUsage>,
+    /// Null if the response describes another datacenter.
+    access: Option<&'a Access>,
     problems: Vec<Problem>,
     /// Only if the quorum is lost, and the logs of all remaining servers were compared.
     survivor: Option<Survivor>,
@@ -158,6 +161,7 @@ impl<'a> Overview<'a> {
                 .collect(),
             catalog: observed.catalog,
             state: observed.state_usage.as_ref(),
+            access: observed.access.as_ref(),
             survivor: survivor(observed, servers),
             problems: problems(observed, servers, unix_ms),
             certificates: certificates(observed),
