@@ -11,7 +11,10 @@ use super::consul::{Consul, has_start_join};
 use super::invocation::{Invocation, consul_pid};
 use crate::{Failure, validate};
 use agent_acl::DefaultPolicy;
+use agent_client::{AgentMember, MemberStatus};
 use agent_config::Config;
+use agent_types::access::STRANGER_REMEDY;
+use agent_types::cidr;
 use process::Process;
 
 mod certificates;
@@ -97,6 +100,11 @@ async fn check_process(
     findings
         .warnings
         .extend(tls.defect().map(|defect| defect.to_string()));
+    let has_key = consul.about["Stats"]["serf_lan"]["encrypted"] == "true";
+    if !has_key && !tls.verifies_agents() && config.serf_lan_allowed_cidrs.is_empty() {
+        let members = consul.client.members().await.unwrap_or_default();
+        findings.errors.extend(public_member_error(&members));
+    }
     certificates::check_rpc(consul, config, &tls, findings).await?;
     certificates::check_apis(config, &tls, &process.connected_ports, findings).await
 }
@@ -123,6 +131,22 @@ fn restart_warnings(config: &Config, about: &Value) -> Vec<String> {
         );
     }
     warnings
+}
+
+/// Returns an error message if a cluster without a secret would refuse one of these members. Agents of one machine accept each
+/// other at any address.
+fn public_member_error(members: &[AgentMember]) -> Option<String> {
+    let mut alive = members
+        .iter()
+        .filter(|member| member.status == MemberStatus::Alive);
+    let is_public = |member: &&AgentMember| member.addr.parse().is_ok_and(|ip| !cidr::is_private(ip));
+    let public = alive.clone().find(is_public)?;
+    alive.any(|member| member.addr != public.addr).then(|| {
+        format!(
+            "After the swap, agents at public addresses are refused, such as {} at {}. First {STRANGER_REMEDY}.",
+            public.name, public.addr
+        )
+    })
 }
 
 async fn servers_have_acls(consul: &Consul) -> bool {
@@ -204,6 +228,20 @@ mod tests {
                 "{flags}"
             );
             assert!(config.acl.enabled || restart_warnings(&config, &json!({})).is_empty());
+        }
+    }
+
+    #[test]
+    fn takeover_check_finds_members_that_a_cluster_without_a_secret_would_refuse() {
+        for (members, is_refused) in [
+            ([("10.0.0.1", 1), ("203.0.113.2", 1)], true),
+            ([("10.0.0.1", 1), ("203.0.113.2", 3)], false),
+            ([("10.0.0.1", 1), ("10.0.0.2", 1)], false),
+            ([("203.0.113.2", 1), ("203.0.113.2", 1)], false),
+        ] {
+            let members = members.map(|(addr, status)| json!({"Name": "a", "Addr": addr, "Status": status}));
+            let members: Vec<AgentMember> = serde_json::from_value(json!(members)).unwrap();
+            assert_eq!(public_member_error(&members).is_some(), is_refused, "{members:?}");
         }
     }
 
