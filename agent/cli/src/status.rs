@@ -36,7 +36,8 @@ const REPAIRS_MAX: usize = 3;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The advice to print if a request without a token is refused.
-const WITHOUT_TOKEN: &str = "Give a token with operator:read: set CONSUL_HTTP_TOKEN, or use -token or -token-file.";
+const WITHOUT_TOKEN: &str =
+    "Give a token with operator:read: set CONSUL_HTTP_TOKEN, or use -token or -token-file.";
 
 /// The advice to print if the agent may have refused a valid token.
 const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent cannot reach such a server, run the command on that server. If no such server is alive, use the token in acl.tokens.agent_recovery; the agent loads it from the configuration on SIGHUP.";

@@ -122,7 +122,8 @@ impl Shared {
         if self.settings.trusts(source) {
             return true;
         }
-        let is_there = |member: &Arc<Member>| member.addr.ip() == source && is_active(member.status);
+        let is_there =
+            |member: &Arc<Member>| member.addr.ip() == source && is_active(member.status);
         self.settings.has_secret()
             && (self.proofs.extend(source) || self.members.load().iter().any(is_there))
     }

@@ -184,9 +184,8 @@ pub(super) async fn start_speaking(
     damaged: Arc<Notify>,
 ) -> Result<Node, StartError> {
     let threads = env.threads.clone();
-    let join = move |env, config, lan| {
-        result_of(threads.spawn_timer(start_gossip(env, config, lan)))
-    };
+    let join =
+        move |env, config, lan| result_of(threads.spawn_timer(start_gossip(env, config, lan)));
     start_with(own_versions, env, config, raft_runtime, damaged, join).await
 }
 
@@ -558,7 +557,12 @@ async fn start_raft(
     Ok((listener, consensus.await?))
 }
 
-fn gossip_settings(config: &Config, tls: &Arc<Tls>, id: Uuid, tags: Tags) -> agent_gossip::Settings {
+fn gossip_settings(
+    config: &Config,
+    tls: &Arc<Tls>,
+    id: Uuid,
+    tags: Tags,
+) -> agent_gossip::Settings {
     let times = config.gossip_lan;
     let name = config.node_name.clone();
     let snapshot = config.data_dir.join(LAN_SNAPSHOT);

@@ -20,7 +20,10 @@ pub fn is_private(ip: IpAddr) -> bool {
     match ip.to_canonical() {
         IpAddr::V4(ip) => {
             // 100.64.0.0/10, 198.18.0.0/15 and 240.0.0.0/4 are not routed on the internet, and serve as VPN and pod networks.
-            let is_reserved = matches!(ip.octets(), [100, 64..=127, ..] | [198, 18 | 19, ..] | [240..=255, ..]);
+            let is_reserved = matches!(
+                ip.octets(),
+                [100, 64..=127, ..] | [198, 18 | 19, ..] | [240..=255, ..]
+            );
             ip.is_loopback() || ip.is_private() || ip.is_link_local() || is_reserved
         }
         IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),

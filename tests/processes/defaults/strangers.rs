@@ -36,7 +36,9 @@ impl Network {
         ip("route add default dev switch");
         let machine = |name: &str, address: Ipv4Addr| {
             ip(&format!("netns add {name}"));
-            ip(&format!("link add name {name} up master switch type veth peer name eth0 netns {name}"));
+            ip(&format!(
+                "link add name {name} up master switch type veth peer name eth0 netns {name}"
+            ));
             ip(&format!("-n {name} link set lo up"));
             ip(&format!("-n {name} link set eth0 up"));
             ip(&format!("-n {name} addr add {address}/24 dev eth0"));
@@ -47,7 +49,9 @@ impl Network {
         };
         let server = machine("server", address);
         let member = machine("client", MEMBER);
-        ip(&format!("-n client addr add {MEMBER_ADVERTISED}/24 dev eth0"));
+        ip(&format!(
+            "-n client addr add {MEMBER_ADVERTISED}/24 dev eth0"
+        ));
         Self {
             server,
             member,
@@ -58,7 +62,8 @@ impl Network {
     }
 
     fn start_server(&mut self, flags: &[&str]) {
-        self.server.start(&[&["-server", "-bootstrap"], flags].concat());
+        self.server
+            .start(&[&["-server", "-bootstrap"], flags].concat());
         self.server.wait_for_leader();
         self.server.put("/v1/kv/password", "secret");
     }
@@ -131,19 +136,26 @@ fn tls_flag(folder: &Path, role: &str) -> String {
 fn create(folder: &Path, words: &[&str]) {
     let mut command = Command::new(binary("agent"));
     let output = command.arg("tls").args(words).current_dir(folder).output();
-    assert!(output.expect("the agent runs").status.success(), "{words:?}");
+    assert!(
+        output.expect("the agent runs").status.success(),
+        "{words:?}"
+    );
 }
 
 #[test]
 #[ignore = "make test-e2e"]
 fn public_address_is_refused_until_its_network_is_listed() {
-    if !in_own_network("defaults::strangers::public_address_is_refused_until_its_network_is_listed") {
+    if !in_own_network("defaults::strangers::public_address_is_refused_until_its_network_is_listed")
+    {
         return;
     }
     let mut network = Network::with_server_at(PRIVATE);
     network.start_server(&[]);
     let status = network.server.cli(&["status"]).stdout;
-    assert!(status.contains("join: any agent in a private network; write: anyone"), "{status}");
+    assert!(
+        status.contains("join: any agent in a private network; write: anyone"),
+        "{status}"
+    );
 
     assert_names_remedies(&network.assert_stranger_is_refused());
     for agent in [&network.server, &network.stranger] {

@@ -187,13 +187,40 @@ fn the_service_file_passes_systemd_analyze_verify() {
 }
 
 #[test]
-fn the_example_configuration_is_valid() {
+fn the_example_configuration_is_valid_once_it_has_a_key_and_certificates() {
     let folder = tempfile::tempdir().expect("room");
-    let address = folder.path().join("address.hcl");
-    fs::write(&address, "bind_addr = \"127.0.0.1\"").expect("a new file");
-    let example = source_path("deploy/debian/agent.hcl");
-    let files = [&example, &address].map(|path| path.to_str().expect("text"));
-    run("agent", &["validate", files[0], files[1]]).success();
+    let path = folder.path().to_str().expect("text");
+    let example = fs::read_to_string(source_path("deploy/debian/agent.hcl")).expect("a file");
+    let example = example.replace("/etc/consulcluster-agent", path) + "bind_addr = \"127.0.0.1\"";
+    let validate = |text: &str| {
+        fs::write(folder.path().join("agent.hcl"), text).expect("room");
+        run("agent", &["validate", path])
+    };
+    let refusal = validate(&example).failure();
+    assert!(refusal.contains("encrypt"), "{refusal}");
+
+    for words in ["tls ca create", "tls cert create -server"] {
+        let mut command = Command::new(tests::binary("agent"));
+        output_of(command.args(words.split(' ')).current_dir(path));
+    }
+    let key = run("agent", &["keygen"]).success();
+    validate(&example.replace("OUTPUT OF agent keygen", key.trim())).success();
+}
+
+/// The tests of the manual run the recipe, so they also cover the example.
+#[test]
+fn the_example_configuration_has_the_settings_of_the_secure_recipe() {
+    let read = |path| fs::read_to_string(source_path(path)).expect("a file");
+    let settings = |text: &str| -> Vec<String> {
+        let own = ["#", "retry_join", "encrypt", "addresses"];
+        let lines = text.lines().filter(|line| !line.is_empty());
+        let shared = lines.filter(|line| !own.iter().any(|start| line.starts_with(start)));
+        shared.map(str::to_owned).collect()
+    };
+    let page = read("docs/start/three-machines.md");
+    let (_, rest) = page.split_once("cat > agent.hcl <<END").expect("a recipe");
+    let (recipe, _) = rest.split_once("\nEND").expect("an end");
+    assert_eq!(settings(&read("deploy/debian/agent.hcl")), settings(recipe));
 }
 
 /// The same sources produce the same files, so that anyone can verify a release.

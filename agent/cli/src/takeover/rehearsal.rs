@@ -139,7 +139,8 @@ fn public_member_error(members: &[AgentMember]) -> Option<String> {
     let mut alive = members
         .iter()
         .filter(|member| member.status == MemberStatus::Alive);
-    let is_public = |member: &&AgentMember| member.addr.parse().is_ok_and(|ip| !cidr::is_private(ip));
+    let is_public =
+        |member: &&AgentMember| member.addr.parse().is_ok_and(|ip| !cidr::is_private(ip));
     let public = alive.clone().find(is_public)?;
     alive.any(|member| member.addr != public.addr).then(|| {
         format!(
@@ -239,9 +240,14 @@ mod tests {
             ([("10.0.0.1", 1), ("10.0.0.2", 1)], false),
             ([("203.0.113.2", 1), ("203.0.113.2", 1)], false),
         ] {
-            let members = members.map(|(addr, status)| json!({"Name": "a", "Addr": addr, "Status": status}));
+            let members =
+                members.map(|(addr, status)| json!({"Name": "a", "Addr": addr, "Status": status}));
             let members: Vec<AgentMember> = serde_json::from_value(json!(members)).unwrap();
-            assert_eq!(public_member_error(&members).is_some(), is_refused, "{members:?}");
+            assert_eq!(
+                public_member_error(&members).is_some(),
+                is_refused,
+                "{members:?}"
+            );
         }
     }
 

@@ -36,9 +36,16 @@ fn refused_others(observed: &ClusterObservations) -> Option<Problem> {
     );
     let steps = vec![
         remedy("If they belong to this cluster"),
-        Step::manual("Otherwise, block them in the firewall. This warning ends a minute after their last attempt."),
+        Step::manual(
+            "Otherwise, block them in the firewall. This warning ends a minute after their last attempt.",
+        ),
     ];
-    Some(Problem::new(Kind::PublicAddress, Severity::Warning, what, steps))
+    Some(Problem::new(
+        Kind::PublicAddress,
+        Severity::Warning,
+        what,
+        steps,
+    ))
 }
 
 fn remedy(condition: &str) -> Step {
