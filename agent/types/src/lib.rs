@@ -18,6 +18,7 @@ pub mod go_bool;
 pub mod go_hash;
 pub mod go_json;
 mod gossip_key;
+pub mod key;
 pub mod live_keys;
 pub mod name;
 pub mod pem;
