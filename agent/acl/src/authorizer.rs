@@ -5,6 +5,7 @@ use std::ops::Bound::{Included, Unbounded};
 
 use super::{Access, Resource, Rules};
 use agent_state::name::fold;
+use agent_types::key::{has_extra_slashes, without_extra_slashes};
 
 /// The default policy, for resources that no rule matches. The stricter policy compares as greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +48,10 @@ pub struct Authorizer {
     /// The same rules with lower-case names. Only has entries for resources whose names ignore case, and only if one of their
     /// rules has an upper-case letter.
     folded: BTreeMap<Resource, Names>,
+    /// The key rules without extra slashes. Only set if one of them has such slashes.
+    normalized_keys: Option<Names>,
+    /// The lowest access level of any key rule. No spelling of a key can restrict access up to this level.
+    lowest_key_grant: Option<Access>,
 }
 
 impl Authorizer {
@@ -84,8 +89,13 @@ impl Authorizer {
         let folded = caseless
             .filter_map(|(resource, names)| Some((*resource, names.folded()?)))
             .collect();
+
+        let keys = resources.get(&Resource::Key);
+        let key_grants = keys.into_iter().flat_map(Names::all).map(|(_, _, grant)| grant);
         Self {
             default,
+            normalized_keys: keys.and_then(Names::normalized),
+            lowest_key_grant: key_grants.min().unwrap_or(Some(Access::Write)),
             resources,
             folded,
         }
@@ -104,6 +114,7 @@ impl Authorizer {
     ///
     /// A rule that restricts access also applies to other spellings of the name that have no exact rule, because the catalog
     /// ignores case. A rule that grants access is case-sensitive, because names in mesh certificates are case-sensitive.
+    /// Likewise, a key rule restricts access whichever extra slashes the rule or the key has, and grants only as it is spelt.
     ///
     /// For an intention with destination `*`, reading needs access to any destination, writing to all of them.
     pub fn allows(&self, resource: Resource, name: &str, access: Access) -> bool {
@@ -118,6 +129,10 @@ impl Authorizer {
         let names = self.resources.get(&resource);
         if !self.allows_by(names, resource, name, access) {
             return false;
+        }
+        if resource == Resource::Key {
+            let allows = |names| self.allows_by(Some(names), resource, &without_extra_slashes(name), access);
+            return self.normalized_rules(name, access).is_none_or(allows);
         }
 
         let has_capitals = || self.folded.contains_key(&resource) || fold(name) != name;
@@ -138,6 +153,17 @@ impl Authorizer {
             .get(&resource)
             .or_else(|| self.resources.get(&resource));
         self.allows_by(names, resource, &fold(name), access)
+    }
+
+    /// The rules that must also allow access to `key` without its extra slashes. `None` if they cannot change the result.
+    fn normalized_rules(&self, key: &str, access: Access) -> Option<&Names> {
+        if is_granted(self.lowest_key_grant, access) {
+            return None;
+        }
+        match &self.normalized_keys {
+            None if has_extra_slashes(key) => self.resources.get(&Resource::Key),
+            normalized => normalized.as_ref(),
+        }
     }
 
     fn allows_by(
@@ -162,6 +188,14 @@ impl Authorizer {
         let Some(names) = self.resources.get(&resource) else {
             return self.allows_by_default(resource);
         };
+        if !self.allows_below_by(names, resource, prefix, access) {
+            return false;
+        }
+        let allows = |names| self.allows_below_by(names, resource, &without_extra_slashes(prefix), access);
+        resource != Resource::Key || self.normalized_rules(prefix, access).is_none_or(allows)
+    }
+
+    fn allows_below_by(&self, names: &Names, resource: Resource, prefix: &str, access: Access) -> bool {
         let covering = names.longest_prefix(prefix);
         let is_covered = covering.map_or_else(
             || self.allows_by_default(resource),
@@ -208,18 +242,40 @@ impl Names {
         *merged = merged.zip(grant).map(|(old, new)| old.max(new));
     }
 
+    /// Each rule's name, whether it is a prefix, and its access level.
+    fn all(&self) -> impl Iterator<Item = (&str, bool, Option<Access>)> {
+        let exact = self.exact.iter().map(|(name, grant)| (&**name, false, *grant));
+        let prefixes = self.prefixes.iter();
+        exact.chain(prefixes.map(|(name, grant)| (&**name, true, *grant)))
+    }
+
     /// Returns the rules with lower-case names, or `None` if all names are already in lower case.
     fn folded(&self) -> Option<Self> {
-        let exact = self.exact.iter().map(|rule| (rule, false));
-        let all = exact.chain(self.prefixes.iter().map(|rule| (rule, true)));
-        if all.clone().all(|((name, _), _)| fold(name) == **name) {
+        if self.all().all(|(name, ..)| fold(name) == name) {
             return None;
         }
         let mut folded = Self::default();
-        for ((name, grant), is_prefix) in all {
-            folded.add(&fold(name), is_prefix, *grant);
+        for (name, is_prefix, grant) in self.all() {
+            folded.add(&fold(name), is_prefix, grant);
         }
         Some(folded)
+    }
+
+    /// Returns the rules without extra slashes, or `None` if no name has any.
+    fn normalized(&self) -> Option<Self> {
+        if !self.all().any(|(name, ..)| has_extra_slashes(name)) {
+            return None;
+        }
+        let mut normalized = Self::default();
+        for (spelt, is_prefix, grant) in self.all() {
+            let name = without_extra_slashes(spelt);
+            // Beside a rule for "", a denial of "/" is about the keys that start with a slash. It must not deny all keys.
+            let is_root_denial = is_prefix && name.is_empty() && !spelt.is_empty() && grant.is_none();
+            if !(is_root_denial && self.prefixes.contains_key("")) {
+                normalized.add(&name, is_prefix, grant);
+            }
+        }
+        Some(normalized)
     }
 
     /// The rule that applies to a name.
@@ -323,6 +379,55 @@ mod tests {
             "by default"
         );
         assert!(authorizer.allows_any(Resource::Key, Write));
+    }
+
+    #[test]
+    fn key_rule_restricts_with_any_extra_slashes_and_grants_only_as_spelt() {
+        let text = r#"key_prefix "" { policy = "write" }
+            key_prefix "/a/" { policy = "deny" }
+            key_prefix "a/open/" { policy = "write" }
+            key "b//x" { policy = "read" }"#;
+        let plain = r#"key_prefix "" { policy = "write" } key_prefix "a/b/" { policy = "deny" }"#;
+        let granting = r#"key_prefix "/" { policy = "write" } key_prefix "a/" { policy = "read" }"#;
+        for (rules, key, access, wanted) in [
+            (text, "a/x", Read, false),
+            (text, "//a/x", Read, false),
+            (text, "a/open/x", Write, true),
+            (text, "b/x", Write, false),
+            (text, "b/x", Read, true),
+            (text, "/c", Write, true),
+            (plain, "/a/b/x", Read, false),
+            (plain, "a//b/x", Read, false),
+            (plain, "a//c", Write, true),
+            (granting, "x", Read, false),
+            (granting, "/x", Write, true),
+            (granting, "/a/x", Write, false),
+        ] {
+            let authorizer = by(&[rules], DefaultPolicy::Deny);
+            assert_eq!(authorizer.allows(Resource::Key, key, access), wanted, "{key}: {rules}");
+        }
+        for (rules, prefix, wanted) in [
+            (text, "a", false),
+            (text, "b/", false),
+            (text, "c/", true),
+            (plain, "/", false),
+            (plain, "a//", false),
+            (plain, "/c/", true),
+            (granting, "x", false),
+        ] {
+            let authorizer = by(&[rules], DefaultPolicy::Deny);
+            assert_eq!(authorizer.allows_below(Resource::Key, prefix, Write), wanted, "{prefix}: {rules}");
+        }
+    }
+
+    #[test]
+    fn denial_of_the_prefix_slash_covers_all_keys_unless_the_empty_prefix_has_a_rule() {
+        let slash = r#"key_prefix "/" { policy = "deny" }"#;
+        assert!(!by(&[slash], DefaultPolicy::Allow).allows(Resource::Key, "a", Read));
+
+        let both = by(&[slash, r#"key_prefix "" { policy = "write" }"#], DefaultPolicy::Deny);
+        assert!(both.allows(Resource::Key, "a", Write));
+        assert!(!both.allows(Resource::Key, "/a", Read));
     }
 
     #[test]
