@@ -5,6 +5,8 @@ use std::fmt;
 use super::{Access, Resource};
 use agent_types::document::{self, Entry, Node, Position, Value};
 
+mod mistakes;
+
 /// Maximum size of a policy in bytes.
 pub const RULES_BYTES_MAX: usize = 512 * 1024;
 
@@ -28,9 +30,13 @@ pub struct Rules {
     pub(super) rules: Vec<Rule>,
     /// Warnings about ignored parts of the policy, up to `WARNINGS_MAX`.
     ignored: Vec<Invalid>,
+    /// The first ignored part that would have restricted access.
+    mistake: Option<Invalid>,
+    /// The ignored rules for Consul Enterprise's default namespace and partition.
+    scoped: Vec<(Position, Rule)>,
 }
 
-/// A syntax error in a policy, with its position.
+/// An error in a policy, with its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invalid {
     at: Option<Position>,
@@ -86,7 +92,7 @@ impl Rules {
         Ok(rules)
     }
 
-    /// The parts of the policy that are ignored, as Consul ignores them: misspelt names, and rules of Consul Enterprise.
+    /// The parts of the policy that have no effect: misspelt names, and rules of Consul Enterprise. See also [`Rules::refusal`].
     pub fn warnings(&self) -> &[Invalid] {
         &self.ignored
     }
@@ -115,14 +121,6 @@ const NAMES: [(&str, Resource); 13] = [
     ("session", Resource::Session),
 ];
 
-/// Resources of Consul Enterprise, for a clearer warning.
-const ENTERPRISE: [&str; 4] = [
-    "namespace",
-    "namespace_prefix",
-    "partition",
-    "partition_prefix",
-];
-
 fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
     // Names of resources match in any case, as in Consul.
     let key = entry.key.to_ascii_lowercase();
@@ -134,12 +132,7 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
         .iter()
         .find(|(other, resource)| *other == name && (!is_prefix || resource.is_named()));
     let Some(&(_, resource)) = found else {
-        let text = if ENTERPRISE.contains(&key.as_str()) {
-            format!("{key:?} rules need Consul Enterprise, and are ignored")
-        } else {
-            format!("unknown resource {:?} is ignored", entry.key)
-        };
-        rules.ignore(entry.at, text);
+        mistakes::unknown_resource(entry, rules);
         return Ok(());
     };
 
@@ -228,21 +221,29 @@ fn block(
 
     let mut policy = None;
     let mut intentions = None;
+    let mut unknown = Vec::new();
     for entry in entries {
-        match entry.key.to_ascii_lowercase().as_str() {
-            "policy" => policy = Some(grant(resource, &entry.node)?),
+        let (slot, level) = match entry.key.to_ascii_lowercase().as_str() {
+            "policy" => (&mut policy, grant(resource, &entry.node)?),
             "intentions" if matches!(resource, Resource::Service | Resource::Identity) => {
-                if !is_unset(&entry.node) {
-                    intentions = Some(grant(Resource::Intention, &entry.node)?);
+                if is_unset(&entry.node) {
+                    continue;
                 }
+                (&mut intentions, grant(Resource::Intention, &entry.node)?)
             }
             _ => {
-                let key = &entry.key;
-                let resource = resource.name();
-                let text =
-                    format!("unknown key {key:?} in the rule for {resource} {name:?} is ignored");
-                rules.ignore(entry.at, text);
+                unknown.push(entry);
+                continue;
             }
+        };
+        // As in Consul, the last value wins.
+        if slot.replace(level).is_some_and(|earlier| earlier < level) {
+            let text = format!(
+                "{} is set more than once in the rule for {} {name:?}, and the stricter value would be ignored: keep only one",
+                entry.key,
+                resource.name()
+            );
+            rules.refuse(entry.at, text);
         }
     }
     let Some(policy) = policy else {
@@ -252,20 +253,27 @@ fn block(
         ));
     };
 
-    let mut add = |resource, grant| {
+    let rule = Rule {
+        resource,
+        name: name.into(),
+        is_prefix,
+        grant: policy,
+    };
+    // Access to a service implies read access to its intentions.
+    let intentions = intentions.unwrap_or(policy.map(|_| Access::Read));
+    mistakes::check_name(&rule, node, rules);
+    for entry in unknown {
+        mistakes::unknown_key(entry, &rule, intentions, rules);
+    }
+
+    rules.rules.push(rule);
+    if resource == Resource::Service {
         rules.rules.push(Rule {
-            resource,
+            resource: Resource::Intention,
             name: name.into(),
             is_prefix,
-            grant,
+            grant: intentions,
         });
-    };
-    add(resource, policy);
-    match (resource, intentions) {
-        (Resource::Service, Some(grant)) => add(Resource::Intention, grant),
-        // Access to a service implies read access to its intentions.
-        (Resource::Service, None) => add(Resource::Intention, policy.map(|_| Access::Read)),
-        _ => {}
     }
     Ok(())
 }
@@ -321,6 +329,13 @@ mod tests {
             "service": {"web": {"policy": "read", "intentions": null}}}"#;
         let without = Rules::parse(r#"service "web" { policy = "read" }"#).unwrap();
         assert_eq!(Rules::parse(with_nulls).unwrap(), without);
+    }
+
+    #[test]
+    fn json_rules_may_have_trailing_commas() {
+        let json = r#"{"key": [{"a": {"policy": "read",},},],}"#;
+        assert_eq!(Rules::parse(json), Rules::parse(r#"key "a" { policy = "read" }"#));
+        assert!(Rules::parse(r#"{"key": [,]}"#).is_err());
     }
 
     #[test]

@@ -128,7 +128,6 @@ impl Io<'_> {
     pub(crate) fn warn_of(&mut self, response: &agent_client::Response) {
         for header in [
             "X-Consul-Config-Warning",
-            "X-Consul-Body-Warning",
             "X-Consul-Usage-Warning",
         ] {
             let values = response.headers.get_all(header).iter();

@@ -57,6 +57,8 @@ pub(crate) fn request(kind: Kind, write: &Write<'_>) -> Request {
     let path_of = |object: &Object| format!("{collection}/{}", escape_path(&object.id));
     // Config entries and the catalog have one request for creating and changing.
     let is_upsert = matches!(kind, Kind::ConfigEntries | Kind::Intentions | Kind::Nodes);
+    // A stored policy is copied as it is, even if it would be refused as a new one. Consul ignores the parameter.
+    let query = if kind == Kind::Policies { "?migrate" } else { "" };
     match write.action {
         Action::Change { old, .. } if is_upsert => Request::put(collection, &old.value),
         Action::Create(object) => {
@@ -70,14 +72,14 @@ pub(crate) fn request(kind: Kind, write: &Write<'_>) -> Request {
                     Method::POST,
                     format!("{collection}?id={}", escape_path(&object.id)),
                 ),
-                _ => (Method::PUT, collection.to_owned()),
+                _ => (Method::PUT, format!("{collection}{query}")),
             };
             Request {
                 is_repeatable: is_upsert,
                 ..Request::new(method, path, body.to_string())
             }
         }
-        Action::Change { old, new } => Request::put(&path_of(new), &old.value),
+        Action::Change { old, new } => Request::put(&(path_of(new) + query), &old.value),
         Action::Delete(object) if kind == Kind::Nodes => {
             Request::put("/v1/catalog/deregister", &deregistration(&object.value))
         }

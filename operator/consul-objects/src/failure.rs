@@ -79,7 +79,10 @@ fn is_invalid(declared: &Declared) -> bool {
     let body = &declared.content.body;
     match declared.kind {
         ObjectKind::ConfigEntry => entries::read(body.clone()).is_err(),
-        ObjectKind::Policy => Rules::parse(body["Rules"].as_str().unwrap_or_default()).is_err(),
+        ObjectKind::Policy => {
+            let rules = Rules::parse(body["Rules"].as_str().unwrap_or_default());
+            !rules.is_ok_and(|rules| rules.refusal().is_none())
+        }
         ObjectKind::Role | ObjectKind::Token | ObjectKind::AuthMethod => false,
     }
 }

@@ -223,7 +223,7 @@ fn record(
             .map(|token| token::token_record(declared, token))
             .filter(|record| *record != declared.token_record),
         renewal: token.and_then(token::renewal_time),
-        verdict: verdict.unwrap_or_else(Verdict::synced),
+        verdict: verdict.unwrap_or_else(|| Verdict::synced(declared)),
     };
     Plan {
         needs_finalizer: Some(deletes_object(declared)),

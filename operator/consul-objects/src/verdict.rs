@@ -5,8 +5,11 @@ use std::time::Duration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
+use super::{Declared, ObjectKind};
+use agent_acl::Rules;
 use operator_api::crd::condition;
 use operator_api::readiness::{DEADLINE, Readiness};
+use operator_plan::problem::one_line;
 
 /// Reconcile interval of a synced resource. Polling is needed because agents do not report changes.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -41,8 +44,17 @@ impl Verdict {
         }
     }
 
-    pub(super) fn synced() -> Self {
-        let message = "the object in Consul matches the spec";
+    /// The verdict for an object that matches its spec. For a policy, the message names the rules that have no effect.
+    pub(super) fn synced(declared: &Declared) -> Self {
+        let mut message = "the object in Consul matches the spec".to_owned();
+        if declared.kind == ObjectKind::Policy {
+            let text = declared.content.body["Rules"].as_str().unwrap_or_default();
+            let rules = Rules::parse(text).unwrap_or_default();
+            let warnings: Vec<_> = rules.warnings().iter().map(ToString::to_string).collect();
+            if !warnings.is_empty() {
+                message = format!("{message}, but {}", one_line(&warnings.join("; ")));
+            }
+        }
         Self::new(Readiness::Ready, "Synced", message)
     }
 

@@ -217,6 +217,7 @@ fn specific(route: Route, method: &str) -> &'static [&'static str] {
         (Route::Snapshot, _) => &["format", "index-above"],
         (Route::Acl(Acl::Tokens), _) => &["policy", "role", "authmethod", "servicename"],
         (Route::Acl(Acl::Token | Acl::TokenSelf), "GET") => &["expanded"],
+        (Route::Acl(Acl::PolicyCreate | Acl::Policy), "PUT") => &["migrate"],
         (Route::Acl(Acl::Roles), _) => &["policy"],
         (Route::Acl(Acl::BindingRules), _) => &["authmethod"],
         (Route::Unsupported(Unsupported::PeeredServices), _) => &["peer"],

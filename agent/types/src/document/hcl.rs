@@ -2,7 +2,7 @@
 //!
 //! Consul's files are HCL version 1: keys may be quoted, commas between entries are optional, there are no expressions, and
 //! `${` is plain text. Parsers for version 2 refuse such files, for example `node_meta { "rack" = "r1" }`. A file that
-//! starts with a brace is JSON, as in Consul.
+//! starts with a brace is JSON that may have trailing commas, as in Consul.
 
 use super::cursor::{Cursor, MAX_DEPTH, is_blank};
 use super::json;
@@ -14,7 +14,7 @@ pub fn parse(text: &str) -> Result<Node, TreeError> {
     let at = cursor.at();
     skip_space(&mut cursor)?;
     if cursor.peek() == Some('{') {
-        return json::parse(text);
+        return json::parse_with(text, json::TrailingCommas::Allowed);
     }
     let value = Value::Object(entries(&mut cursor, 0)?);
     match cursor.peek() {

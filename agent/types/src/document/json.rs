@@ -1,10 +1,21 @@
-//! The JSON parser. Strict: no comments, no trailing commas.
+//! The JSON parser. It accepts no comments.
 
 use super::cursor::{Cursor, MAX_DEPTH, is_blank};
 use super::tree::{Entry, Node, Position, TreeError, Value};
 
-/// Parses a file. An empty file is an empty object.
+/// Whether a comma may follow the last item of a list or an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TrailingCommas {
+    Allowed,
+    Refused,
+}
+
+/// Parses a file of strict JSON. An empty file is an empty object.
 pub fn parse(text: &str) -> Result<Node, TreeError> {
+    parse_with(text, TrailingCommas::Refused)
+}
+
+pub(super) fn parse_with(text: &str, commas: TrailingCommas) -> Result<Node, TreeError> {
     let mut cursor = Cursor::new(text);
     skip_space(&mut cursor);
     if cursor.peek().is_none() {
@@ -15,7 +26,7 @@ pub fn parse(text: &str) -> Result<Node, TreeError> {
     if cursor.peek() != Some('{') {
         return Err(expected(&cursor, "an object in braces"));
     }
-    let node = value(&mut cursor, 0)?;
+    let node = value(&mut cursor, 0, commas)?;
     skip_space(&mut cursor);
     match cursor.peek() {
         None => Ok(node),
@@ -31,11 +42,11 @@ fn expected(cursor: &Cursor<'_>, wanted: &str) -> TreeError {
     }
 }
 
-/// Skips the whitespace after a comma, and rejects a trailing comma.
-fn skip_to_next(cursor: &mut Cursor<'_>) -> Result<(), TreeError> {
+/// Skips the whitespace after a comma, and checks for a trailing comma.
+fn skip_to_next(cursor: &mut Cursor<'_>, commas: TrailingCommas) -> Result<(), TreeError> {
     skip_space(cursor);
     match cursor.peek() {
-        Some(end @ (']' | '}')) => {
+        Some(end @ (']' | '}')) if commas == TrailingCommas::Refused => {
             Err(cursor.error(format!("trailing comma before {end:?}: remove it")))
         }
         _ => Ok(()),
@@ -46,14 +57,14 @@ fn skip_space(cursor: &mut Cursor<'_>) {
     cursor.take_while(is_blank);
 }
 
-fn value(cursor: &mut Cursor<'_>, depth: usize) -> Result<Node, TreeError> {
+fn value(cursor: &mut Cursor<'_>, depth: usize, commas: TrailingCommas) -> Result<Node, TreeError> {
     if depth > MAX_DEPTH {
         return Err(cursor.error("nested too deeply"));
     }
     let at = cursor.at();
     let value = match cursor.peek() {
-        Some('{') => object(cursor, depth)?,
-        Some('[') => list(cursor, depth)?,
+        Some('{') => object(cursor, depth, commas)?,
+        Some('[') => list(cursor, depth, commas)?,
         Some('"') => Value::String(cursor.string()?),
         Some('-' | '0'..='9') => cursor.number()?,
         _ if cursor.eat_str("true") => Value::Bool(true),
@@ -64,35 +75,29 @@ fn value(cursor: &mut Cursor<'_>, depth: usize) -> Result<Node, TreeError> {
     Ok(Node { at, value })
 }
 
-fn list(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, TreeError> {
+fn list(cursor: &mut Cursor<'_>, depth: usize, commas: TrailingCommas) -> Result<Value, TreeError> {
     cursor.bump();
     let mut nodes = Vec::new();
     skip_space(cursor);
-    if cursor.eat(']') {
-        return Ok(Value::List(nodes));
-    }
-    loop {
-        nodes.push(value(cursor, depth + 1)?);
+    while !cursor.eat(']') {
+        nodes.push(value(cursor, depth + 1, commas)?);
         skip_space(cursor);
         if cursor.eat(']') {
-            return Ok(Value::List(nodes));
+            break;
         }
         if !cursor.eat(',') {
             return Err(expected(cursor, "',' or ']'"));
         }
-        skip_to_next(cursor)?;
+        skip_to_next(cursor, commas)?;
     }
+    Ok(Value::List(nodes))
 }
 
-fn object(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, TreeError> {
+fn object(cursor: &mut Cursor<'_>, depth: usize, commas: TrailingCommas) -> Result<Value, TreeError> {
     cursor.bump();
     let mut entries = Vec::new();
     skip_space(cursor);
-    if cursor.eat('}') {
-        return Ok(Value::Object(entries));
-    }
-
-    loop {
+    while !cursor.eat('}') {
         let at = cursor.at();
         if cursor.peek() != Some('"') {
             return Err(expected(cursor, "a string in double quotes"));
@@ -103,15 +108,16 @@ fn object(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, TreeError> {
             return Err(cursor.expected("':'"));
         }
         skip_space(cursor);
-        let node = value(cursor, depth + 1)?;
+        let node = value(cursor, depth + 1, commas)?;
         entries.push(Entry { key, at, node });
         skip_space(cursor);
         if cursor.eat('}') {
-            return Ok(Value::Object(entries));
+            break;
         }
         if !cursor.eat(',') {
             return Err(expected(cursor, "',' or '}'"));
         }
-        skip_to_next(cursor)?;
+        skip_to_next(cursor, commas)?;
     }
+    Ok(Value::Object(entries))
 }

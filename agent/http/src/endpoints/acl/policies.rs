@@ -130,8 +130,22 @@ pub(super) async fn create<A: Api>(
     let body: Body = decode_body(server, &mut request).await?;
     objects::refuse_id::<AclPolicy>(&body.id)?;
     let policy = body.into_policy(server.random().uuid());
+    check_rules(&request, &policy)?;
     let written = objects::write(server, &request, policy.clone(), 0).await?;
     Ok(with_warning(written.ok_or_else(changed_again)?, &policy))
+}
+
+/// Refuses new rules if a part of them has no effect and would have restricted access. `migrate` is exempt: a policy that is
+/// stored in another cluster must keep its meaning, and its tokens need it.
+fn check_rules(request: &Request, policy: &AclPolicy) -> Result<(), Error> {
+    if request.params.has("migrate") {
+        return Ok(());
+    }
+    // The servers report syntax errors.
+    match Rules::parse(&policy.rules).unwrap_or_default().refusal() {
+        Some(refusal) => Err(Error::bad_request(format!("Invalid Policy: {refusal}"))),
+        None => Ok(()),
+    }
 }
 
 /// Reports rules that have no effect, in the log and in the `X-Consul-ACL-Warning` header.
@@ -171,7 +185,12 @@ pub(super) async fn one<A: Api>(
                 refuse_change(builtin, &policy)?;
                 return Ok(server.json(&request.params, &PolicyView::of(builtin)));
             }
-            let written = objects::replace(server, &request, id, |_| Ok(policy.clone()));
+            let written = objects::replace(server, &request, id, |stored: &AclPolicy| {
+                if stored.rules != policy.rules {
+                    check_rules(&request, &policy)?;
+                }
+                Ok(policy.clone())
+            });
             Ok(with_warning(written.await?, &policy))
         }
         "DELETE" => {
