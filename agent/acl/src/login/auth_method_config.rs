@@ -54,6 +54,8 @@ pub struct Jwt {
     pub issuer: String,
     /// Accepted audiences. Key `BoundAudiences`.
     pub audiences: Vec<String>,
+    /// Whether the JWTs are ID tokens, whose audience [`oidc::Oidc::check_id_token`] compares with the client ID.
+    pub(super) are_id_tokens: bool,
     /// Maps claims to fields. Key `ClaimMappings`.
     pub claims: BTreeMap<String, String>,
     /// Maps list claims to fields. Key `ListClaimMappings`.
@@ -66,13 +68,6 @@ pub struct Jwt {
     pub not_before_leeway: Duration,
     /// Allowed clock skew. Key `ClockSkewLeeway`.
     pub clock_skew: Duration,
-}
-
-impl Jwt {
-    /// Whether the keys are found by OIDC discovery.
-    pub(super) fn uses_discovery(&self) -> bool {
-        matches!(self.source, Source::Remote(Remote::Discovery(_)))
-    }
 }
 
 /// Source of public keys.
@@ -272,6 +267,7 @@ pub(super) fn verification(
         source,
         issuer,
         audiences: given.texts("BoundAudiences")?,
+        are_id_tokens: false,
         claims: given.names("ClaimMappings")?,
         lists: given.names("ListClaimMappings")?,
         algorithms,

@@ -168,9 +168,8 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), BearerError> {
     let said = audiences(claims);
     let found = || said.iter().map(|&audience| audience.to_owned()).collect();
     if settings.audiences.is_empty() {
-        // No audiences are configured. As in Consul, reject a JWT that has one, because it may be meant for another application.
-        // Keys from OIDC discovery are exempt.
-        return if said.is_empty() || settings.uses_discovery() {
+        // No audiences are configured. Reject a JWT that has one, because it may be meant for another application.
+        return if said.is_empty() || settings.are_id_tokens {
             Ok(())
         } else {
             Err(BearerError::UnexpectedAudience(found()))

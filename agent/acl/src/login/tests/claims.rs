@@ -67,6 +67,10 @@ fn issuer_and_audience_must_match_the_bound_values() {
     assert!(said.contains("audience is [\"vault\"]"), "{said}");
     let said = refused(json!({}), claims(json!("x"), json!("y")));
     assert!(said.contains("has no BoundAudiences"), "{said}");
+    let discovery = json!({ "JWKSURL": null, "OIDCDiscoveryURL": "https://x" });
+    assert!(becomes(&discovery, &claims(json!("x"), Value::Null)).is_ok());
+    let said = refused(discovery, claims(json!("x"), json!("y")));
+    assert!(said.contains("has no BoundAudiences"), "{said}");
     assert!(becomes(&json!({}), &claims(json!("x"), Value::Null)).is_ok());
 }
 

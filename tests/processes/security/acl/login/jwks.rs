@@ -184,6 +184,7 @@ fn keys_are_found_by_oidc_discovery() {
     let config = json!({
         "OIDCDiscoveryURL": url, "OIDCDiscoveryCACert": key_server.ca,
         "JWTSupportedAlgs": ["ES256"], "ClaimMappings": { "team": "team" },
+        "BoundAudiences": ["consul"],
     });
     create_method(&http, "ci", &config);
     secret(&log_in(
