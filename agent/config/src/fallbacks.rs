@@ -150,12 +150,12 @@ fn remove_empty_checks(layer: &mut Layer, warnings: &mut Vec<String>) {
     }
 }
 
-/// Removes invalid response headers, which would corrupt every response. A trailing line break in a value is dropped, as in
-/// Consul.
+/// Removes invalid response headers, which would corrupt every response. As in Consul, line breaks in a value become spaces,
+/// so that a content security policy of several lines is still sent.
 fn remove_invalid_headers(layer: &mut Layer, warnings: &mut Vec<String>) {
     let is_token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
     layer.http_config.response_headers.retain(|name, value| {
-        value.truncate(value.trim_end_matches(['\r', '\n']).len());
+        *value = value.trim_end_matches(['\r', '\n']).replace(['\r', '\n'], " ");
         let has_valid_name = !name.is_empty() && name.chars().all(is_token);
         let has_valid_value = value.chars().all(|c| !c.is_control() || c == '\t');
         let is_valid = has_valid_name && has_valid_value;
@@ -200,7 +200,7 @@ mod tests {
             (r#"tls { https { tls_min_version = "TLSv1_1" } }"#, ""),
             (r#"node_name = """#, ""),
             (r#"http_config { response_headers { "a b" = "c" } }"#, ""),
-            (r#"http_config { response_headers { A = "b\nC: d" E = "f\n" } }"#, r#"http_config { response_headers { E = "f" } }"#),
+            (r#"http_config { response_headers { A = "b\u0000" E = "f\nG: h\n" } }"#, r#"http_config { response_headers { E = "f G: h" } }"#),
             (r#"retry_join = ["", "a"]"#, r#"retry_join = ["a"]"#),
             (r#"service { name = "a" check {} }"#, r#"service { name = "a" }"#),
             (r#"services = [{ name = "a" }, { name = "a" }]"#, r#"service { name = "a" }"#),
