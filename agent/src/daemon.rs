@@ -133,6 +133,10 @@ pub(crate) fn run(
 
     let log = startup::retry(|| Log::install(&config.log))?;
     let _flush = FlushOnDrop(log.clone());
+    for sink in &config.audit {
+        let checked = log::audit::check(sink, Env::real().clock.unix_ms());
+        checked.map_err(failed("open the audit log", &sink.path))?;
+    }
     let runtime = startup::retry(agent_env::main_runtime)?;
     // Install the handlers before writing the PID file, which other processes use to send signals.
     let hangups = signals::catch_nonfatal(runtime.handle())?;

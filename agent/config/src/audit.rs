@@ -1,19 +1,17 @@
 //! The block `audit`. Pure.
 //!
-//! Errors in this block only cause warnings, for compatibility with release 0.2.0, whose agents start regardless of the block's
-//! content.
+//! An error in an enabled audit log is fatal, because requests would go unrecorded. The sinks of a disabled one are not checked.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::Deserialize as _;
 
-use super::LogRotation;
-use super::build::{HOUR, path, within};
+use super::build::{HOUR, invalid, path, within};
 use super::entries::items;
-use super::keys::{Effect, Finding};
 use super::layer::{AuditLayer, AuditSinkLayer, Layer, Merge as _, Number};
-use agent_types::document::{Entry, Node, Position, Value};
+use super::{Error, LogRotation};
+use agent_types::document::{Entry, Node, Position, TreeError, Value};
 use agent_types::duration::GoDuration;
 
 /// Maximum number of sinks. Each sink has a thread and a queue.
@@ -43,7 +41,7 @@ pub struct SinkParseError {
     message: String,
 }
 
-/// Why a sink is ignored.
+/// Why a sink cannot be used.
 #[derive(Debug, thiserror::Error)]
 enum SinkError {
     #[error(transparent)]
@@ -59,33 +57,32 @@ enum SinkError {
     #[error("mode must be octal permissions that let the owner write, such as \"0640\", not {0:?}")]
     InvalidMode(String),
     #[error(transparent)]
-    RotateBytes(super::Error),
+    RotateBytes(Error),
     #[error("the agent's log or another sink has the same path: give this sink a file of its own")]
     DuplicatePath,
     #[error("at most {SINKS_MAX} sinks are allowed")]
     TooMany,
 }
 
-/// Removes the `audit` blocks from a file's tree and parses them. Invalid keys are added to `found`.
-pub(super) fn extract(root: &mut Node, file: &str, found: &mut Vec<Finding>) -> AuditLayer {
+/// Removes the `audit` blocks from a file's tree and parses them.
+pub(super) fn extract(root: &mut Node, file: &str) -> Result<AuditLayer, TreeError> {
     let mut layer = AuditLayer::default();
     let Value::Object(keys) = &mut root.value else {
-        return layer;
+        return Ok(layer);
     };
     let blocks = keys.extract_if(.., |entry| entry.key.eq_ignore_ascii_case("audit"));
     for block in blocks.collect::<Vec<_>>() {
-        for entry in entries_of(block.node, "audit", found) {
+        for entry in entries_of(block.node, "audit")? {
             let name = format!("audit.{}", entry.key.to_ascii_lowercase());
             match (name.as_str(), &entry.node.value) {
                 (_, Value::Null) => {}
                 ("audit.enabled", Value::Bool(enabled)) => layer.enabled = Some(*enabled),
-                ("audit.enabled", _) => found.push(ignored(
-                    &name,
-                    entry.at,
-                    "the value must be true or false, without quotes",
-                )),
+                ("audit.enabled", _) => {
+                    let text = "audit.enabled must be true or false, without quotes";
+                    return Err(TreeError::new(entry.at, text));
+                }
                 ("audit.sink", _) => {
-                    for sink in entries_of(entry.node, &name, found) {
+                    for sink in entries_of(entry.node, &name)? {
                         let read = AuditSinkLayer::deserialize(&sink.node).map_err(|error| {
                             SinkParseError {
                                 file: file.to_owned(),
@@ -96,42 +93,33 @@ pub(super) fn extract(root: &mut Node, file: &str, found: &mut Vec<Finding>) -> 
                         layer.sink.push((sink.key, read));
                     }
                 }
-                _ => found.push(ignored(
-                    &name,
-                    entry.at,
-                    "the audit block accepts only the keys 'enabled' and 'sink'",
-                )),
+                _ => {
+                    let text = format!("invalid config key {name}: expected enabled or sink");
+                    return Err(TreeError::new(entry.at, text));
+                }
             }
         }
     }
-    layer
+    Ok(layer)
 }
 
 /// The entries of a block, or of a list of blocks.
-fn entries_of(node: Node, name: &str, found: &mut Vec<Finding>) -> Vec<Entry> {
+fn entries_of(node: Node, name: &str) -> Result<Vec<Entry>, TreeError> {
     let mut all = Vec::new();
     for block in items(node) {
         match block.value {
             Value::Object(entries) => all.extend(entries),
             Value::Null => {}
-            _ => found.push(ignored(name, block.at, "it must be a block")),
+            _ => return Err(TreeError::new(block.at, format!("{name} must be a block"))),
         }
     }
-    all
+    Ok(all)
 }
 
-fn ignored(name: &str, at: Position, why: &'static str) -> Finding {
-    Finding {
-        name: name.to_owned(),
-        at: Some(at),
-        effect: Effect::Warned(why),
-    }
-}
-
-/// The usable sinks; none if the audit log is disabled.
-pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink> {
+/// The sinks; none if the audit log is disabled.
+pub(super) fn check(layer: &Layer) -> Result<Vec<AuditSink>, Error> {
     if layer.audit.enabled != Some(true) {
-        return Vec::new();
+        return Ok(Vec::new());
     }
 
     let mut merged = BTreeMap::<&str, Result<AuditSinkLayer, SinkParseError>>::new();
@@ -160,18 +148,15 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink>
                 continue;
             }
         };
-        warnings.push(format!(
-            "audit.sink {name:?} is ignored, and gets no records: {why}"
-        ));
+        return invalid(format!("audit.sink {name:?}: {why}"));
     }
 
     if sinks.is_empty() {
-        warnings.push(
-            "audit.enabled has no effect here, and no request is recorded: add a valid block sink \"NAME\" { path = \"FILE\" }"
-                .into(),
+        return invalid(
+            "audit.enabled is true, but no sink would record the requests: add a block sink \"NAME\" { path = \"FILE\" }",
         );
     }
-    sinks
+    Ok(sinks)
 }
 
 fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, SinkError> {
@@ -269,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_sink_is_skipped_with_a_warning_that_explains_the_fix() {
+    fn invalid_sink_is_refused_unless_the_audit_log_is_disabled() {
         for (settings, wanted) in [
             (
                 r#""path": "/a", "type": "tcp""#,
@@ -297,16 +282,8 @@ mod tests {
             let more = format!(
                 r#", "log_file": "/log", "audit": {{"enabled": true, "sink": {{"s": {{{settings}}}, "t": {{"path": "/t"}}}}}}"#
             );
-            let loaded = load_with(&more).unwrap();
-            assert_eq!(loaded.config.audit.len(), 1, "{settings}");
-            let [warning] = &loaded.warnings[..] else {
-                panic!("{settings}: {:?}", loaded.warnings)
-            };
-            assert!(
-                warning.starts_with("audit.sink \"s\" is ignored"),
-                "{warning}"
-            );
-            assert!(warning.contains(wanted), "{warning}");
+            let error = load_with(&more).unwrap_err().to_string();
+            assert!(error.contains("audit.sink \"s\"") && error.contains(wanted), "{error}");
             let disabled = load_with(&more.replace("true", "false")).unwrap();
             assert_eq!(
                 (disabled.config.audit.len(), disabled.warnings.len()),
@@ -316,31 +293,23 @@ mod tests {
     }
 
     #[test]
-    fn invalid_audit_block_only_causes_warnings() {
+    fn invalid_audit_block_is_refused() {
         let sinks = (0..9).map(|n| format!("sink \"{n}\" {{ path = \"/{n}\" }}\n"));
         let nine = format!(
             "audit {{\n enabled = true\n {} }}",
             sinks.collect::<String>()
         );
-        for (block, sinks, wanted) in [
-            ("audit = true", 0, "it must be a block"),
-            ("audit { sink = 1 }", 0, "it must be a block"),
-            ("audit { enabled = \"true\" }", 0, "true or false"),
-            ("audit { enabled = false, other = 1 }", 0, "audit.other"),
-            (
-                "audit { enabled = false }\naudit { enabled = true }",
-                0,
-                "no request is recorded",
-            ),
-            (nine.as_str(), 8, "at most 8 sinks"),
+        for (block, wanted) in [
+            ("audit = true", "audit must be a block"),
+            ("audit { sink = 1 }", "audit.sink must be a block"),
+            ("audit { enabled = \"true\" }", "true or false"),
+            ("audit { enable = true }", "invalid config key audit.enable"),
+            ("audit { enabled = false }\naudit { enabled = true }", "no sink would record"),
+            (nine.as_str(), "at most 8 sinks"),
         ] {
-            let loaded = load_text("a.hcl", &format!("data_dir = \"/d\"\n{block}")).unwrap();
-            assert_eq!(loaded.config.audit.len(), sinks, "{block}");
-            assert!(
-                loaded.warnings.concat().contains(wanted),
-                "{:?}",
-                loaded.warnings
-            );
+            let loaded = load_text("a.hcl", &format!("data_dir = \"/d\"\n{block}"));
+            let error = loaded.unwrap_err().to_string();
+            assert!(error.contains(wanted), "{error}");
         }
     }
 }

@@ -287,7 +287,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         rates: super::rates::check(&layer.limits)?,
         telemetry: super::telemetry::check(&layer.telemetry, machine, warnings),
         log: check_log(&layer, dev, warnings)?,
-        audit: super::audit::check(&layer, warnings),
+        audit: super::audit::check(&layer)?,
         pid_file: path(layer.pid_file.as_deref()),
         tagged_addresses: layer.tagged_addresses.clone(),
         services: services::services(&layer, warnings)?,

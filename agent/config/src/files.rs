@@ -154,8 +154,8 @@ pub(super) fn parse(
     .map_err(error)?;
 
     document::remove_repetitions(&mut root);
-    let mut found = keys::apply(&mut root).map_err(error)?;
-    let audit = super::audit::extract(&mut root, &file.name, &mut found);
+    let found = keys::apply(&mut root).map_err(error)?;
+    let audit = super::audit::extract(&mut root, &file.name).map_err(error)?;
     let config_entries = entries::extract(&mut root).map_err(error)?;
 
     let mut layer = Layer::deserialize(&root).map_err(|first| {

@@ -114,6 +114,23 @@ impl AuditLog {
     }
 }
 
+/// Checks that a sink's file can be opened, and creates it.
+///
+/// # Errors
+/// When the path or its permissions are wrong. Transient errors, such as a full disk, are left to the sink's retries.
+pub fn check(sink: &AuditSink, now_ms: u64) -> io::Result<()> {
+    use io::ErrorKind::{IsADirectory, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+
+    // Opening a pipe would wait for its reader.
+    if sink.path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+        return Ok(());
+    }
+    match open(sink, now_ms) {
+        Err(error) if matches!(error.kind(), IsADirectory | NotADirectory | PermissionDenied | ReadOnlyFilesystem) => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// A time in RFC 3339 format, in UTC.
 pub fn timestamp(unix_ms: u64) -> String {
     let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed());

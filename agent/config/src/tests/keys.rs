@@ -288,7 +288,7 @@ fn security() -> Vec<(&'static str, Value, Expected)> {
         ("acl_token", json!("x"), Deprecated),
         ("acl_ttl", json!("1s"), Deprecated),
         ("audit", json!({"enabled": true, "sink": {"a": {"path": "/a"}}}), Read),
-        ("audit.enabled", json!(true), Warned),
+        ("audit.enabled", json!(true), Incomplete),
         ("audit.rpc_enabled", json!(true), Warned),
         ("auto_config", json!({"enabled": true}), Refused),
         ("auto_encrypt.allow_tls", json!(true), Incomplete),
