@@ -78,7 +78,7 @@ pub use status::{
     LostServer, MemberRole, MemberStatus, Phase, Remedy, ReplacedServer, Restored, Security, Stage,
     condition,
 };
-pub use validate::{Invalid, Warning, validate, warnings, warnings_local};
+pub use validate::{Invalid, Warning, validate, validate_local, warnings, warnings_local};
 
 /// Allowed numbers of servers. They are odd, because an even number of servers tolerates no more failures than the odd number
 /// below it. The maximum is 7, because every write waits for a majority.

@@ -218,14 +218,31 @@ fn manifest_with_too_deep_nesting_or_exponential_aliases_is_rejected() {
 }
 
 #[test]
+fn operator_local_refuses_spec_fields_that_protect_or_store_data() {
+    for (name, value) in [
+        ("acl", "{enabled: true}"),
+        ("tls", "{mode: Generated}"),
+        ("gossip", "{enabled: true}"),
+        ("restoreFrom", "{snapshot: x}"),
+        ("networkPolicy", "true"),
+        ("deletionProtection", "true"),
+    ] {
+        let cluster = read(&format!("{HEAD}spec: {{{name}: {value}}}\n")).unwrap();
+        let refusal = validate_local(&cluster.spec).unwrap_err();
+        assert_eq!(refusal.field, format!("spec.{name}"));
+    }
+}
+
+#[test]
 fn operator_local_warns_about_spec_fields_that_it_ignores() {
-    let spec = "spec: {image: x, tls: {mode: Generated}, acl: {enabled: false}, restoreFrom: {snapshot: x}}\n";
+    let spec = "spec: {image: x, tls: {mode: Disabled}, acl: {enabled: false}}\n";
     let cluster = read(&format!("{HEAD}{spec}")).unwrap();
     let fields: Vec<_> = warnings_local(&cluster.spec)
         .into_iter()
         .map(|w| w.field)
         .collect();
-    assert_eq!(fields, ["spec.image", "spec.tls", "spec.restoreFrom"]);
+    assert_eq!(fields, ["spec.image"]);
+    assert_eq!(validate_local(&cluster.spec), Ok(()));
     assert!(warnings(&cluster.spec).is_empty());
     let single = read(&format!("{HEAD}spec: {{servers: 1}}\n")).unwrap();
     assert_eq!(warnings(&single.spec)[0].field, "spec.servers");

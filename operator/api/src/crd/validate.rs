@@ -298,6 +298,38 @@ pub fn warnings(spec: &ConsulClusterSpec) -> Vec<Warning> {
     warnings
 }
 
+/// Checks that `operator local` would ignore no field that protects the cluster, or that decides what it stores.
+///
+/// # Errors
+/// The first such field, with its remedy.
+pub fn validate_local(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
+    let restore = spec.restore_from.as_ref();
+    let fields = [
+        ("spec.acl", spec.acl.as_ref().is_some_and(|acl| acl.enabled), "set acl in spec.config instead"),
+        ("spec.tls", spec.tls.as_ref().is_some_and(|tls| tls.mode != TlsMode::Disabled), "set tls in spec.config instead"),
+        ("spec.gossip", spec.gossip.as_ref().is_some_and(|gossip| gossip.enabled), "set encrypt in spec.config instead"),
+        ("spec.federation", spec.federation.is_some(), "set primary_datacenter and retry_join_wan in spec.config instead"),
+        (
+            "spec.restoreFrom",
+            restore.is_some_and(|from| from.snapshot.is_some() || from.destination.is_some()),
+            "restore a local file instead, with restoreFrom: {file: PATH}",
+        ),
+        ("spec.expandExtraArgs", spec.expand_extra_args, "write the values into spec.extraArgs instead"),
+        (
+            "spec.updatePolicy.snapshotBeforeChange",
+            spec.update_policy.snapshot_before_change == Some(true),
+            "remove it, and run `operator local snapshot` before a change",
+        ),
+        ("spec.networkPolicy", spec.network_policy, "remove it"),
+        ("spec.deletionProtection", spec.deletion_protection, "remove it"),
+        ("spec.ephemeral", spec.ephemeral, "remove it, because local agents store their data on disk"),
+    ];
+    match fields.into_iter().find(|(_, is_set, _)| *is_set) {
+        Some((field, _, remedy)) => Err(Invalid::new(field, format!("only works on Kubernetes: {remedy}"))),
+        None => Ok(()),
+    }
+}
+
 /// Warnings about fields that have no effect under `operator local`.
 pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
     // Destructured without `..`, so that every new field has to be considered here.
@@ -310,25 +342,21 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         config: _,
         state_quota: _,
         extra_args: _,
-        expand_extra_args,
         update_policy: _,
         paused: _,
         hibernate: _,
         mesh: _,
         client_daemon_set,
-        network_policy,
         disruption_budget,
         openshift,
         service,
         dns,
         external_access,
-        federation,
         image,
         image_pull_policy,
         image_pull_secrets,
         service_account_name,
         storage,
-        ephemeral,
         env,
         volumes,
         volume_mounts,
@@ -347,25 +375,24 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         node_selector,
         priority_class_name,
         pod_metadata,
-        deletion_protection,
         common_metadata,
         jobs,
-        gossip,
-        tls,
-        acl,
-        restore_from,
         catalog_sync,
         recovery,
-        // `operator local` rejects this field instead of warning.
+        // `operator local` rejects these fields instead of warning.
+        acl: _,
+        tls: _,
+        gossip: _,
+        federation: _,
+        restore_from: _,
+        expand_extra_args: _,
+        network_policy: _,
+        deletion_protection: _,
+        ephemeral: _,
         bootstrap: _,
     } = spec;
 
     let pods = "it only applies to Kubernetes";
-    let gossip_on = gossip.as_ref().is_some_and(|gossip| gossip.enabled);
-    let tls_on = tls
-        .as_ref()
-        .is_some_and(|tls| tls.mode != TlsMode::Disabled);
-    let acl_on = acl.as_ref().is_some_and(|acl| acl.enabled);
     let sets_server_pods = server_pods.as_ref().is_some_and(|pods| {
         *pods
             != RoleSettings {
@@ -384,7 +411,6 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
 
     let fields = [
         ("spec.clientDaemonSet", *client_daemon_set, pods),
-        ("spec.networkPolicy", *network_policy, pods),
         (
             "spec.recovery.replaceLostServerAfterSeconds",
             recovery.replace_lost_server_after_seconds.is_some(),
@@ -395,11 +421,6 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         ("spec.service", service.is_some(), pods),
         ("spec.dns", dns.is_some(), pods),
         ("spec.externalAccess", external_access.is_some(), pods),
-        (
-            "spec.federation",
-            federation.is_some(),
-            "set primary_datacenter and retry_join_wan in spec.config instead",
-        ),
         ("spec.image", image.is_some(), pods),
         ("spec.imagePullPolicy", image_pull_policy.is_some(), pods),
         (
@@ -413,8 +434,6 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
             pods,
         ),
         ("spec.storage", storage.is_some(), pods),
-        ("spec.ephemeral", *ephemeral, pods),
-        ("spec.expandExtraArgs", *expand_extra_args, pods),
         ("spec.env", !env.is_empty(), pods),
         ("spec.volumes", !volumes.is_empty(), pods),
         ("spec.volumeMounts", !volume_mounts.is_empty(), pods),
@@ -450,19 +469,8 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         ),
         ("spec.podMetadata", pod_metadata.is_some(), pods),
         ("spec.commonMetadata", !common_metadata.is_empty(), pods),
-        ("spec.deletionProtection", *deletion_protection, pods),
         ("spec.catalogSync", catalog_sync.is_some(), pods),
         ("spec.jobs", jobs.is_some(), pods),
-        ("spec.gossip", gossip_on, pods),
-        ("spec.tls", tls_on, pods),
-        ("spec.acl", acl_on, pods),
-        (
-            "spec.restoreFrom",
-            restore_from
-                .as_ref()
-                .is_some_and(|from| from.snapshot.is_some() || from.destination.is_some()),
-            "only a local file can be restored, with restoreFrom: {file: PATH}",
-        ),
     ];
 
     let set = fields.into_iter().filter(|(_, set, _)| *set);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 
-use operator_api::crd::{ConsulCluster, warnings, warnings_local};
+use operator_api::crd::{ConsulCluster, validate_local, warnings, warnings_local};
 use operator_api::names::GRPC_PORT;
 use operator_local::process::Identity;
 use operator_local::{Local, Tokens, desired_state};
@@ -40,8 +40,17 @@ pub(super) fn read_cluster(path: &Path) -> Result<ConsulCluster> {
             from.address
         );
     }
+    validate_local(&cluster.spec).map_err(|invalid| anyhow!("{}: {invalid}", path.display()))?;
     Tokens::read(&cluster.spec).map_err(|missing| anyhow!("{}: {missing}", path.display()))?;
     Ok(cluster)
+}
+
+/// The resource of the last run, unless it relies on a feature that only works on Kubernetes.
+pub(super) fn resumed_cluster(before: &Local) -> Result<ConsulCluster> {
+    let cluster = before.cluster();
+    validate_local(&cluster.spec)
+        .map_err(|invalid| anyhow!("{invalid}; then pass the corrected file instead of --resume"))?;
+    Ok(cluster.clone())
 }
 
 /// Checks that the operator and the agents can still communicate during a rolling restart.

@@ -10,7 +10,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::hints::{self, Hint, display_path, own_command, shell_path};
 use super::preflight::{
-    check_addresses, check_change, check_new, check_rolling_change, read_cluster, warn,
+    check_addresses, check_change, check_new, check_rolling_change, read_cluster, resumed_cluster, warn,
 };
 use super::progress::Progress;
 use super::{ClusterSelector, advice, copy, down, locate, snapshot};
@@ -174,7 +174,7 @@ impl Up {
 
         let cluster = match (&args.file, &resumed) {
             (Some(path), _) => read_cluster(path)?,
-            (None, Some(before)) => before.cluster().clone(),
+            (None, Some(before)) => resumed_cluster(before)?,
             (None, None) => operator_api::crd::read(DEFAULT_CLUSTER)?,
         };
         warn(&cluster);
