@@ -91,7 +91,10 @@ impl Authorizer {
             .collect();
 
         let keys = resources.get(&Resource::Key);
-        let key_grants = keys.into_iter().flat_map(Names::all).map(|(_, _, grant)| grant);
+        let key_grants = keys
+            .into_iter()
+            .flat_map(Names::all)
+            .map(|(_, _, grant)| grant);
         Self {
             default,
             normalized_keys: keys.and_then(Names::normalized),
@@ -131,7 +134,8 @@ impl Authorizer {
             return false;
         }
         if resource == Resource::Key {
-            let allows = |names| self.allows_by(Some(names), resource, &without_extra_slashes(name), access);
+            let allows =
+                |names| self.allows_by(Some(names), resource, &without_extra_slashes(name), access);
             return self.normalized_rules(name, access).is_none_or(allows);
         }
 
@@ -191,11 +195,18 @@ impl Authorizer {
         if !self.allows_below_by(names, resource, prefix, access) {
             return false;
         }
-        let allows = |names| self.allows_below_by(names, resource, &without_extra_slashes(prefix), access);
+        let allows =
+            |names| self.allows_below_by(names, resource, &without_extra_slashes(prefix), access);
         resource != Resource::Key || self.normalized_rules(prefix, access).is_none_or(allows)
     }
 
-    fn allows_below_by(&self, names: &Names, resource: Resource, prefix: &str, access: Access) -> bool {
+    fn allows_below_by(
+        &self,
+        names: &Names,
+        resource: Resource,
+        prefix: &str,
+        access: Access,
+    ) -> bool {
         let covering = names.longest_prefix(prefix);
         let is_covered = covering.map_or_else(
             || self.allows_by_default(resource),
@@ -244,7 +255,10 @@ impl Names {
 
     /// Each rule's name, whether it is a prefix, and its access level.
     fn all(&self) -> impl Iterator<Item = (&str, bool, Option<Access>)> {
-        let exact = self.exact.iter().map(|(name, grant)| (&**name, false, *grant));
+        let exact = self
+            .exact
+            .iter()
+            .map(|(name, grant)| (&**name, false, *grant));
         let prefixes = self.prefixes.iter();
         exact.chain(prefixes.map(|(name, grant)| (&**name, true, *grant)))
     }
@@ -270,7 +284,8 @@ impl Names {
         for (spelt, is_prefix, grant) in self.all() {
             let name = without_extra_slashes(spelt);
             // Beside a rule for "", a denial of "/" is about the keys that start with a slash. It must not deny all keys.
-            let is_root_denial = is_prefix && name.is_empty() && !spelt.is_empty() && grant.is_none();
+            let is_root_denial =
+                is_prefix && name.is_empty() && !spelt.is_empty() && grant.is_none();
             if !(is_root_denial && self.prefixes.contains_key("")) {
                 normalized.add(&name, is_prefix, grant);
             }
@@ -404,7 +419,11 @@ mod tests {
             (granting, "/a/x", Write, false),
         ] {
             let authorizer = by(&[rules], DefaultPolicy::Deny);
-            assert_eq!(authorizer.allows(Resource::Key, key, access), wanted, "{key}: {rules}");
+            assert_eq!(
+                authorizer.allows(Resource::Key, key, access),
+                wanted,
+                "{key}: {rules}"
+            );
         }
         for (rules, prefix, wanted) in [
             (text, "a", false),
@@ -416,7 +435,11 @@ mod tests {
             (granting, "x", false),
         ] {
             let authorizer = by(&[rules], DefaultPolicy::Deny);
-            assert_eq!(authorizer.allows_below(Resource::Key, prefix, Write), wanted, "{prefix}: {rules}");
+            assert_eq!(
+                authorizer.allows_below(Resource::Key, prefix, Write),
+                wanted,
+                "{prefix}: {rules}"
+            );
         }
     }
 
@@ -425,7 +448,10 @@ mod tests {
         let slash = r#"key_prefix "/" { policy = "deny" }"#;
         assert!(!by(&[slash], DefaultPolicy::Allow).allows(Resource::Key, "a", Read));
 
-        let both = by(&[slash, r#"key_prefix "" { policy = "write" }"#], DefaultPolicy::Deny);
+        let both = by(
+            &[slash, r#"key_prefix "" { policy = "write" }"#],
+            DefaultPolicy::Deny,
+        );
         assert!(both.allows(Resource::Key, "a", Write));
         assert!(!both.allows(Resource::Key, "/a", Read));
     }

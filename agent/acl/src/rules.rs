@@ -334,7 +334,10 @@ mod tests {
     #[test]
     fn json_rules_may_have_trailing_commas() {
         let json = r#"{"key": [{"a": {"policy": "read",},},],}"#;
-        assert_eq!(Rules::parse(json), Rules::parse(r#"key "a" { policy = "read" }"#));
+        assert_eq!(
+            Rules::parse(json),
+            Rules::parse(r#"key "a" { policy = "read" }"#)
+        );
         assert!(Rules::parse(r#"{"key": [,]}"#).is_err());
     }
 

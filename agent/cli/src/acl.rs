@@ -489,6 +489,7 @@ async fn set_agent_token(
     };
     let server = ServerFlags::default();
     let call = Call::new(&flags.api, &server, io)?;
+    ignored::check_datacenter(line, &call.client).await?;
     let name = match kind {
         "recovery" => "agent_recovery",
         kind => kind,

@@ -105,17 +105,22 @@ impl ApiFlags {
         let variables = io.env;
         let env = |name: &str| variable(variables, name);
         self.refuse_unsupported(&env)?;
-        for name in ["CONSUL_HTTP_SSL", "CONSUL_HTTP_SSL_VERIFY"] {
-            if let Some(value) = env(name).filter(|value| go_bool::parse(value).is_none()) {
-                io.fail(format!(
-                    "{name}={value} has no effect: expected true or false"
-                ));
-            }
-        }
 
         let address = self.http_addr.clone().filter(|address| !address.is_empty());
         let address = address.or_else(|| env("CONSUL_HTTP_ADDR"));
         let address = address.as_deref().unwrap_or("127.0.0.1:8500");
+        for name in ["CONSUL_HTTP_SSL", "CONSUL_HTTP_SSL_VERIFY"] {
+            if let Some(value) = env(name).filter(|value| go_bool::parse(value).is_none()) {
+                let text = format!("{name}={value} has no effect: expected true or false");
+                // Ignoring a request for TLS would send the token in plain text.
+                let means_no = ["no", "n", "off"].contains(&value.to_ascii_lowercase().as_str());
+                if name == "CONSUL_HTTP_SSL" && !means_no && !address.starts_with("https://") {
+                    return Err(Failure::Message(text));
+                }
+                io.warn(text);
+            }
+        }
+
         let client = Client::new(address).map_err(wrong())?;
         let always = (env("CONSUL_HTTP_SSL").and_then(|text| go_bool::parse(&text))) == Some(true);
         let tls = self.tls(&env);

@@ -86,7 +86,7 @@ pub(crate) enum Command {
     #[command(example = "leave -node=web-3")]
     Leave(leave::Flags),
     /// Runs a command while holding a lock
-    #[command(example = "lock -child-exit-code locks/backup ./backup.sh")]
+    #[command(example = "lock locks/backup ./backup.sh")]
     Lock(lock::Flags),
     /// Exchanges a bearer token for an ACL token
     #[command(example = "login -method=ci -bearer-token-file=ci.jwt -token-sink-file=ci.token")]
@@ -209,7 +209,7 @@ pub(super) fn run(
         Command::Lock(flags) => block_on(lock::run(flags, line, io)),
         Command::Login(flags) => block_on(acl::login(flags, line, io)),
         Command::Logout(flags) => block_on(acl::logout(flags, line, io)),
-        Command::Maint(flags) => block_on(maint::run(flags, io)),
+        Command::Maint(flags) => block_on(maint::run(flags, line, io)),
         Command::Members(flags) => block_on(members::run(flags, io)),
         Command::Migrate(flags) => block_on(migrate::run(flags, io)),
         Command::Monitor(flags) => block_on(monitor::run(flags, io)),

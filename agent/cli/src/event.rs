@@ -34,7 +34,8 @@ pub(crate) struct Flags {
 
 /// Runs the command.
 pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    ignored::check(line, &[Rule::STALE_WRITE], io)?;
+    let rules = [Rule::STALE_WRITE, Rule::not_empty("-node -service -tag")];
+    ignored::check(line, &rules, io)?;
     if flags.name.is_empty() {
         return Err(Failure::Usage("Event name must be specified".into()));
     }

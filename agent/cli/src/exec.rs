@@ -73,7 +73,8 @@ struct Job<'a> {
 
 /// Runs the command.
 pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    ignored::check(line, &[Rule::STALE_WRITE], io)?;
+    let rules = [Rule::STALE_WRITE, Rule::not_empty("-node -service -tag")];
+    ignored::check(line, &rules, io)?;
     let wrong = |text: &str| Err(Failure::Usage(text.to_owned()));
     if flags.service.is_empty() && !flags.tag.is_empty() {
         return wrong("Cannot provide tag filter without service filter.");

@@ -21,6 +21,8 @@ pub(crate) struct Normal {
     pub(crate) arguments: Vec<String>,
     /// Whether the flags were terminated by `--`.
     pub(crate) has_separator: bool,
+    /// The first flag that took another flag as its value, and that other flag.
+    pub(crate) swallowed: Option<(String, String)>,
 }
 
 /// An error in the flag syntax. The messages match Go's.
@@ -110,7 +112,18 @@ pub(crate) fn normalise(args: &[String], command: &Command) -> Result<Normal, Er
         };
         let value = match value {
             Some(value) => Some(value),
-            None => rest.next_if(|next| takes(flag, next)).map(String::as_str),
+            None => {
+                let next = rest.next_if(|next| takes(flag, next)).map(String::as_str);
+                let other = next
+                    .filter(|next| next.starts_with('-'))
+                    .map(|next| split(next).0);
+                if let Some(other) = other.filter(|other| find(command, other).is_some()) {
+                    normal
+                        .swallowed
+                        .get_or_insert((name.to_owned(), other.to_owned()));
+                }
+                next
+            }
         };
         let value = if is_switch(flag) {
             switch_value(name, value)?.to_string()

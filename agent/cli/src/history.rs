@@ -58,6 +58,9 @@ pub(crate) trait Selection: Args {
     /// Returns the name of the selected key or entry, and whether that name is a prefix.
     fn name(&self) -> Result<(String, bool), Failure>;
 
+    /// Refuses a selection that covers everything because a value is missing or empty.
+    fn check_explicit(&self, line: &Line<'_>, io: &mut Io<'_>) -> Result<(), Failure>;
+
     fn target(&self) -> Result<Target, Failure> {
         let (name, is_prefix) = self.name()?;
         let table = Self::TABLE;
@@ -79,6 +82,10 @@ impl Selection for Keys {
             (key, is_prefix) => Ok((key.to_owned(), is_prefix)),
         }
     }
+
+    fn check_explicit(&self, _: &Line<'_>, _: &mut Io<'_>) -> Result<(), Failure> {
+        super::kv::require_key(&self.key)
+    }
 }
 
 impl Selection for Entries {
@@ -95,6 +102,10 @@ impl Selection for Entries {
                 Ok((format!("{kind}/{name}"), name.is_empty()))
             }
         }
+    }
+
+    fn check_explicit(&self, line: &Line<'_>, io: &mut Io<'_>) -> Result<(), Failure> {
+        ignored::check(line, &[Rule::not_empty("-kind -name")], io)
     }
 }
 
@@ -171,6 +182,7 @@ pub(super) async fn run<S: Selection>(
         .client(io)?
         .in_datacenter(flags.datacenter.as_deref());
     if flags::on(flags.purge) {
+        flags.selection.check_explicit(line, io)?;
         return purge::run(&client, &target, io).await;
     }
 

@@ -1,8 +1,9 @@
 //! Flags that a command accepts but ignores, either always or in combination with other flags. Each causes a warning. Such a flag
-//! is refused instead if ignoring it would grant or delete more than the user asked for.
+//! is refused instead if ignoring it would change what is written, deleted, checked or denied.
 
 use super::flags::Normal;
 use super::{Failure, Io, Line};
+use agent_client::Client;
 
 /// A rule that says which flags of a command have no effect, and under which condition.
 ///
@@ -20,6 +21,8 @@ enum When {
     With(&'static str),
     Without(&'static str),
     RefusedWith(&'static str),
+    /// The flags narrow the command, and are refused if their value is empty.
+    Empty,
 }
 
 impl Rule {
@@ -51,6 +54,12 @@ impl Rule {
         let when = When::RefusedWith(condition);
         Self { flags, when }
     }
+
+    /// The rule for flags that narrow a command. An empty value usually comes from an unset shell variable.
+    pub(super) const fn not_empty(flags: &'static str) -> Self {
+        let when = When::Empty;
+        Self { flags, when }
+    }
 }
 
 /// Warns about the flags on a command line that have no effect, or refuses them.
@@ -58,6 +67,15 @@ pub(super) fn check(line: &Line<'_>, rules: &[Rule], io: &mut Io<'_>) -> Result<
     let holds = |condition: &str| condition.split(' ').any(|word| has(&line.normal, word));
     for rule in rules {
         let why = match rule.when {
+            When::Empty => {
+                let is_empty = |flag: &&str| line.normal.value(&flag[1..]) == Some("");
+                if let Some(flag) = rule.flags.split(' ').find(is_empty) {
+                    return Err(Failure::Usage(format!(
+                        "{flag} is empty, so it would limit nothing: give it a value, or leave it out. Nothing was changed."
+                    )));
+                }
+                continue;
+            }
             When::Always(why) => format!(": {why}"),
             When::With(any) | When::RefusedWith(any) if holds(any) => {
                 format!(" with {}", any.replace(' ', " or "))
@@ -71,6 +89,24 @@ pub(super) fn check(line: &Line<'_>, rules: &[Rule], io: &mut Io<'_>) -> Result<
         }
     }
     Ok(())
+}
+
+/// Refuses a [`Rule::LOCAL_REQUEST`] whose `-datacenter` is not the agent's, because it would change the wrong datacenter.
+pub(super) async fn check_datacenter(line: &Line<'_>, client: &Client) -> Result<(), Failure> {
+    let Some(wanted) = line
+        .normal
+        .value("datacenter")
+        .filter(|name| !name.is_empty())
+    else {
+        return Ok(());
+    };
+    // The token may lack `agent:read`, which the command itself does not need.
+    match client.self_().await.map(|own| own.config.datacenter) {
+        Ok(own) if !own.eq_ignore_ascii_case(wanted) => Err(Failure::Message(format!(
+            "This agent is in {own}, not in {wanted}: select an agent of {wanted} with -http-addr. Nothing was changed."
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Warns about a flag that has no effect, or refuses it. `why` is appended to the message.

@@ -130,7 +130,8 @@ pub(crate) struct CreateFlags {
 
 async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     let rules = [
-        Rule::with("-allow -meta", "-file"),
+        Rule::refused_with("-meta", "-file"),
+        Rule::with("-allow", "-file"),
         Rule::without("-stale", "-replace"),
     ];
     ignored::check(line, &rules, io)?;
@@ -139,10 +140,12 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
         let text = "Only one of -allow or -deny may be specified.";
         return Err(Failure::Usage(text.into()));
     }
-    let intentions = intentions(&flags, io)?;
+    let mut intentions = intentions(&flags, io)?;
+    for intention in &mut intentions {
+        strip_default_scope(intention, io)?;
+    }
     let client = flags.api.client(io)?;
-    for mut intention in intentions {
-        strip_default_scope(&mut intention, io);
+    for intention in intentions {
         let new = Intention::deserialize(&intention);
         let new = new.map_err(Failure::because("Error: invalid intention"))?;
         let prefix = format!("Error creating intention {:?}", summary(&new));
@@ -179,7 +182,7 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
 
 /// Removes the default partition and namespace from both names. The API strips them from query parameters, but not from a request
 /// body.
-fn strip_default_scope(intention: &mut Value, io: &mut Io<'_>) {
+fn strip_default_scope(intention: &mut Value, io: &mut Io<'_>) -> Result<(), Failure> {
     for field in ["SourceName", "DestinationName"] {
         let given = intention[field].as_str().unwrap_or_default().to_owned();
         let parts: Vec<&str> = given.split('/').collect();
@@ -188,18 +191,26 @@ fn strip_default_scope(intention: &mut Value, io: &mut Io<'_>) {
             ["" | "default", name] | ["" | "default", "" | "default", name] => {
                 intention[field] = name.into();
             }
+            _ if intention["Action"] == "deny" => {
+                return Err(Failure::Usage(format!(
+                    "Error: only the namespace \"default\" exists, so an intention for {given:?} would deny nothing: give only the service name. Nothing was changed."
+                )));
+            }
             _ => io.warn(format!(
                 "Warning: only the namespace \"default\" exists, so the whole of {given:?} is used as the service name. To get or delete this intention, use its ID from `intention list`."
             )),
         }
     }
+    Ok(())
 }
 
 /// The intentions to create, in the API's JSON.
 fn intentions(flags: &CreateFlags, io: &mut Io<'_>) -> Result<Vec<Value>, Failure> {
     if flags::on(flags.file) {
         if flags.arguments.is_empty() {
-            io.warn("Warning: no file was given, so no intention is created");
+            return Err(Failure::Usage(
+                "-file needs at least one file as an argument".into(),
+            ));
         }
         let files = flags.arguments.iter();
         return files.map(|file| from_file(file, flags, io)).collect();

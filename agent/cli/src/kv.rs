@@ -78,6 +78,16 @@ pub(super) fn one_key(keys: &[String]) -> Result<&str, Failure> {
     }
 }
 
+/// Refuses a missing or empty argument, so that an unset shell variable does not select all keys.
+pub(super) fn require_key(keys: &[String]) -> Result<(), Failure> {
+    if keys.iter().all(String::is_empty) {
+        let text =
+            "Error! Missing KEY argument\nTo select all keys, give -recurse and the prefix /.";
+        return Err(Failure::Usage(text.into()));
+    }
+    Ok(())
+}
+
 /// Sends a read of the KV store, and returns the rows with the index for the next blocking query. A 404 means no rows.
 pub(super) async fn read_with_index<T: DeserializeOwned>(
     client: &Client,

@@ -187,11 +187,7 @@ fn run_command(place: &Place<'_>, args: &[String], io: &mut Io<'_>, binary: &Bin
 }
 
 fn run_line(line: &Line<'_>, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
-    if let Some(flag) = line.misplaced_flag() {
-        io.warn(format!(
-            "Flags come before arguments: -{flag} was read as an argument."
-        ));
-    }
+    line.check_flag_positions()?;
     let command = line.parse()?;
 
     let mut out = io::DiscardWhenClosed(&mut *io.out);

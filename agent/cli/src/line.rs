@@ -1,13 +1,13 @@
 //! Parses the flags and arguments that follow a command's name. Pure.
 //!
-//! An argument may begin with a dash. Two clap settings mark the arguments that must be passed through unchanged:
-//! - `trailing_var_arg`: the last positional argument is another program, and the words after it are that program's arguments.
-//! - `allow_hyphen_values`: the last positional argument is a value to store.
+//! An argument may begin with a dash, unless it looks like a flag of the command. The clap setting `trailing_var_arg` marks a
+//! last positional argument that is another program. The words after it are that program's, and are passed through unchanged.
 
 use clap::{Arg, FromArgMatches as _};
 
 use super::flags::{self, Normal};
 use super::{Command, Failure, Place};
+use agent_types::suggest;
 
 /// A command with its flags and arguments.
 pub(crate) struct Line<'a> {
@@ -15,17 +15,6 @@ pub(crate) struct Line<'a> {
     /// The flags and arguments as they were given.
     pub(crate) args: &'a [String],
     pub(crate) normal: Normal,
-}
-
-/// The role of a positional argument.
-#[derive(PartialEq, Eq)]
-enum Purpose {
-    /// The argument names something, such as a key, a file or a program.
-    Name,
-    /// The argument is a value to store.
-    Value,
-    /// The argument is passed to another program.
-    Passed,
 }
 
 impl<'a> Line<'a> {
@@ -45,8 +34,7 @@ impl<'a> Line<'a> {
             args,
             normal,
         };
-        let is_help = |(word, purpose)| purpose == Purpose::Name && flags::is_help(word);
-        if line.dashed_arguments().any(is_help) {
+        if line.dashed_arguments().any(flags::is_help) {
             return Err(flags::Error::Help);
         }
         Ok(line)
@@ -57,29 +45,52 @@ impl<'a> Line<'a> {
         parse(self.place, &self.normal)
     }
 
-    /// The name of the first flag that was given after an argument, and was therefore read as an argument.
-    pub(crate) fn misplaced_flag(&self) -> Option<&str> {
-        self.dashed_arguments().find_map(|(word, purpose)| {
+    /// Refuses a flag that would be read as an argument, or as the value of another flag.
+    pub(crate) fn check_flag_positions(&self) -> Result<(), Failure> {
+        if let Some(flag) = self.misplaced_flag() {
+            return Err(Failure::Usage(format!(
+                "Flags come before arguments: move -{flag} forward, or put -- before the arguments if it is one of them."
+            )));
+        }
+        match &self.normal.swallowed {
+            // The command line of an agent is read exactly as Consul reads it, so that existing deployments start.
+            Some((flag, other)) if self.place.words() != ["agent"] => Err(Failure::Usage(format!(
+                "-{flag} has no value, because the flag -{other} follows it: write -{flag}=VALUE."
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The name of the first argument that is a flag of the command, or a misspelling of one. Other words that begin with a
+    /// dash, such as `-1` or `-Xmx1g`, are ordinary arguments.
+    fn misplaced_flag(&self) -> Option<&str> {
+        let command = self.place.definition();
+        self.dashed_arguments().find_map(|word| {
             let (name, _) = flags::split(word);
-            let is_flag =
-                flags::is_help(word) || flags::find(self.place.definition(), name).is_some();
-            (is_flag && purpose != Purpose::Passed).then_some(name)
+            let similar = suggest::closest(name, flags::listed(command).filter_map(Arg::get_long));
+            // The suggestion may also be a flag that merely starts with the word.
+            let is_misspelt = similar.is_some_and(|flag| flag.len().abs_diff(name.len()) <= 1);
+            (flags::find(command, name).is_some() || is_misspelt).then_some(name)
         })
     }
 
-    /// The arguments that begin with a dash, up to `--`.
-    fn dashed_arguments(&self) -> impl Iterator<Item = (&str, Purpose)> {
+    /// The command's own arguments that begin with a dash, up to `--`.
+    fn dashed_arguments(&self) -> impl Iterator<Item = &str> {
         let arguments = if self.normal.has_separator {
             &[][..]
         } else {
             &self.normal.arguments
         };
         let positional = self.place.definition().get_positionals().next();
-        let arguments = arguments.iter().take_while(|word| *word != "--");
-        arguments
-            .enumerate()
-            .filter(|(_, word)| word.starts_with('-'))
-            .map(move |(index, word)| (word.as_str(), purpose(positional, index)))
+        let own_count = match positional {
+            Some(arg) if arg.is_trailing_var_arg_set() => {
+                arg.get_value_names().unwrap_or_default().len()
+            }
+            _ => arguments.len(),
+        };
+        let own = arguments.iter().take(own_count).map(String::as_str);
+        own.take_while(|word| *word != "--")
+            .filter(|word| word.starts_with('-'))
     }
 }
 
@@ -102,18 +113,4 @@ pub(super) fn failure_code(place: &Place<'_>) -> u8 {
 fn parse(place: &Place<'_>, normal: &Normal) -> Result<Command, Failure> {
     let matches = normal.matches(place.tree().clone(), &place.words())?;
     Ok(Command::from_arg_matches(&matches)?)
-}
-
-fn purpose(positional: Option<&Arg>, index: usize) -> Purpose {
-    let Some(positional) = positional else {
-        return Purpose::Name;
-    };
-    let names = positional.get_value_names().unwrap_or_default().len();
-    if positional.is_trailing_var_arg_set() && index >= names {
-        Purpose::Passed
-    } else if positional.is_allow_hyphen_values_set() && index + 1 == names {
-        Purpose::Value
-    } else {
-        Purpose::Name
-    }
 }

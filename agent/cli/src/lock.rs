@@ -59,9 +59,9 @@ pub(crate) struct Flags {
     datacenter: Option<String>,
     #[command(flatten)]
     _stale: IgnoredStale,
-    /// Exit with code 2 if the command fails, not with 0
-    #[arg(long)]
-    child_exit_code: Option<bool>,
+    /// Exit with code 2 if the command fails [default: true]
+    #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
+    child_exit_code: bool,
     /// Number of failed queries in a row after which the lock counts as lost
     #[arg(long, default_value_t = 3)]
     monitor_retry: u32,
@@ -329,11 +329,7 @@ fn exit_code(flags: &Flags, status: ExitStatus, io: &mut Io<'_>) -> u8 {
         return 0;
     }
     io.warn(format!("Child process exited with error: {status}"));
-    if flags::on(flags.child_exit_code) {
-        2
-    } else {
-        0
-    }
+    if flags.child_exit_code { 2 } else { 0 }
 }
 
 impl Lock {

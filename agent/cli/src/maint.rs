@@ -3,8 +3,9 @@
 use clap::Args;
 
 use super::api::ApiFlags;
+use super::ignored::{self, Rule};
 use super::omissions::Omissions;
-use super::{CommandResult, Failure, Io, escape};
+use super::{CommandResult, Failure, Io, Line, escape};
 use agent_client::{Client, api};
 
 const NODE_CHECK: &str = "_node_maintenance";
@@ -30,7 +31,8 @@ pub(crate) struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::not_empty("-service")], io)?;
     let on = |flag: Option<bool>| flag == Some(true);
     let usage = |text: &str| Err(Failure::Usage(text.into()));
     let client = flags.api.client(io)?;

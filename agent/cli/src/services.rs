@@ -13,6 +13,8 @@ use agent_client::api;
 mod export;
 mod files;
 
+use files::Purpose;
+
 #[derive(Subcommand)]
 #[command(defer = true)]
 pub(crate) enum Command {
@@ -83,7 +85,7 @@ pub(crate) struct RegisterFlags {
 async fn register(flags: RegisterFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     let rules = [
         Rule::LOCAL_REQUEST,
-        Rule::with(
+        Rule::refused_with(
             "-address -id -kind -meta -port -socket -tag -tagged-address",
             "arguments",
         ),
@@ -96,13 +98,14 @@ async fn register(flags: RegisterFlags, line: &Line<'_>, io: &mut Io<'_>) -> Com
             return Err(Failure::Usage(text.into()));
         }
         (_, true) => vec![from_flags(&flags)?],
-        ("", false) => files::read(&flags.file, io)?,
+        ("", false) => files::read(&flags.file, Purpose::Register)?,
         (_, false) => {
             let text = "-name cannot be combined with files";
             return Err(Failure::Usage(text.into()));
         }
     };
     let client = flags.api.client(io)?;
+    ignored::check_datacenter(line, &client).await?;
     for service in services {
         let name = text_of(&service, "name");
         let failed = format!("Error registering service {name:?}");
@@ -163,10 +166,14 @@ async fn deregister(flags: DeregisterFlags, line: &Line<'_>, io: &mut Io<'_>) ->
             return Err(Failure::Usage(text.into()));
         }
         (id, true) => vec![id.to_owned()],
-        ("", false) => files::read(&flags.file, io)?.iter().map(id_of).collect(),
+        ("", false) => files::read(&flags.file, Purpose::Deregister)?
+            .iter()
+            .map(id_of)
+            .collect(),
         (_, false) => return Err(Failure::Usage("-id cannot be combined with files".into())),
     };
     let client = flags.api.client(io)?;
+    ignored::check_datacenter(line, &client).await?;
     for id in ids {
         let sent = client.execute(&api::service::deregister(&id)).await;
         let failed = format!("Error deregistering service {id:?}");

@@ -13,6 +13,7 @@ mod envoy;
 mod input;
 mod mesh;
 mod tree;
+mod typos;
 mod verbs;
 
 pub(crate) const WITHOUT_DAEMON: Binary = Binary {

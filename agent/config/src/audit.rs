@@ -283,7 +283,10 @@ mod tests {
                 r#", "log_file": "/log", "audit": {{"enabled": true, "sink": {{"s": {{{settings}}}, "t": {{"path": "/t"}}}}}}"#
             );
             let error = load_with(&more).unwrap_err().to_string();
-            assert!(error.contains("audit.sink \"s\"") && error.contains(wanted), "{error}");
+            assert!(
+                error.contains("audit.sink \"s\"") && error.contains(wanted),
+                "{error}"
+            );
             let disabled = load_with(&more.replace("true", "false")).unwrap();
             assert_eq!(
                 (disabled.config.audit.len(), disabled.warnings.len()),
@@ -304,7 +307,10 @@ mod tests {
             ("audit { sink = 1 }", "audit.sink must be a block"),
             ("audit { enabled = \"true\" }", "true or false"),
             ("audit { enable = true }", "invalid config key audit.enable"),
-            ("audit { enabled = false }\naudit { enabled = true }", "no sink would record"),
+            (
+                "audit { enabled = false }\naudit { enabled = true }",
+                "no sink would record",
+            ),
             (nine.as_str(), "at most 8 sinks"),
         ] {
             let loaded = load_text("a.hcl", &format!("data_dir = \"/d\"\n{block}"));

@@ -20,8 +20,8 @@ pub fn current_snapshot_bytes_max() -> usize {
     share.unwrap_or(0).max(1 << 30)
 }
 
-/// Reads a snapshot file of up to [`snapshot_bytes_max`] bytes. If the file is larger than [`SIZE_MAX_BYTES`], its first bytes
-/// must pass `check_start` before the rest is read.
+/// Reads a snapshot file of up to [`snapshot_bytes_max`] bytes. If the file is larger than [`SIZE_MAX_BYTES`], or is a pipe or a
+/// device, which may be endless, its first bytes must pass `check_start` before the rest is read.
 ///
 /// # Errors
 /// As [`read_up_to`], or that of `check_start`.
@@ -29,11 +29,19 @@ pub fn read_snapshot<E: std::error::Error + Send + Sync + 'static>(
     path: &Path,
     check_start: fn(&[u8]) -> Result<(), E>,
 ) -> io::Result<Vec<u8>> {
-    // A pipe reports no size, so it skips this check, which would otherwise consume its first bytes.
-    if path.metadata()?.len() > SIZE_MAX_BYTES {
-        let mut first = [0; 512];
-        File::open(path)?.read_exact(&mut first)?;
-        check_start(&first).map_err(io::Error::other)?;
+    let max_bytes = snapshot_bytes_max() as u64;
+    let metadata = path.metadata()?;
+    if metadata.is_file() && metadata.len() <= SIZE_MAX_BYTES {
+        return read_up_to(path, max_bytes);
     }
-    read_up_to(path, snapshot_bytes_max() as u64)
+
+    let file = File::open(path)?;
+    let mut first = Vec::new();
+    (&file).take(512).read_to_end(&mut first)?;
+    check_start(&first).map_err(io::Error::other)?;
+    if metadata.is_file() {
+        read_up_to(path, max_bytes)
+    } else {
+        read_stream(first.as_slice().chain(file), max_bytes)
+    }
 }

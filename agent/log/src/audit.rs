@@ -122,11 +122,22 @@ pub fn check(sink: &AuditSink, now_ms: u64) -> io::Result<()> {
     use io::ErrorKind::{IsADirectory, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
 
     // Opening a pipe would wait for its reader.
-    if sink.path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+    if sink
+        .path
+        .metadata()
+        .is_ok_and(|found| !found.is_file() && !found.is_dir())
+    {
         return Ok(());
     }
     match open(sink, now_ms) {
-        Err(error) if matches!(error.kind(), IsADirectory | NotADirectory | PermissionDenied | ReadOnlyFilesystem) => Err(error),
+        Err(error)
+            if matches!(
+                error.kind(),
+                IsADirectory | NotADirectory | PermissionDenied | ReadOnlyFilesystem
+            ) =>
+        {
+            Err(error)
+        }
         _ => Ok(()),
     }
 }

@@ -58,7 +58,11 @@ pub(crate) fn request(kind: Kind, write: &Write<'_>) -> Request {
     // Config entries and the catalog have one request for creating and changing.
     let is_upsert = matches!(kind, Kind::ConfigEntries | Kind::Intentions | Kind::Nodes);
     // A stored policy is copied as it is, even if it would be refused as a new one. Consul ignores the parameter.
-    let query = if kind == Kind::Policies { "?migrate" } else { "" };
+    let query = if kind == Kind::Policies {
+        "?migrate"
+    } else {
+        ""
+    };
     match write.action {
         Action::Change { old, .. } if is_upsert => Request::put(collection, &old.value),
         Action::Create(object) => {

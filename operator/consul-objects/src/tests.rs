@@ -162,8 +162,17 @@ fn write_refused_by_consul_stalls_at_once_only_if_the_object_is_invalid() {
 
 #[test]
 fn status_of_a_synced_policy_names_its_rules_without_effect() {
-    let policy = declared(ObjectKind::Policy, "kv", json!({"rules": "acls = \"write\""}));
-    let Verdict { readiness, message, .. } = Verdict::synced(&policy);
+    let policy = declared(
+        ObjectKind::Policy,
+        "kv",
+        json!({"rules": "acls = \"write\""}),
+    );
+    let Verdict {
+        readiness, message, ..
+    } = Verdict::synced(&policy);
     assert_eq!(readiness, Readiness::Ready);
-    assert!(message.contains("but unknown resource \"acls\""), "{message}");
+    assert!(
+        message.contains("but unknown resource \"acls\""),
+        "{message}"
+    );
 }

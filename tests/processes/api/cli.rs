@@ -186,7 +186,7 @@ fn a_watch_prints_the_value_and_a_lock_is_exclusive() {
     let refused = a.cli(&["lock", "-child-exit-code", "job", &second]);
     assert_eq!(refused.code, Some(2), "{refused:?}");
     assert!(refused.stderr.contains("Lock acquisition failed"));
-    let failed = a.cli(&["lock", "-child-exit-code", "job", "exit 3"]);
+    let failed = a.cli(&["lock", "job", "exit 3"]);
     assert_eq!(failed.code, Some(2), "{failed:?}");
     let gone = a.get("/v1/kv/job/.lock");
     assert_eq!(gone.status, 404, "the lock is cleaned up");

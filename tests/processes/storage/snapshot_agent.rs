@@ -171,10 +171,10 @@ fn save_keeps_the_new_snapshot_if_the_delete_flag_has_another_path_to_the_same_f
 }
 
 #[test]
-fn s3_settings_without_a_bucket_are_reported() {
+fn s3_settings_without_a_bucket_are_refused() {
     let cluster = server();
     for (flag, line) in [
-        ("-aws-s3-region=x", "no effect without -aws-s3-bucket"),
+        ("-aws-s3-region=x", "The S3 settings need -aws-s3-bucket"),
         ("-aws-s3-bucket=", "-aws-s3-bucket is empty"),
     ] {
         let mut command = Command::new(binary("agent"));

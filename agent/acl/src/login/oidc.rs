@@ -197,7 +197,10 @@ pub(super) fn read(given: &mut ConfigReader) -> Result<Oidc, ConfigError> {
 
     let source = Source::Remote(Remote::Discovery(provider.clone()));
     Ok(Oidc {
-        id_token: Jwt { are_id_tokens: true, ..verification(given, source, String::new())? },
+        id_token: Jwt {
+            are_id_tokens: true,
+            ..verification(given, source, String::new())?
+        },
         client_proof: client_proof(given, &provider.url)?,
         provider,
         client_id,

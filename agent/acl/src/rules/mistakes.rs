@@ -71,10 +71,18 @@ pub(super) fn unknown_resource(entry: &Entry, rules: &mut Rules) {
 }
 
 /// Records an unknown entry in the block of `rule`. `intentions` is the block's access to intentions.
-pub(super) fn unknown_key(entry: &Entry, rule: &Rule, intentions: Option<Access>, rules: &mut Rules) {
+pub(super) fn unknown_key(
+    entry: &Entry,
+    rule: &Rule,
+    intentions: Option<Access>,
+    rules: &mut Rules,
+) {
     let Rule { resource, name, .. } = rule;
     let key = &entry.key;
-    let problem = format!("unknown key {key:?} in the rule for {} {name:?}", resource.name());
+    let problem = format!(
+        "unknown key {key:?} in the rule for {} {name:?}",
+        resource.name()
+    );
     rules.ignore(entry.at, format!("{problem} is ignored"));
 
     let known: &[&str] = match resource {
@@ -91,7 +99,10 @@ pub(super) fn unknown_key(entry: &Entry, rule: &Rule, intentions: Option<Access>
     };
     if is_restriction {
         let remedy = remedy(key, known.iter().copied());
-        rules.refuse(entry.at, format!("{problem} would restrict nothing: {remedy}"));
+        rules.refuse(
+            entry.at,
+            format!("{problem} would restrict nothing: {remedy}"),
+        );
     }
 }
 
@@ -102,7 +113,8 @@ pub(super) fn check_name(rule: &Rule, block: &Node, rules: &mut Rules) {
     let is_denial = rule.grant.is_none();
     let resource = rule.resource.name();
     // Text that was copied from a web page may contain zero-width spaces.
-    let trimmed = name.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}'));
+    let trimmed =
+        name.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}'));
     // For intentions, the service `*` stands for all services.
     let is_any_service = rule.resource == Resource::Service && !rule.is_prefix && name == "*";
     let has_wildcard = name.ends_with('*') && !is_any_service;
@@ -112,13 +124,24 @@ pub(super) fn check_name(rule: &Rule, block: &Node, rules: &mut Rules) {
         (problem, allows_less(block, Some(Access::Write)))
     } else if is_denial && has_wildcard {
         let prefix = name.trim_end_matches('*');
-        (format!("has no wildcard, because * is an ordinary character: write {resource}_prefix {prefix:?}"), true)
+        (
+            format!(
+                "has no wildcard, because * is an ordinary character: write {resource}_prefix {prefix:?}"
+            ),
+            true,
+        )
     } else if is_key && key::has_extra_slashes(name) {
         let meant = key::without_extra_slashes(name);
         match (is_denial, meant.is_empty() && rule.is_prefix) {
-            (true, true) => ("may not cover all keys, because keys start without a slash: write \"\"".to_owned(), true),
+            (true, true) => (
+                "may not cover all keys, because keys start without a slash: write \"\"".to_owned(),
+                true,
+            ),
             (true, false) => return,
-            (false, _) => (format!("grants nothing on {meant:?}: remove the extra slashes"), false),
+            (false, _) => (
+                format!("grants nothing on {meant:?}: remove the extra slashes"),
+                false,
+            ),
         }
     } else {
         return;
@@ -133,9 +156,8 @@ pub(super) fn check_name(rule: &Rule, block: &Node, rules: &mut Rules) {
 
 /// Collects the rules for the namespace or partition `default`, which is the only one that exists here.
 fn enterprise(is_prefix: bool, node: &Node, rules: &mut Rules) {
-    let is_default = |scope: &&Entry| {
-        scope.key == "default" || (is_prefix && "default".starts_with(&scope.key))
-    };
+    let is_default =
+        |scope: &&Entry| scope.key == "default" || (is_prefix && "default".starts_with(&scope.key));
     let scopes = entries(node).into_iter().filter(is_default);
 
     // The block's own `policy` is about managing namespaces.
@@ -149,7 +171,9 @@ fn enterprise(is_prefix: bool, node: &Node, rules: &mut Rules) {
         let error = error.filter(|_| allows_less(&entry.node, Some(Access::Read)));
         rules.mistake = rules.mistake.take().or(error).or(inner.mistake);
         rules.scoped.extend(inner.scoped);
-        rules.scoped.extend(inner.rules.into_iter().map(|rule| (entry.at, rule)));
+        rules
+            .scoped
+            .extend(inner.rules.into_iter().map(|rule| (entry.at, rule)));
     }
 }
 
@@ -241,9 +265,14 @@ mod tests {
                namespace_prefix "" { policy = "read" acl = "read" node_prefix "" { policy = "read" } }"#,
         ] {
             let rules = parse(text);
-            assert_eq!((rules.refusal(), rules.warnings().len()), (None, 1), "{text}");
+            assert_eq!(
+                (rules.refusal(), rules.warnings().len()),
+                (None, 1),
+                "{text}"
+            );
         }
-        let effective = parse(r#"key_prefix "/a b" { policy = "deny" } service "*" { policy = "deny" }"#);
+        let effective =
+            parse(r#"key_prefix "/a b" { policy = "deny" } service "*" { policy = "deny" }"#);
         assert_eq!((effective.refusal(), effective.warnings().len()), (None, 0));
     }
 }

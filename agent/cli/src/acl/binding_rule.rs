@@ -110,7 +110,11 @@ impl Flags {
 
 /// Runs the command.
 pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    verb::check(line, "", io)?;
+    let refused = match command {
+        Command::Update(_) => "method",
+        _ => "",
+    };
+    verb::check(line, refused, io)?;
 
     match command {
         Command::Create(flags) => create(&flags, io).await,

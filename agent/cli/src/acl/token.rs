@@ -213,6 +213,9 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
         _ => "",
     };
     verb::check(line, refused, io)?;
+    if matches!(command, Command::Create(_)) {
+        ignored::check(line, &[Rule::not_empty("-expires-ttl")], io)?;
+    }
 
     let (Command::Clone(flags)
     | Command::Create(flags)

@@ -51,6 +51,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let mut entry = entry.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
 
     add_service(&mut entry, service, &flags)?;
+    let has_intention = has_intention(&client, gateway, service).await?;
     let written = write_if_unchanged(&client, &entry).await;
     if !written.map_err(Failure::because("Error writing ingress config entry"))? {
         let text = "Ingress config entry was changed while attempting to update, please try again.";
@@ -60,6 +61,15 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         io.out,
         "Successfully updated config entry for ingress service {gateway:?}"
     )?;
+
+    // Keep an existing intention: replacing one that has L7 permissions with "allow" would drop its restrictions.
+    if has_intention {
+        writeln!(
+            io.out,
+            "Intention already exists for {gateway:?} -> {service:?}"
+        )?;
+        return Ok(0);
+    }
     allow(&client, gateway, service, io).await
 }
 
@@ -105,25 +115,28 @@ fn find_or_add<'a>(list: &'a mut Value, key: &str, new: Value) -> &'a mut Value 
     &mut list[index]
 }
 
-async fn allow(client: &Client, gateway: &str, service: &str, io: &mut Io<'_>) -> CommandResult {
-    let pair = api::intention::Selector::Exact {
-        source: gateway,
-        destination: service,
-    };
+/// Whether the gateway has an intention for the service. Fails if that intention denies the connection.
+async fn has_intention(client: &Client, gateway: &str, service: &str) -> Result<bool, Failure> {
+    let request = api::intention::read(pair(gateway, service), &[]);
     let failed = Failure::because("Error looking up existing intention");
-    let existing = find(client, api::intention::read(pair, &[])).await;
-    let existing = existing.map_err(failed)?;
-    // Keep any existing intention that does not deny. That includes one with L7 permissions: replacing it with "allow" would drop
-    // its restrictions.
-    if existing.is_some_and(|intention| intention["Action"] != "deny") {
-        writeln!(
-            io.out,
-            "Intention already exists for {gateway:?} -> {service:?}"
-        )?;
-        return Ok(0);
+    match find(client, request).await.map_err(failed)? {
+        Some(intention) if intention["Action"] == "deny" => Err(Failure::Message(format!(
+            "An intention denies {gateway:?} -> {service:?}: to expose the service anyway, run 'agent intention delete {gateway} {service}' first. Nothing was changed."
+        ))),
+        found => Ok(found.is_some()),
     }
+}
+
+fn pair<'a>(source: &'a str, destination: &'a str) -> api::intention::Selector<'a> {
+    api::intention::Selector::Exact {
+        source,
+        destination,
+    }
+}
+
+async fn allow(client: &Client, gateway: &str, service: &str, io: &mut Io<'_>) -> CommandResult {
     let intention = json!({"SourceType": "consul", "Action": "allow"});
-    let request = api::intention::write(pair, &intention, &[]);
+    let request = api::intention::write(pair(gateway, service), &intention, &[]);
     let response = client.execute(&request).await;
     response.map_err(Failure::because("Error upserting intention"))?;
     writeln!(

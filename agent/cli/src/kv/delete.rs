@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::one_key;
+use super::{one_key, require_key};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line};
@@ -24,7 +24,7 @@ pub(crate) struct Flags {
     /// Delete all keys with the prefix
     #[arg(long)]
     recurse: Option<bool>,
-    /// Key or prefix
+    /// Key or prefix; the prefix / selects all keys
     #[arg(value_name = "KEY")]
     key: Vec<String>,
 }
@@ -36,8 +36,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let recurse = flags.recurse == Some(true);
     let cas = flags.cas == Some(true);
     let usage = |text: &str| Err(Failure::Usage(text.into()));
-    // A missing argument must not delete all keys. To delete everything, the user must pass the empty prefix "" explicitly.
-    if key.is_empty() && (!recurse || flags.key.is_empty()) {
+    if recurse {
+        require_key(&flags.key)?;
+    } else if key.is_empty() {
         return usage("Error! Missing KEY argument");
     }
     if cas && recurse {

@@ -38,7 +38,7 @@ pub(crate) struct Flags {
     #[arg(long, default_value = "")]
     session: String,
     /// Key and value; a value of `-` reads standard input, and `@FILE` a file
-    #[arg(value_names = ["KEY", "[VALUE]"], allow_hyphen_values = true)]
+    #[arg(value_names = ["KEY", "[VALUE]"])]
     key_and_value: Vec<String>,
 }
 

@@ -4,14 +4,21 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::{Failure, Io};
+use crate::Failure;
 use agent_config::files::{self, Format};
 use agent_config::service_definition::unknown_fields;
 use agent_config::{Error, SourceFile};
 use agent_types::document;
 
+/// What the services are read for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Register,
+    Deregister,
+}
+
 /// Reads all services that the files and directories define, in the API's format.
-pub(super) fn read(paths: &[String], io: &mut Io<'_>) -> Result<Vec<Value>, Failure> {
+pub(super) fn read(paths: &[String], purpose: Purpose) -> Result<Vec<Value>, Failure> {
     let failed = |error: Error| Failure::Message(error.to_string());
     let mut services = Vec::new();
     for path in paths {
@@ -19,11 +26,12 @@ pub(super) fn read(paths: &[String], io: &mut Io<'_>) -> Result<Vec<Value>, Fail
         for file in files::read(&[path.into()], format_of(Path::new(path))).map_err(failed)? {
             services.extend(services_in(&file)?);
             let layer = files::parse_single(&file).map_err(failed)?;
-            if !layer.check.is_empty() || !layer.checks.is_empty() {
-                let name = &file.name;
-                io.warn(format!(
-                    "Warning: {name}: checks outside a service block are ignored"
-                ));
+            let has_checks = !layer.check.is_empty() || !layer.checks.is_empty();
+            if has_checks && purpose == Purpose::Register {
+                return Err(Failure::Message(format!(
+                    "{}: this command cannot register checks outside a service block: move them into their service. Nothing was changed.",
+                    file.name
+                )));
             }
         }
         if services.len() == before {

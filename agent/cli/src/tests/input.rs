@@ -298,18 +298,18 @@ fn intention_create_with_deny_refuses_a_file_whose_action_is_allow() {
 }
 
 #[test]
-fn check_defined_outside_a_service_causes_a_warning() {
+fn check_outside_a_service_prevents_the_registration_but_not_the_deregistration() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = r#"service { name = "a" } check { name = "c" service_id = "a" ttl = "1m" }"#;
     std::fs::write(&file, text).unwrap();
-    let ran = ran(
-        &format!("services register {}", file.path().display()),
-        &[(200, "")],
-    );
+    let path = file.path().display();
+    let refused = ran(&format!("services register {path}"), &[]);
+    assert_eq!((refused.code, refused.sent.len()), (1, 0));
     assert!(
-        ran.code == 0 && ran.err.contains("checks outside a service"),
-        "{ran:?}"
+        refused.err.contains("checks outside a service"),
+        "{refused:?}"
     );
+    good(&format!("services deregister {path}"), &[(200, "")]);
 }
 
 #[test]

@@ -147,7 +147,8 @@ fn intention_create_strips_the_default_namespace() {
     let create = |names: &str| ran(&format!("intention create -deny {names}"), &[(200, "{}")]);
     let plain = create("* db");
     assert_eq!(create("default/* default/default/db").bodies, plain.bodies);
-    assert!(create("team/web db").err.contains("only the namespace"));
+    let refused = create("team/web db");
+    assert!(refused.err.contains("only the namespace") && refused.sent.is_empty());
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn every_command_has_an_example_that_parses() {
 
             let line = Line::read(&selected, args).expect(&example);
             line.parse().expect(&example);
-            assert_eq!(line.misplaced_flag(), None, "{example}");
+            assert!(line.check_flag_positions().is_ok(), "{example}");
             let mut flags = selected.definition().get_arguments();
             assert!(
                 !flags.any(|flag| flag.is_hide_set() && line.normal.sets(flag)),
@@ -170,7 +170,7 @@ fn every_form_of_help_request_works_under_both_program_names() {
 #[test]
 fn dash_h_does_not_print_help_if_it_is_a_value_or_an_argument_of_a_child_command() {
     for line in [
-        "kv put key -h",
+        "kv put -- key -h",
         "kv get -- -h",
         "maint -enable -reason -h",
         "exec df -h",
@@ -189,17 +189,17 @@ fn usage_errors_include_a_specific_hint() {
         (
             "kv get app -recurse",
             1,
-            "Flags come before arguments: -recurse was read as an argument.\nToo many",
+            "Flags come before arguments: move -recurse forward",
         ),
         (
             "kv get app --token=secret",
             1,
-            "Flags come before arguments: -token was",
+            "Flags come before arguments: move -token forward",
         ),
         (
             "intention check a b -stale",
             2,
-            "Flags come before arguments: -stale",
+            "Flags come before arguments: move -stale",
         ),
         ("intention check -zz", 2, "flag provided but not defined"),
         ("lock -zz job df -h", 1, "flag provided but not defined"),

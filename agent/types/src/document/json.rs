@@ -93,7 +93,11 @@ fn list(cursor: &mut Cursor<'_>, depth: usize, commas: TrailingCommas) -> Result
     Ok(Value::List(nodes))
 }
 
-fn object(cursor: &mut Cursor<'_>, depth: usize, commas: TrailingCommas) -> Result<Value, TreeError> {
+fn object(
+    cursor: &mut Cursor<'_>,
+    depth: usize,
+    commas: TrailingCommas,
+) -> Result<Value, TreeError> {
     cursor.bump();
     let mut entries = Vec::new();
     skip_space(cursor);

@@ -305,27 +305,60 @@ pub fn warnings(spec: &ConsulClusterSpec) -> Vec<Warning> {
 pub fn validate_local(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
     let restore = spec.restore_from.as_ref();
     let fields = [
-        ("spec.acl", spec.acl.as_ref().is_some_and(|acl| acl.enabled), "set acl in spec.config instead"),
-        ("spec.tls", spec.tls.as_ref().is_some_and(|tls| tls.mode != TlsMode::Disabled), "set tls in spec.config instead"),
-        ("spec.gossip", spec.gossip.as_ref().is_some_and(|gossip| gossip.enabled), "set encrypt in spec.config instead"),
-        ("spec.federation", spec.federation.is_some(), "set primary_datacenter and retry_join_wan in spec.config instead"),
+        (
+            "spec.acl",
+            spec.acl.as_ref().is_some_and(|acl| acl.enabled),
+            "set acl in spec.config instead",
+        ),
+        (
+            "spec.tls",
+            spec.tls
+                .as_ref()
+                .is_some_and(|tls| tls.mode != TlsMode::Disabled),
+            "set tls in spec.config instead",
+        ),
+        (
+            "spec.gossip",
+            spec.gossip.as_ref().is_some_and(|gossip| gossip.enabled),
+            "set encrypt in spec.config instead",
+        ),
+        (
+            "spec.federation",
+            spec.federation.is_some(),
+            "set primary_datacenter and retry_join_wan in spec.config instead",
+        ),
         (
             "spec.restoreFrom",
             restore.is_some_and(|from| from.snapshot.is_some() || from.destination.is_some()),
             "restore a local file instead, with restoreFrom: {file: PATH}",
         ),
-        ("spec.expandExtraArgs", spec.expand_extra_args, "write the values into spec.extraArgs instead"),
+        (
+            "spec.expandExtraArgs",
+            spec.expand_extra_args,
+            "write the values into spec.extraArgs instead",
+        ),
         (
             "spec.updatePolicy.snapshotBeforeChange",
             spec.update_policy.snapshot_before_change == Some(true),
             "remove it, and run `operator local snapshot` before a change",
         ),
         ("spec.networkPolicy", spec.network_policy, "remove it"),
-        ("spec.deletionProtection", spec.deletion_protection, "remove it"),
-        ("spec.ephemeral", spec.ephemeral, "remove it, because local agents store their data on disk"),
+        (
+            "spec.deletionProtection",
+            spec.deletion_protection,
+            "remove it",
+        ),
+        (
+            "spec.ephemeral",
+            spec.ephemeral,
+            "remove it, because local agents store their data on disk",
+        ),
     ];
     match fields.into_iter().find(|(_, is_set, _)| *is_set) {
-        Some((field, _, remedy)) => Err(Invalid::new(field, format!("only works on Kubernetes: {remedy}"))),
+        Some((field, _, remedy)) => Err(Invalid::new(
+            field,
+            format!("only works on Kubernetes: {remedy}"),
+        )),
         None => Ok(()),
     }
 }

@@ -48,8 +48,9 @@ pub(super) fn read_cluster(path: &Path) -> Result<ConsulCluster> {
 /// The resource of the last run, unless it relies on a feature that only works on Kubernetes.
 pub(super) fn resumed_cluster(before: &Local) -> Result<ConsulCluster> {
     let cluster = before.cluster();
-    validate_local(&cluster.spec)
-        .map_err(|invalid| anyhow!("{invalid}; then pass the corrected file instead of --resume"))?;
+    validate_local(&cluster.spec).map_err(|invalid| {
+        anyhow!("{invalid}; then pass the corrected file instead of --resume")
+    })?;
     Ok(cluster.clone())
 }
 

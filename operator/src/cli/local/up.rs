@@ -10,7 +10,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::hints::{self, Hint, display_path, own_command, shell_path};
 use super::preflight::{
-    check_addresses, check_change, check_new, check_rolling_change, read_cluster, resumed_cluster, warn,
+    check_addresses, check_change, check_new, check_rolling_change, read_cluster, resumed_cluster,
+    warn,
 };
 use super::progress::Progress;
 use super::{ClusterSelector, advice, copy, down, locate, snapshot};

@@ -225,7 +225,9 @@ impl Settings {
                 ));
             }
             None if for_s3.iter().any(|value| value.is_some()) => {
-                io.warn("The S3 settings have no effect without -aws-s3-bucket: saving to a local directory");
+                return Err(Failure::Usage(
+                    "The S3 settings need -aws-s3-bucket: name a bucket, or remove them to save to a local directory".into(),
+                ));
             }
             _ => {}
         }
