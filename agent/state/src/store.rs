@@ -82,7 +82,7 @@ pub use entries::ConfigEntryCommand;
 pub use extra_fields::{Locality, ServicePort};
 pub use feature::Feature;
 pub use growth::{GrownRow, Growth, RowGroup};
-pub use history::{HistoryEntry, HistoryEvent, RunStage, ServerRun};
+pub use history::{HistoryEntry, HistoryEvent, Outage, RunStage, ServerRun};
 pub use import::{ImportedAcl, ImportedRows};
 pub use kv::{KV_PAGE_KEYS_MAX, KvCursor, KvEntry, KvForm, KvMeta, KvPage, KvPageQuery, KvStart};
 pub use lock_delay::DelayedKey;
@@ -607,7 +607,13 @@ impl Tables {
             Command::Ca(step) => self.ca.apply(change, step),
             Command::Acl(step) => self.acl.apply(change, step),
             Command::History(entry) => {
-                self.history.add(change, entry);
+                // A server of 0.7.0 can neither apply a write with an ID nor load a state that has an era. So once there is an
+                // era, only servers that know the newer rule apply the log.
+                let eviction = match self.writes.era {
+                    Some(_) => history::Eviction::ByKind,
+                    None => history::Eviction::Oldest,
+                };
+                self.history.add(change, entry, eviction);
                 Outcome::Done
             }
             Command::Revisions(step) => self.revise(change, step),

@@ -3,12 +3,15 @@
 //!
 //! The history is informational. No code may derive cluster membership from it: only the Raft configuration defines that.
 
+mod eviction;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr};
 
 use super::{Change, Indexes};
+pub(super) use eviction::Eviction;
 
 /// Maximum number of entries that are kept.
 ///
@@ -27,6 +30,9 @@ const REPAIR_MARK: &str = "repair ";
 
 /// Prefix of the `evidence` field that marks a history entry as a [`ServerRun`]. As with repairs, this avoids a new event type.
 const RUN_MARK: &str = "process ";
+
+/// Prefix of the `evidence` field that marks a history entry as an [`Outage`].
+const OUTAGE_MARK: &str = "outage ";
 
 /// The type of event that a history entry records. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +108,23 @@ pub enum RunStage {
     Failed,
 }
 
+/// A time in which the cluster had no leader with a quorum. It ends at the time of its history entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Outage {
+    /// When it began, in milliseconds since the Unix epoch; `None` if that was before the recording server started.
+    pub since_unix_ms: Option<u64>,
+}
+
+impl Outage {
+    /// Encodes this outage for the `evidence` field of a history entry. [`HistoryEntry::outage`] decodes it.
+    pub fn evidence(self) -> String {
+        match self.since_unix_ms {
+            Some(since) => format!("{OUTAGE_MARK}{since}"),
+            None => format!("{OUTAGE_MARK}unknown"),
+        }
+    }
+}
+
 impl ServerRun {
     /// Encodes this run for the `evidence` field of a history entry. [`HistoryEntry::run`] decodes it.
     pub fn evidence(&self) -> String {
@@ -121,6 +144,14 @@ impl HistoryEntry {
             generation: words.next()?.parse().ok()?,
             stage: words.next()?.parse().ok()?,
             release: words.next()?.to_owned(),
+        })
+    }
+
+    /// The outage that the entry is about, if it is about one.
+    pub fn outage(&self) -> Option<Outage> {
+        let since = self.evidence.strip_prefix(OUTAGE_MARK)?;
+        Some(Outage {
+            since_unix_ms: since.parse().ok(),
         })
     }
 
@@ -149,8 +180,13 @@ impl History {
         }
     }
 
-    /// Adds an entry, and drops an old one if there are too many.
-    pub(super) fn add(&mut self, change: &mut Change<'_>, entry: &HistoryEntry) {
+    /// Adds an entry, and drops old ones if there are too many.
+    pub(super) fn add(
+        &mut self,
+        change: &mut Change<'_>,
+        entry: &HistoryEntry,
+        eviction: Eviction,
+    ) {
         let mut entries = Vec::clone(&self.entries);
         entries.push(Arc::new(HistoryEntry {
             unix_ms: entry.unix_ms,
@@ -167,10 +203,7 @@ impl History {
             entries.remove(leaders[0]);
         }
         if entries.len() > ENTRIES_MAX {
-            let oldest = (0..entries.len()).find(|at| !is_needed(&entries, *at));
-            // In practice there are never so many servers that every entry is needed. If there were, drop the second entry, so
-            // that the first is kept.
-            entries.remove(oldest.unwrap_or(1));
+            eviction.evict(&mut entries);
         }
         self.entries = Arc::new(entries);
         change.changed_topics.history();
@@ -178,32 +211,6 @@ impl History {
 
     pub(super) fn indexes(&self) -> Indexes {
         Indexes::same(self.entries.last().map_or(0, |entry| entry.index))
-    }
-}
-
-/// Whether an entry must be kept regardless of its age: it records how the cluster was formed, or the current state of a server.
-/// Without these entries, the leader would treat old facts as new and record them again.
-fn is_needed(entries: &[Arc<HistoryEntry>], at: usize) -> bool {
-    let entry = &entries[at];
-    let later = &entries[at + 1..];
-    let is_latest_state = || {
-        let mut states = later
-            .iter()
-            .filter(|newer| newer.event.belongs_after().is_some());
-        states.all(|newer| newer.raft_id != entry.raft_id)
-    };
-    match entry.event {
-        HistoryEvent::FormedAlone | HistoryEvent::FormedTogether | HistoryEvent::BootstrapEnded => {
-            true
-        }
-        HistoryEvent::Joined | HistoryEvent::Voter => is_latest_state(),
-        // The first entry is always kept. If it names this server, keep the entry about the server's removal too.
-        HistoryEvent::Left | HistoryEvent::Removed => {
-            entry.raft_id == entries[0].raft_id && is_latest_state()
-        }
-        HistoryEvent::Leader => later
-            .iter()
-            .all(|newer| newer.event != HistoryEvent::Leader),
     }
 }
 

@@ -18,6 +18,38 @@ impl Fixture {
         assert_eq!(self.apply(Command::History(entry)), Outcome::Done);
     }
 
+    fn marked(&mut self, raft_id: u64, evidence: String) {
+        let entry = HistoryEntry {
+            evidence,
+            ..entry(HistoryEvent::Voter, raft_id)
+        };
+        assert_eq!(self.apply(Command::History(Box::new(entry))), Outcome::Done);
+    }
+
+    /// Records these stages of server 2, 150 times.
+    fn cycle(&mut self, stages: [RunStage; 2]) {
+        for generation in 0..150 {
+            for stage in stages {
+                let run = ServerRun {
+                    generation,
+                    stage,
+                    release: String::new(),
+                };
+                self.marked(2, run.evidence());
+            }
+        }
+    }
+
+    /// Records a formation, a join and an outage. Returns the history.
+    fn begin_history(&mut self) -> Vec<Arc<HistoryEntry>> {
+        self.happened(HistoryEvent::FormedAlone, 1);
+        self.happened(HistoryEvent::Joined, 2);
+        self.happened(HistoryEvent::Voter, 2);
+        let since_unix_ms = Some(1);
+        self.marked(2, Outage { since_unix_ms }.evidence());
+        self.store.history().to_vec()
+    }
+
     fn events(&self) -> Vec<(HistoryEvent, u64)> {
         let entries = self.store.history().iter();
         entries.map(|entry| (entry.event, entry.raft_id)).collect()
@@ -79,6 +111,34 @@ fn entries_about_cluster_formation_and_current_servers_survive_server_churn() {
     ];
     assert_eq!(events[..5], first);
     assert_eq!(events[199], (HistoryEvent::Removed, 299));
+}
+
+#[test]
+fn restarts_evict_neither_joins_nor_outages_and_crashes_evict_no_joins() {
+    let mut f = Fixture::new();
+    f.store.tables.writes.era = Some(1);
+    let first = f.begin_history();
+
+    f.cycle([RunStage::Stopped, RunStage::Running]);
+    assert_eq!(f.store.history()[..4], first);
+    let oldest_run = f.store.history()[4].run().unwrap();
+    assert_eq!(oldest_run.stage, RunStage::Stopped, "evicted in pairs");
+
+    f.cycle([RunStage::Failed, RunStage::Running]);
+    assert_eq!(f.store.history()[..3], first[..3]);
+    assert!(f.store.history().len() <= 200);
+}
+
+#[test]
+fn oldest_entry_is_evicted_while_a_server_of_0_7_0_may_apply_the_log() {
+    let mut f = Fixture::new();
+    let first = f.begin_history();
+    f.cycle([RunStage::Stopped, RunStage::Running]);
+
+    let history = f.store.history();
+    assert_eq!((history.len(), &history[0]), (200, &first[0]));
+    let indexes = history[1..].iter().map(|entry| entry.index);
+    assert!(indexes.eq(106..=304));
 }
 
 #[test]
