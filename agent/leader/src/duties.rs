@@ -21,7 +21,7 @@ use super::catalog;
 use super::coordinates::PendingCoordinates;
 use super::expiry::Expiry;
 use super::feature_gate::FeatureGate;
-use super::history::{HistoryRecorder, Observed};
+use super::history::{HistoryRecorder, Observed, OutageDetector};
 use super::peers::{Policy, StableLearners, View};
 use super::session_timers::SessionTimers;
 use super::timings::{Timings, Work};
@@ -255,21 +255,31 @@ impl Duties {
     /// Does the leader's work whenever this server leads, until Raft stops.
     pub async fn run(self) {
         let mut status = self.consensus.watch();
+        let mut outages = OutageDetector::default();
         loop {
             if self.consensus.leads() {
                 tracing::info!(target: "consul", "cluster leadership acquired");
                 tracing::info!(target: "consul", "New leader elected: payload={}", self.name);
                 *self.stability.lock() = Stability::default();
-                self.lead().await;
+                self.lead(&mut outages).await;
                 tracing::info!(target: "consul", "cluster leadership lost");
             }
-            if !status.roles_changed().await {
-                return;
+
+            // A follower must know how long the cluster had no leader, in case it wins the next election.
+            loop {
+                if self.consensus.has_active_leader() && !self.consensus.status().is_leader() {
+                    outages.see_leader(Instant::now(), self.env.clock.unix_ms());
+                }
+                match tokio::time::timeout(RECONCILE_INTERVAL, status.roles_changed()).await {
+                    Ok(true) => break,
+                    Ok(false) => return,
+                    Err(_) => {}
+                }
             }
         }
     }
 
-    async fn lead(&self) {
+    async fn lead(&self, outages: &mut OutageDetector) {
         let mut status = self.consensus.watch();
         let mut progress = self.consensus.watch();
         let mut members = self.gossip.watch();
@@ -294,6 +304,9 @@ impl Duties {
             }
 
             let begun = Instant::now();
+            if let Some(outage) = outages.see_leader(begun, self.env.clock.unix_ms()) {
+                state.history.note_outage(outage);
+            }
             let reconciled = self.reconcile(&now, &mut state).await;
             // A change blocks while there is no quorum, so a slow reconciliation indicates an outage.
             had_quorum = begun.elapsed() < OUTAGE_MIN;

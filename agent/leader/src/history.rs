@@ -3,6 +3,7 @@
 //! The leader compares the history with the Raft configuration and with gossip, so a new leader records the events that the
 //! former leader could not write. The history is informational: it never decides which servers belong to the cluster.
 
+mod outages;
 mod runs;
 
 use std::borrow::Cow;
@@ -15,8 +16,9 @@ use super::peers::{Change, RemovalReason};
 use crate::bootstrap::{formation_order, raft_cluster_of};
 use agent_gossip::Member;
 use agent_raft::{PeerNode, RaftId, Status};
-use agent_state::{HistoryEntry, HistoryEvent, Query, Store};
+use agent_state::{HistoryEntry, HistoryEvent, Outage, Query, Store};
 use agent_types::repair::{REPAIR_TAG, Repair};
+pub(super) use outages::OutageDetector;
 
 /// Maximum number of entries that wait to be written. Unless older servers block the feature, an entry waits only a few
 /// milliseconds.
@@ -58,6 +60,8 @@ pub(super) struct HistoryRecorder {
     began_at: Option<u64>,
     /// For each server, why this leader last promoted or removed it. Kept until the history entry is created.
     reasons: BTreeMap<RaftId, Reason>,
+    /// The outage that this leader has ended, until the history entry is created.
+    outage: Option<Outage>,
     /// Entries that are not written yet, oldest first.
     pending: VecDeque<Arc<HistoryEntry>>,
 }
@@ -77,6 +81,11 @@ impl HistoryRecorder {
         self.reasons.insert(id, reason);
     }
 
+    /// Remembers that this leader has ended an outage.
+    pub(super) fn note_outage(&mut self, outage: Outage) {
+        self.outage.get_or_insert(outage);
+    }
+
     /// Queues entries for changes that are not in the history yet.
     pub(super) fn observe(&mut self, observed: &Observed<'_>) {
         let Observed { status, store, .. } = observed;
@@ -85,6 +94,7 @@ impl HistoryRecorder {
         if status.joint || !status.membership_committed || store.last_index() < began_at {
             return;
         }
+        let mut outage = self.outage.take();
         let written = store.history();
         // Only a cluster's first leader, which writes the cluster ID, starts a history. In a cluster of an older release, the
         // first entry would prevent a downgrade to that release.
@@ -100,8 +110,11 @@ impl HistoryRecorder {
             written.iter().chain(&self.pending).cloned().collect()
         };
         while self.pending.len() < PENDING_MAX
-            && let Some(entry) = self.next_entry(observed, &history)
+            && let Some(entry) = self.next_entry(observed, outage, &history)
         {
+            if entry.outage().is_some() {
+                outage = None;
+            }
             if entry.event != HistoryEvent::Joined {
                 self.reasons.remove(&entry.raft_id);
             }
@@ -120,6 +133,7 @@ impl HistoryRecorder {
     fn next_entry(
         &self,
         observed: &Observed<'_>,
+        outage: Option<Outage>,
         history: &[Arc<HistoryEntry>],
     ) -> Option<HistoryEntry> {
         if history.is_empty() {
@@ -128,6 +142,7 @@ impl HistoryRecorder {
         let present = present_servers(history);
         self.arrival(observed, history, &present)
             .or_else(|| observed.leadership(history))
+            .or_else(|| observed.end_of_outage(outage?, history))
             .or_else(|| self.departure(observed, &present))
             .or_else(|| observed.end_of_bootstrap(history))
             .or_else(|| observed.repair(history))

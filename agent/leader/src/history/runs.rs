@@ -16,6 +16,11 @@ impl Observed<'_> {
         voters.find_map(|&id| self.change_of_voter(id, history))
     }
 
+    /// Whether the history has an earlier run of a voter, but not its current state.
+    pub(super) fn has_unrecorded_restart(&self, id: RaftId, history: &[Arc<HistoryEntry>]) -> bool {
+        recorded_run(id, history).is_some() && self.change_of_voter(id, history).is_some()
+    }
+
     fn change_of_voter(&self, id: RaftId, history: &[Arc<HistoryEntry>]) -> Option<HistoryEntry> {
         let peer = self.status.peers.get(&id)?;
         let mut members = self.members.iter();
@@ -27,12 +32,7 @@ impl Observed<'_> {
         }
         let run = run_of(member, self.unix_ms)?;
 
-        let mut since_joining = history
-            .iter()
-            .rev()
-            .filter(|entry| entry.raft_id == id)
-            .take_while(|entry| entry.event != HistoryEvent::Joined);
-        let recorded = since_joining.find_map(|entry| entry.run());
+        let recorded = recorded_run(id, history);
         // Never record an older state than the history has, because a new leader's gossip may lag behind it.
         let position = |run: &ServerRun| (run.generation, run.stage);
         if recorded.as_ref().map(position) >= Some(position(&run)) {
@@ -42,6 +42,16 @@ impl Observed<'_> {
         let text = describe(&peer.name, &run, recorded.as_ref());
         Some(self.entry(HistoryEvent::Voter, id, &peer.name, text, run.evidence()))
     }
+}
+
+/// The latest run of a server in the history, since the server last joined.
+fn recorded_run(id: RaftId, history: &[Arc<HistoryEntry>]) -> Option<ServerRun> {
+    history
+        .iter()
+        .rev()
+        .filter(|entry| entry.raft_id == id)
+        .take_while(|entry| entry.event != HistoryEvent::Joined)
+        .find_map(|entry| entry.run())
 }
 
 /// The state of a member's current process; `None` if the member is leaving the cluster.

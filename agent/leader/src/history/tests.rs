@@ -357,3 +357,42 @@ fn version_of_a_learner_is_recorded_only_after_its_promotion() {
     leader.promote(2);
     assert_eq!(leader.write_runs().len(), 1);
 }
+
+#[test]
+fn time_without_a_leader_is_recorded_unless_it_is_an_ordinary_failover() {
+    let mut leader = Leader::with_cluster_id(&[1, 2, 3], false);
+    leader.write();
+    leader.unix_ms = 100_000;
+    let start = tokio::time::Instant::now();
+    let mut detector = OutageDetector::default();
+    let mut see =
+        |second| detector.see_leader(start + std::time::Duration::from_secs(second), 100_000);
+    see(0);
+    assert_eq!(see(2), None);
+
+    leader.recorder.note_outage(see(44).unwrap());
+    assert_eq!(leader.write(), ["the cluster had no leader for 42 s"]);
+    let outage = leader.last_entry().unwrap().outage().unwrap();
+    assert_eq!(outage.since_unix_ms, Some(58_000));
+}
+
+#[test]
+fn first_leader_after_a_restart_of_all_servers_records_an_outage() {
+    let mut leader = Leader::with_cluster_id(&[1], false);
+    let unknown = Outage {
+        since_unix_ms: None,
+    };
+    leader.recorder.note_outage(unknown);
+    assert_eq!(
+        leader.write_and_select(|entry| entry.outage().is_some()),
+        [""; 0]
+    );
+
+    leader.hand_over(1);
+    leader.start(1, 2, "0.8.0");
+    leader.recorder.note_outage(unknown);
+    assert_eq!(
+        leader.write(),
+        ["the cluster had no leader until s1 restarted"]
+    );
+}

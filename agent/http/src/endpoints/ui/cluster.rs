@@ -122,6 +122,9 @@ struct HistoryView<'a> {
 #[serde(rename_all = "PascalCase")]
 struct TimelineEvent<'a> {
     unix_milliseconds: u64,
+    /// The start of an `outage`, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since_unix_milliseconds: Option<u64>,
     event: &'static str,
     node: &'a str,
     /// The Raft ID, which changes when a server loses its data. It is a string because JavaScript would round the number.
@@ -168,7 +171,7 @@ impl<'a> Overview<'a> {
             history: observed
                 .history
                 .iter()
-                .filter(|entry| entry.run().is_none())
+                .filter(|entry| entry.run().is_none() && entry.outage().is_none())
                 .map(|entry| HistoryView::of(entry))
                 .collect(),
             timeline: observed
@@ -222,16 +225,19 @@ impl<'a> HistoryView<'a> {
 impl<'a> TimelineEvent<'a> {
     fn of(entry: &'a HistoryEntry) -> Self {
         let run = entry.run();
+        let outage = entry.outage();
         let event = match run.as_ref().map(|run| run.stage) {
             Some(RunStage::Running) => "running",
             Some(RunStage::Stopped) => "stopped",
             Some(RunStage::Failed) => "failed",
+            None if outage.is_some() => "outage",
             None if entry.event == HistoryEvent::FormedAlone => "bootstrapped",
             None => event_name(entry),
         };
-        let is_mark = run.is_some() || entry.is_repair();
+        let is_mark = run.is_some() || outage.is_some() || entry.is_repair();
         Self {
             unix_milliseconds: entry.unix_ms,
+            since_unix_milliseconds: outage.and_then(|outage| outage.since_unix_ms),
             event,
             node: &entry.node,
             raft_id: entry.raft_id.to_string(),
