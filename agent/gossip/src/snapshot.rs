@@ -4,6 +4,8 @@
 //! It is JSON, so that people can read and repair it. An invalid file is moved aside, never removed; the node must then
 //! join again.
 
+mod missing;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;

@@ -190,8 +190,30 @@ fn release_name(former: &Node, member: &Member) -> NodeChange {
         member.id,
         former.id.unwrap_or_default()
     );
+    mark_failed(former, member, event)
+}
+
+/// Marks the catalog node of a member that gossip does not list, and that has failed its probes. `None` if the node is marked
+/// already, or if the catalog has another ID or address than the probes used.
+fn failure_of_missing(member: &Member, store: &Store) -> Option<NodeChange> {
+    let node = member.name.clone();
+    let Answer::Node(Some(row)) = store.query(&Query::Node { node }) else {
+        return None;
+    };
+    let was_probed = row.id == Some(member.id) && row.address == member.addr.ip().to_string();
+    if !was_probed || serf_health(store, &member.name)?.status == CheckStatus::Critical {
+        return None;
+    }
+    let event = format!(
+        "member failed, marking health critical: member={}",
+        member.name
+    );
+    Some(mark_failed(&row, member, event))
+}
+
+fn mark_failed(node: &Node, member: &Member, event: String) -> NodeChange {
     let command = Command::Register(Box::new(Register {
-        node: former.clone(),
+        node: node.clone(),
         skip_node_update: true,
         services: Vec::new(),
         checks: vec![check_row(member, CheckStatus::Critical)],

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::{self, error::TryRecvError};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -165,6 +166,10 @@ struct LeadershipState {
     nodes: catalog::Queue,
     /// Gossip events that have not been added to `nodes` yet.
     events: broadcast::Receiver<Event>,
+    /// The results of `_probes` that have not been added to `nodes` yet: at most one for each member in the gossip snapshot.
+    failed: mpsc::UnboundedReceiver<Member>,
+    /// Probes the members that gossip has not found since this server started.
+    _probes: AbortOnDropHandle<()>,
 }
 
 impl LeadershipState {
@@ -173,6 +178,8 @@ impl LeadershipState {
         let coordinates = duties.coordinates.clone();
         // Subscribe before the member list is read, or a change in between would be lost.
         let events = duties.gossip.events();
+        let (report, failed) = mpsc::unbounded_channel();
+        let probes = tokio::spawn(duties.gossip.clone().probe_missing_members(report));
         Self {
             next_task: 0,
             backoff: Backoff::default(),
@@ -186,6 +193,8 @@ impl LeadershipState {
             first_token: None,
             nodes: catalog::Queue::new(&duties.gossip.member_list(), Instant::now()),
             events,
+            failed,
+            _probes: AbortOnDropHandle::new(probes),
         }
     }
 
@@ -459,6 +468,9 @@ impl Duties {
                 Err(TryRecvError::Lagged(_)) => state.nodes.add_changed(&self.gossip.member_list()),
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
+        }
+        while let Ok(member) = state.failed.try_recv() {
+            state.nodes.add_failed(member);
         }
 
         let changes = {

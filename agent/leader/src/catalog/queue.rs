@@ -3,14 +3,14 @@
 //! The leader compares the members that have changed, and every second also a slice of all other nodes, because the catalog can
 //! change without gossip. In a small datacenter, one slice covers all nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{NodeChange, change_of};
-use agent_gossip::{Event, MemberList, interval_factor};
+use super::{NodeChange, change_of, failure_of_missing};
+use agent_gossip::{Event, Member, MemberList, interval_factor};
 use agent_state::Store;
 
 /// Number of members, and of catalog nodes, in one slice. A full pass over 20,000 nodes takes 40 s; Consul compares all nodes
@@ -36,6 +36,8 @@ pub struct Queue {
     /// members after a restart of all servers. Removing such a node at once would end its sessions and drop its services until it
     /// returns.
     reaped: BTreeSet<String>,
+    /// The members that gossip does not list, and that have failed their probes.
+    failed: BTreeMap<String, Member>,
     /// The member list at the last [`Queue::add_changed`].
     added: MemberList,
 }
@@ -49,6 +51,7 @@ impl Queue {
             next_slice: now,
             elected: now,
             reaped: BTreeSet::new(),
+            failed: BTreeMap::new(),
             added: MemberList::default(),
         };
         queue.add_changed(members);
@@ -62,6 +65,13 @@ impl Queue {
             self.reaped.insert(name.clone());
         }
         self.due.insert(name);
+    }
+
+    /// Adds a member that gossip does not list, and that has failed its probes.
+    pub fn add_failed(&mut self, member: Member) {
+        let name = member.name.to_lowercase();
+        self.due.insert(name.clone());
+        self.failed.insert(name, member);
     }
 
     /// Adds the members that have changed since the last call. Used when gossip events were lost, which happens often when many
@@ -105,10 +115,16 @@ impl Queue {
                 break;
             };
             let is_member = members.named(&name).next().is_some();
-            if is_paused(&name) || may_return && !is_member && !self.reaped.contains(&name) {
+            if is_paused(&name) {
                 continue;
             }
-            match change_of(&name, members, datacenter, store) {
+            let change = if may_return && !is_member && !self.reaped.contains(&name) {
+                let failed = self.failed.get(&name);
+                failed.and_then(|member| failure_of_missing(member, store))
+            } else {
+                change_of(&name, members, datacenter, store)
+            };
+            match change {
                 Some(change) if is_member => changes.push(change),
                 Some(removal) => removals.push(removal),
                 None => drop(self.reaped.remove(&name)),

@@ -292,6 +292,37 @@ fn new_leader_waits_before_removing_catalog_nodes_that_are_missing_from_gossip()
 }
 
 #[test]
+fn new_leader_marks_a_missing_node_as_failed_only_if_that_node_has_failed_its_probes() {
+    let client = member(2, "node", Status::Alive);
+    let elsewhere = Member {
+        addr: ([127, 0, 0, 9], 8301).into(),
+        ..Member::clone(&client)
+    };
+    for (probed, has_returned, wanted) in [
+        (client.clone(), false, CheckStatus::Critical),
+        (client.clone(), true, CheckStatus::Passing),
+        (with_id(&client, 50), false, CheckStatus::Passing),
+        (Arc::new(elsewhere), false, CheckStatus::Passing),
+    ] {
+        let mut store = Store::default();
+        settle(&mut store, std::slice::from_ref(&client));
+        let members = MemberList::from_iter(has_returned.then(|| client.clone()));
+        let now = Instant::now();
+        let mut queue = Queue::new(&members, now);
+        queue.add_failed(Member::clone(&probed));
+
+        for change in queue.next_changes(&members, "dc1", &store, now, |_| false) {
+            assert_eq!(apply(&mut store, change.command), Outcome::Done);
+        }
+        assert_eq!(serf_health(&store, "N2").unwrap().status, wanted);
+        assert_eq!(
+            queue.next_changes(&members, "dc1", &store, now, |_| false),
+            []
+        );
+    }
+}
+
+#[test]
 fn changed_members_are_reconciled_at_once_and_the_others_in_periodic_batches() {
     let numbered = |number: usize, status| {
         Arc::new(Member {
