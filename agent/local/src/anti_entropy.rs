@@ -273,7 +273,7 @@ impl Driver<'_> {
         let has_dropped = self
             .local
             .table()
-            .drop_kept_results(|own| sync.lists(own), now);
+            .drop_kept_results(|own, service| sync.contradicts(own, service), now);
         if has_inherited || has_dropped {
             self.local.changed();
         }

@@ -177,10 +177,9 @@ impl Persistence {
             let result = LastResult {
                 status: file.status,
                 output: file.output,
-                expires: if left.is_zero() {
-                    None
-                } else {
-                    now.checked_add(left)
+                expires: match file.expires_unix_ms {
+                    0 => None,
+                    _ => now.checked_add(left),
                 },
                 is_in_catalog: file.is_in_catalog,
             };

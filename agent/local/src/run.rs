@@ -26,9 +26,6 @@ const PROGRAM_DESCRIPTORS: u32 = 3;
 /// How long the start of the agent waits for the first results of checks.
 const START_PROBE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A run that takes at least this long may exceed `START_PROBE_TIME_MAX` after a restart, so its result is stored.
-const SLOW_RUN: Duration = Duration::from_millis(600);
-
 /// Maximum sleep if no deadline is pending.
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -117,8 +114,7 @@ pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>)
             || (own.row.status == CheckStatus::Critical && !own.definition.runs_program());
         is_early.then(|| first_run.clone())
     });
-    // A check that is still running after the timeout keeps its stored result while that result is valid, and otherwise has its
-    // initial status.
+    // A check that is still running after the timeout keeps its status from before the restart.
     let _ = tokio::time::timeout(START_PROBE_TIME_MAX, running.recv()).await;
 }
 
@@ -161,13 +157,8 @@ async fn run_once(local: &Local, definition: &Arc<CheckDefinition>) {
     let tls = settings.tls.as_ref().and_then(|tls| tls.for_checks());
     let rerouted = local.table().rerouted(&definition.id);
     let current = rerouted.as_ref().unwrap_or(definition);
-    let started = Instant::now();
     let (status, output) = probe::run(env, current, tls.as_ref(), settings.output_max).await;
     local.report(definition, status, &output);
-    if status != CheckStatus::Critical && started.elapsed() >= SLOW_RUN {
-        local.table().keep_result(definition, Instant::now());
-        local.changed();
-    }
 }
 
 /// Waits until the agent has enough file descriptors for a check. A shortage on the agent must not be reported as a failure of

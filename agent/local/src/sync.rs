@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::table::{LocalCheck, Table};
 use agent_env::{Backoff, Random};
 use agent_rpc::Error;
-use agent_state::{Check, CheckStatus, Outcome};
+use agent_state::{Check, CheckStatus, Outcome, Service};
 use changes::{Change, Content, changes, is_name_taken};
 use confirmed::Confirmed;
 pub(super) use confirmed::Inventory;
@@ -108,10 +108,15 @@ impl SyncState {
         }
     }
 
-    /// Whether the catalog is known to have this check, with a status that is at least as healthy as the local one.
-    pub(super) fn lists(&self, own: &LocalCheck) -> bool {
-        self.listed(own)
-            .is_some_and(|theirs| theirs.status <= own.row.status)
+    /// Whether the catalog is known to lack a check, or to list it with a worse status or for another instance than `service`.
+    pub(super) fn contradicts(&self, own: &LocalCheck, service: Option<&Service>) -> bool {
+        let instances = service.zip(self.confirmed.services.get(&own.row.service_id));
+        let has_moved =
+            instances.is_some_and(|(own, theirs)| !changes::is_same_instance(own, &theirs.row));
+        let is_listed = self
+            .listed(own)
+            .is_some_and(|theirs| theirs.status <= own.row.status);
+        has_moved || (self.unread.is_none() && !is_listed)
     }
 
     /// The row that the catalog is known to have for a check.

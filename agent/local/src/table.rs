@@ -85,7 +85,7 @@ pub struct LocalCheck {
     former_port: Option<u16>,
     /// The deadline for writing a changed output to the catalog.
     output_due: Option<Instant>,
-    /// When the TTL expires. For a slow check, the deadline for its next result.
+    /// When the TTL expires. For another check, the deadline for its first result after a restart.
     pub(super) expires: Option<Instant>,
     /// Since when the check has been continuously critical. An initial status without a result does not count.
     critical_since: Option<Instant>,

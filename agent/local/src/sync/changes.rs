@@ -137,6 +137,13 @@ pub(super) fn changes(
             (Some(own), Some(theirs)) if is_same_service(own, theirs) => {}
             (Some(own), _) => {
                 let change = diff.service(own, theirs);
+                if !change.is_bad_news
+                    && table.checks_of(id).any(|check| diff.is_unconfirmed(check))
+                {
+                    carried.insert(id);
+                    changing.insert(id);
+                    continue;
+                }
                 if let Some(theirs) = theirs
                     && refused(&change).is_some()
                 {
@@ -168,6 +175,10 @@ pub(super) fn changes(
         };
         let service = own.row.service_id.as_str();
         if theirs.is_some_and(|theirs| is_same_check(own, theirs)) || carried.contains(service) {
+            continue;
+        }
+        if diff.is_unconfirmed(own) {
+            changing.insert(service);
             continue;
         }
         let change = diff.check(own);
@@ -446,6 +457,14 @@ impl Diff<'_> {
         own.awaits_result && self.listed(own).is_some()
     }
 
+    /// Whether a check has kept its status from before a restart, and the catalog may have a worse one that ACLs hide. Such a
+    /// check is not written before its first result, so the catalog keeps its status either way.
+    fn is_unconfirmed(&self, own: &LocalCheck) -> bool {
+        let confirms =
+            |theirs: &Entry<Check>| theirs.is_certain && theirs.row.status <= own.row.status;
+        own.has_kept_result() && !self.listed(own).is_some_and(confirms)
+    }
+
     fn is_worse(&self, own: &LocalCheck) -> bool {
         own.row.status
             > self
@@ -505,7 +524,7 @@ fn is_same_service(own: &LocalService, theirs: &Entry<Service>) -> bool {
 }
 
 /// Whether both rows have the same service name, address and port.
-fn is_same_instance(own: &Service, theirs: &Service) -> bool {
+pub(super) fn is_same_instance(own: &Service, theirs: &Service) -> bool {
     (&own.service, &own.address, own.port) == (&theirs.service, &theirs.address, theirs.port)
 }
 

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 
 use super::{LocalCheck, Table, is_local_alias};
 use crate::output::truncate;
-use agent_config::service_definition::{CheckDefinition, Kind};
+use agent_config::service_definition::Kind;
 use agent_env::bounded;
-use agent_state::{Check, CheckStatus};
+use agent_state::{Check, CheckStatus, Service};
 
 /// Output of a check whose TTL has expired, followed by the previous output.
 const EXPIRED: &str = "TTL expired";
@@ -20,7 +20,7 @@ const EXPIRED: &str = "TTL expired";
 pub(crate) struct LastResult {
     pub(crate) status: CheckStatus,
     pub(crate) output: String,
-    /// The deadline of a TTL check, or of the result of a slow check.
+    /// The deadline of a TTL check, or of a result that is kept from before a restart.
     pub(crate) expires: Option<Instant>,
     /// See [`LocalCheck::inherits_result`].
     pub(crate) is_in_catalog: bool,
@@ -77,15 +77,6 @@ impl Table {
         self.set(id, status, output, now, random)
     }
 
-    /// Makes the result of a slow run survive a restart, until the next result would have been due.
-    pub(crate) fn keep_result(&mut self, definition: &Arc<CheckDefinition>, now: Instant) {
-        if let Some(check) = self.checks.get_mut(&definition.id)
-            && Arc::ptr_eq(&check.definition, definition)
-        {
-            check.expires = Some(now + check.result_lifetime());
-        }
-    }
-
     /// Gives the checks that Consul ran last their results from the catalog, until their first run on this agent ends. This
     /// neither puts an instance into service nor invalidates a session. Returns whether anything changed.
     pub(crate) fn inherit_results<'a>(
@@ -118,16 +109,17 @@ impl Table {
         has_changed
     }
 
-    /// Expires each result that was restored after a restart, unless the catalog also has it. That way, only a new run of the
-    /// check can put an instance into service. Returns whether anything changed.
+    /// Expires each result that was restored after a restart, if the catalog contradicts it. That way, only a new run of the check
+    /// can put an instance into service. Returns whether anything changed.
     pub(crate) fn drop_kept_results(
         &mut self,
-        is_listed: impl Fn(&LocalCheck) -> bool,
+        is_contradicted: impl Fn(&LocalCheck, Option<&Service>) -> bool,
         now: Instant,
     ) -> bool {
         let mut has_ended = false;
         for check in self.checks.values_mut() {
-            if check.awaits_result && check.expires.is_some() && !is_listed(check) {
+            let service = self.services.get(&check.row.service_id);
+            if check.has_kept_result() && is_contradicted(check, service.map(|own| &*own.row)) {
                 check.expires = Some(now);
                 has_ended = true;
             }
@@ -187,6 +179,9 @@ impl Table {
 
         check.inherits_result = false;
         let is_first = std::mem::take(&mut check.awaits_result);
+        if is_first {
+            check.expires = None;
+        }
         let deregister_at = check.deregister_at();
         check.track_critical(status, now);
         if check.row.status == status && check.row.output == output {
@@ -249,30 +244,33 @@ impl Table {
                 continue;
             };
             let (status, output) = match (&check.definition.kind, result.expires) {
-                (Kind::Ttl(ttl), Some(expires)) => {
+                (Kind::Ttl(ttl), Some(expires)) if expires > now => {
                     // The stored deadline can be more than one TTL away if the clock was set back, as on a machine that boots
                     // with an unset clock.
                     check.expires = Some(expires.min(now + *ttl));
                     check.track_critical(result.status, now);
                     (result.status, result.output.clone())
                 }
-                (Kind::Ttl(_), None) => (CheckStatus::Critical, expired(&result.output)),
+                (Kind::Ttl(_), _) => (CheckStatus::Critical, expired(&result.output)),
                 (Kind::Maintenance, _) => continue,
                 _ if result.is_in_catalog => {
                     check.inherits_result = !is_local_alias(&check.definition, &self.node.node);
                     continue;
                 }
                 (Kind::Alias { .. }, _) => (result.status, result.output.clone()),
-                (_, Some(expires)) if result.status < check.row.status => {
-                    check.expires = Some(expires.min(now + check.result_lifetime()));
-                    let row = Arc::make_mut(&mut check.row);
-                    row.status = result.status;
-                    row.output = result.output.clone();
+                // The service may have died together with the agent, so a healthier status than the initial one lasts only until
+                // the first result is due. Further restarts do not extend that deadline.
+                (_, expires) if result.status < check.row.status => {
+                    let due = now + check.result_lifetime();
+                    let due = expires.map_or(due, |expires| expires.min(due));
+                    if due > now {
+                        check.expires = Some(due);
+                        let row = Arc::make_mut(&mut check.row);
+                        row.status = result.status;
+                        row.output = result.output.clone();
+                    }
                     continue;
                 }
-                // Ignore a stored status that is healthier than the initial one, because the service may have died together with
-                // the agent.
-                _ if result.status < check.row.status => continue,
                 _ => (result.status, result.output.clone()),
             };
             check.awaits_result = false;
@@ -352,6 +350,11 @@ impl LocalCheck {
     /// Whether writing the output to the catalog is currently deferred.
     pub(crate) fn defers_output(&self) -> bool {
         self.output_due.is_some()
+    }
+
+    /// Whether the check shows its status from before a restart, because its first run has not ended.
+    pub(crate) fn has_kept_result(&self) -> bool {
+        self.awaits_result && self.expires.is_some()
     }
 
     /// The longest time between two results while the agent runs.

@@ -324,7 +324,7 @@ async fn critical_check_stays_critical_after_a_power_loss_during_its_replacement
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_check_keeps_its_catalog_status_until_its_next_result_is_due() {
+async fn check_keeps_its_catalog_status_after_a_restart_until_its_first_result_is_due() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let files = [json!({"name": "web", "check": {"http": url, "interval": "1h", "timeout": "1h"}})];
@@ -334,7 +334,6 @@ async fn slow_check_keeps_its_catalog_status_until_its_next_result_is_due() {
         let local = agent.restart(&files).await;
         let definition = local.check("service:web").unwrap().definition;
         local.report(&definition, Passing, "");
-        local.table().keep_result(&definition, Instant::now());
         local.store().await;
         if is_listed {
             local.start(servers.clone());
@@ -350,6 +349,31 @@ async fn slow_check_keeps_its_catalog_status_until_its_next_result_is_due() {
             .table()
             .tick(Instant::now() + Duration::from_secs(7200));
         assert_eq!(status(&local, "service:web"), Critical);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_restarts_do_not_keep_a_hanging_check_passing() {
+    struct At(u64);
+    impl agent_env::Clock for At {
+        fn unix_ms(&self) -> u64 {
+            self.0 * 60_000
+        }
+    }
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let files = [json!({"name": "web", "check": {"http": url, "interval": "1h", "timeout": "1h"}})];
+    let mut agent = TestAgent::new();
+    let local = agent.restart(&files).await;
+    local.report(&local.check("service:web").unwrap().definition, Passing, "");
+    local.store().await;
+    local.stop().await;
+
+    for (minute, wanted) in [(0, Passing), (70, Passing), (140, Critical)] {
+        agent.env.clock = Arc::new(At(minute));
+        let local = agent.restart(&files).await;
+        assert_eq!(status(&local, "service:web"), wanted, "minute {minute}");
+        local.stop().await;
     }
 }
 

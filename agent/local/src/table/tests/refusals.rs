@@ -512,6 +512,33 @@ fn instance_with_a_deleted_token_gets_its_real_check_status_after_a_restart() {
 }
 
 #[test]
+fn restart_changes_no_status_in_a_catalog_that_acls_hide() {
+    for (listed, result) in [(Passing, Critical), (Critical, Passing)] {
+        let mut test = TestTable::with_acls();
+        let web = json!({"Name": "web", "Token": "web", "Check": {"CheckID": "up", "TCP": "h:1", "Interval": "1s"}});
+        test.put(web.clone());
+        test.table.report("up", listed, "", test.now, 0);
+        test.push();
+
+        test.table.drop_service("web", test.now);
+        test.put(web);
+        let stored = crate::table::LastResult {
+            status: Passing,
+            ..Default::default()
+        };
+        test.table
+            .restore(&[("up".to_owned(), stored)].into(), test.now);
+        test.state = SyncState::default();
+        test.sync();
+        assert_eq!(test.in_catalog("up").unwrap().0, listed);
+
+        test.table.report("up", result, "", test.now, 0);
+        test.push();
+        assert_eq!(test.in_catalog("up").unwrap().0, result);
+    }
+}
+
+#[test]
 fn refused_read_does_not_reset_overridden_tags() {
     let mut test = TestTable::new();
     let web = |tag: &str| json!({"Name": "web", "Tags": [tag], "EnableTagOverride": true});
