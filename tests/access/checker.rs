@@ -5,10 +5,7 @@ use std::time::Duration;
 
 use tests::Random;
 
-use crate::model::{
-    ALIAS_WITHOUT_DETAILS, CHECKED_BY_CLIENT, FIRST_TEAM, MARKED_STATUS, Markers, SECOND_TEAM,
-    Token,
-};
+use crate::model::{CHECKED_BY_CLIENT, FIRST_TEAM, MARKED_STATUS, Markers, SECOND_TEAM, Token};
 use crate::table::Line;
 use crate::wire::{Request, Response};
 use crate::world::{FAILED, FOLLOWER, GOSSIP_KEY, LAX_CLIENTS, LEADER, REMOTE, World, datacenter};
@@ -298,8 +295,7 @@ impl Checker {
         for (value, at) in self.markers.find(&text) {
             let is_allowed = sent.contains_key(&value)
                 || token.may_see(&self.markers.all[&value], &request.text)
-                || (self.known.contains(&value) && text.contains(SECOND_TEAM))
-                || (value == MARKED_STATUS && text.contains(ALIAS_WITHOUT_DETAILS));
+                || (self.known.contains(&value) && text.contains(SECOND_TEAM));
             if !is_allowed {
                 let context = format!(
                     "{:.200}",

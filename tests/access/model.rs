@@ -13,9 +13,6 @@ pub(crate) const SECOND_TEAM: &str = "jade";
 /// A check status, in JSON, that serves as a marker because only checks of the first team's services have it.
 pub(crate) const MARKED_STATUS: &str = r#""warning""#;
 
-/// The output of an alias check whose registration may not read its target. As in Consul, it still has the target's status.
-pub(crate) const ALIAS_WITHOUT_DETAILS: &str = "The aliased node or service is failing or missing";
-
 /// Resources whose rules have a name.
 const NAMED: [&str; 7] = [
     "key", "node", "service", "session", "query", "event", "agent",

@@ -1,11 +1,13 @@
-//! Alias checks that follow another node, or a service on it.
+//! The tasks of alias checks: they follow another node or a service on it, and resolve the tokens of local aliases.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::definitions::Source;
 use super::table::{WITHOUT_DETAILS, missing, worst};
-use super::{CatalogToken, Cause, Local, Refusal};
+use super::{CatalogToken, Cause, Local, Refusal, Servers};
 use agent_config::service_definition::CheckDefinition;
 use agent_env::with_jitter;
 use agent_rpc::{ReadOptions, Reply};
@@ -20,6 +22,33 @@ const HIDDEN_WAIT: Duration = Duration::from_secs(5);
 
 /// Pause after a failed query, plus a random time of up to the same length.
 const RETRY: Duration = Duration::from_millis(400);
+
+/// Interval at which the tokens of local alias checks are resolved. Most lookups are served from the agent's token cache.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Keeps the permissions of local alias checks up to date, until the agent stops. A check whose token cannot be resolved keeps
+/// its permissions, so neither an outage nor a deleted token takes an instance out of service (safety rule 21).
+pub(super) async fn resolve_tokens(local: Local, servers: Arc<dyn Servers>) {
+    let resolve = async {
+        loop {
+            let tokens = local.table().alias_tokens();
+            for token in tokens {
+                let Some(permissions) = servers.permissions(&token).await else {
+                    continue;
+                };
+                let has_changed =
+                    local
+                        .table()
+                        .set_alias_permissions(&token, &permissions, Instant::now());
+                if has_changed {
+                    local.changed();
+                }
+            }
+            tokio::time::sleep(RESOLVE_INTERVAL).await;
+        }
+    };
+    local.inner.stop.run_until_cancelled(resolve).await;
+}
 
 /// Watches the target of an alias check, and reports its health on each change. The target is read with the check's token. The
 /// agent's token is a fallback in two cases: the check comes from a configuration file, or its token was deleted. The fallback

@@ -102,6 +102,8 @@ pub trait Servers: Send + Sync + 'static {
         token: &CatalogToken,
         command: Command,
     ) -> BoxFuture<'_, Result<Outcome, rpc::Error>>;
+    /// The permissions of a token; `None` if it does not exist, or if no server has resolved it.
+    fn permissions(&self, token: &CatalogToken) -> BoxFuture<'_, Option<Permissions>>;
     /// Number of nodes in the cluster.
     fn nodes(&self) -> usize;
     /// Whether any server is known, so that a leader may be available soon.
@@ -243,6 +245,7 @@ impl Local {
     /// Starts the tasks that sync the catalog, store changes and handle timeouts.
     pub fn start(&self, servers: Arc<dyn Servers>) {
         self.inner.servers.send_replace(Some(servers.clone()));
+        let aliases = tokio::spawn(alias::resolve_tokens(self.clone(), servers.clone()));
         let anti_entropy = tokio::spawn(anti_entropy::run(self.clone(), servers));
         let store = tokio::spawn(store::run(self.clone()));
         let timers = self
@@ -251,7 +254,7 @@ impl Local {
             .threads
             .spawn_timer(run::run_timers(self.clone()));
         let mut tasks = self.inner.tasks.lock();
-        tasks.extend([anti_entropy, store, timers].map(AbortOnDropHandle::new));
+        tasks.extend([aliases, anti_entropy, store, timers].map(AbortOnDropHandle::new));
     }
 
     /// Stops all tasks. Waits for a pending write, so that it does not happen after a leave.

@@ -20,7 +20,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::definitions::{Definitions, Source, warn_about_shared_id};
-use agent_acl::Permissions;
 use agent_config::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
 use agent_state::{Check, Node, Service};
 use agent_types::Secret;
@@ -71,7 +70,7 @@ pub struct LocalCheck {
     pub(super) token: Option<CatalogToken>,
     /// The token of the last TTL update (the lent token). It is used if ACLs deny the check's own token, and is never stored.
     lent_token: Option<CatalogToken>,
-    /// The caller that registered the check. Its permissions limit the output that an alias check shows. It is never stored.
+    /// The caller that registered the check. Its permissions limit what an alias check shows. It is never stored.
     registrant: Registrant,
     /// Whether this check replaced a check with a different target, so that its first run must not be delayed.
     pub(super) has_new_target: bool,
@@ -165,7 +164,7 @@ impl Table {
             let registrant = match &definitions.registrant {
                 Some(permissions) => Registrant::Caller(permissions.clone()),
                 None if source == Source::File || !self.settings.acl_enabled => Registrant::Agent,
-                None => Registrant::Caller(Permissions::Unresolved),
+                None => Registrant::Unknown { was_denied: false },
             };
             self.insert_check(definition, source, registrant, has_moved, now);
         }

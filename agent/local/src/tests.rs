@@ -1,5 +1,6 @@
 //! Tests of [`Local`] with an in-memory disk that survives agent restarts.
 
+mod aliases;
 mod restarts;
 
 use std::collections::BTreeSet;
@@ -429,6 +430,8 @@ async fn persisted_service_may_be_edited_by_hand() {
 struct TestServers {
     error: Mutex<Option<RpcError>>,
     store: Mutex<Store>,
+    /// The permissions of every token.
+    permissions: Mutex<Option<Permissions>>,
     /// Number of reads.
     reads: watch::Sender<u32>,
     /// The servers that are alive.
@@ -440,6 +443,7 @@ impl TestServers {
         Arc::new(Self {
             error: Mutex::new(error),
             store: Mutex::default(),
+            permissions: Mutex::default(),
             reads: watch::Sender::new(0),
             alive: watch::Sender::default(),
         })
@@ -495,6 +499,10 @@ impl Servers for TestServers {
         let index = store.last_index() + 1;
         let unix_ms = 0;
         ready(Ok(store.apply(index, &Stamped { unix_ms, command }))).boxed()
+    }
+
+    fn permissions(&self, _: &CatalogToken) -> BoxFuture<'_, Option<Permissions>> {
+        ready(self.permissions.lock().clone()).boxed()
     }
 
     fn are_known(&self) -> bool {

@@ -189,6 +189,22 @@ impl Servers for Node {
         .boxed()
     }
 
+    fn permissions(&self, token: &CatalogToken) -> BoxFuture<'_, Option<Permissions>> {
+        let own = self
+            .with_caller(self.tokens().for_catalog(token))
+            .unlimited();
+        async move {
+            // A client may learn only from the servers that ACLs apply.
+            if !self.are_known() {
+                return None;
+            }
+            let permissions = Node::permissions(&own).await.ok()?;
+            // Without an accessor ID, the rules are those of `acl.down_policy`, which say nothing about the token.
+            (permissions.accessor() != Some(Uuid::nil())).then_some(permissions)
+        }
+        .boxed()
+    }
+
     fn nodes(&self) -> usize {
         self.membership().alive_count()
     }

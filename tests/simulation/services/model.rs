@@ -36,6 +36,8 @@ pub(super) struct ToldCheck {
     pub(super) is_reported: bool,
     /// Whether a TTL report has definitely made [`Token::Root`] available, because the check had a different token.
     pub(super) has_lent_token: bool,
+    /// Whether the check is from the API, and has had a token that reads only `db`. As an alias, it may then be critical.
+    may_be_denied: bool,
     health: Health,
     /// When the TTL expires or the next probe runs, and the status from then on.
     next: (Span, CheckStatus),
@@ -105,6 +107,7 @@ impl Model {
             }
             Call::EndMaintenance(service) => drop(self.checks.remove(&maintenance_id(service))),
         }
+        self.note_denials();
         200
     }
 
@@ -135,6 +138,7 @@ impl Model {
                 new.health = new.health.or(old.health(at));
             }
         }
+        self.note_denials();
     }
 
     /// Models a start of the agent. This is a reload, after which a TCP check may be critical until its first result.
@@ -239,7 +243,9 @@ impl Model {
                 service_name: self.name_of(check.definition.service).to_owned(),
                 version: check.definition.version,
                 health: match check.definition.kind {
-                    Kind::Alias(target) => self.aliased(target, &direct, &mut Vec::new()),
+                    Kind::Alias(target) => {
+                        check.or_denied(self.aliased(target, &direct, &mut Vec::new()))
+                    }
                     _ => direct(check),
                 },
             };
@@ -289,8 +295,10 @@ impl Model {
         let checks = self.checks.values();
         let checks = checks.filter(|check| ["", id].contains(&check.definition.service));
         Health::worst_of(checks.map(|check| match check.definition.kind {
-            Kind::Alias(target) if met.contains(&target) => Health::exactly(Passing),
-            Kind::Alias(target) => self.aliased(target, direct, met),
+            Kind::Alias(target) if met.contains(&target) => {
+                check.or_denied(Health::exactly(Passing))
+            }
+            Kind::Alias(target) => check.or_denied(self.aliased(target, direct, met)),
             _ => direct(check),
         }))
     }
@@ -309,10 +317,19 @@ impl Model {
             source,
             is_reported: false,
             has_lent_token: false,
+            may_be_denied: false,
             health: self.checks.get(&check.id).map_or(initial, inherited),
             next: next(check.kind, self.is_port_open, at),
         };
         self.checks.insert(check.id.clone(), told);
+    }
+
+    fn note_denials(&mut self) {
+        for check in self.checks.values_mut() {
+            let service = self.services.get(check.definition.service);
+            let token = check.definition.token.or(service.map(|told| told.0.token));
+            check.may_be_denied |= check.source == Source::Api && token == Some(Token::Db);
+        }
     }
 
     fn remove_orphans(&mut self) {
@@ -323,6 +340,15 @@ impl Model {
 }
 
 impl ToldCheck {
+    /// The health of this alias, given that of its target.
+    fn or_denied(&self, health: Health) -> Health {
+        if self.may_be_denied {
+            health.or(Health::exactly(Critical))
+        } else {
+            health
+        }
+    }
+
     fn health(&self, at: &Span) -> Health {
         let change = &self.next.0;
         let after = Health::exactly(self.next.1);

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{LocalCheck, Table, owner_of};
-use agent_acl::{Access, Permissions};
-use agent_config::service_definition::{CheckDefinition, Kind};
+use super::{CatalogToken, LocalCheck, Table, owner_of};
+use crate::definitions::Source;
+use agent_acl::{Access, Permissions, Resource};
+use agent_config::service_definition::{CheckDefinition, Kind, sidecar_id};
 use agent_state::{Check, CheckStatus};
 
 /// The party that registered a check.
@@ -16,6 +17,11 @@ pub(super) enum Registrant {
     Agent,
     /// A caller of the API, with these permissions.
     Caller(Permissions),
+    /// A caller from before the restart, whose token is not resolved yet or no longer exists.
+    Unknown {
+        /// Whether ACLs hid the target of this alias check before the restart.
+        was_denied: bool,
+    },
 }
 
 /// Output of a failing alias check whose registrant may not read the check that causes the failure.
@@ -42,9 +48,89 @@ impl Table {
         }
     }
 
+    /// The tokens whose permissions decide whether an alias check may follow its target.
+    pub(crate) fn alias_tokens(&self) -> Vec<CatalogToken> {
+        let mut tokens = Vec::new();
+        for token in self
+            .checks
+            .values()
+            .filter_map(|check| self.alias_token(check))
+        {
+            if !tokens.contains(token) {
+                tokens.push(token.clone());
+            }
+        }
+        tokens
+    }
+
+    /// Applies the current permissions of one of the [`Table::alias_tokens`]. Returns whether they have changed.
+    pub(crate) fn set_alias_permissions(
+        &mut self,
+        token: &CatalogToken,
+        permissions: &Permissions,
+        now: Instant,
+    ) -> bool {
+        let is_outdated = |check: &&LocalCheck| {
+            self.alias_token(check) == Some(token)
+                && !matches!(&check.registrant, Registrant::Caller(old) if old.are_same_as(permissions))
+        };
+        let outdated = self.checks.values().filter(is_outdated);
+        let ids: Vec<String> = outdated.map(|check| check.row.check_id.clone()).collect();
+        if ids.is_empty() {
+            return false;
+        }
+
+        for id in ids {
+            if let Some(check) = self.checks.get_mut(&id) {
+                check.registrant = Registrant::Caller(permissions.clone());
+            }
+        }
+        self.refresh_aliases(now);
+        true
+    }
+
+    /// If `check` is a local alias of a service that its registrant may not read, returns the ID of that service.
+    pub(super) fn denied_target<'a>(&self, check: &'a LocalCheck) -> Option<&'a str> {
+        self.alias_token(check)?;
+        let target = self.alias_target(check)?;
+        let name = &self.services.get(target)?.row.service;
+        let may_read = match &check.registrant {
+            Registrant::Agent => true,
+            Registrant::Caller(permissions) => {
+                permissions.may(Resource::Service, name, Access::Read)
+            }
+            Registrant::Unknown { was_denied } => !was_denied,
+        };
+        (!may_read).then_some(target)
+    }
+
+    /// The token of a local alias check, if that token needs `service:read` on the target. The node needs no permission, because
+    /// its checks are part of every instance's health.
+    fn alias_token(&self, check: &LocalCheck) -> Option<&CatalogToken> {
+        let target = self.alias_target(check)?;
+        let token = self.token_of_check(&check.row.check_id)?;
+        let owner = &check.row.service_id;
+        let is_sidecar = self.services.get(owner).is_some_and(|own| own.sidecar);
+        let is_own = target == owner
+            || (is_sidecar && *owner == sidecar_id(target))
+            || self
+                .services
+                .get(target)
+                .is_some_and(|service| service.token == *token);
+        let needs_permission = !target.is_empty() && !is_own && check.source != Source::File;
+        needs_permission.then_some(token)
+    }
+
     /// Returns the worst status, with its output, among the checks of `service`, of the node, and of the services that their
     /// alias checks refer to. Also returns whether all checks with that status still await their first result.
     fn health_of(&self, alias: &LocalCheck, service: &str) -> ((CheckStatus, String), bool) {
+        if let Some(target) = self.denied_target(alias) {
+            let output = format!(
+                "Service {target} cannot be read: the token of this check needs service:read on it"
+            );
+            return ((CheckStatus::Critical, output), false);
+        }
+
         let mut services = vec![service, ""];
         let mut sources = Vec::new();
         let mut next = 0;
@@ -60,6 +146,9 @@ impl Table {
             }
             for check in self.checks_of(service) {
                 match self.alias_target(check) {
+                    Some(_) if self.denied_target(check).is_some() => {
+                        return (hidden(CheckStatus::Critical), false);
+                    }
                     Some(target) if services.contains(&target) => {}
                     Some(target) => {
                         follows_hidden_alias |= !self.may_quote(alias, check);
@@ -91,8 +180,9 @@ impl Table {
         let may_read = match &alias.registrant {
             Registrant::Agent => true,
             Registrant::Caller(permissions) => permissions.may(resource, name, Access::Read),
+            Registrant::Unknown { .. } => false,
         };
-        // After a restart, the registrant's permissions are unknown, so only a shared token proves that it may read the check.
+        // While the registrant's permissions are unknown, only a shared token proves that it may read the check.
         may_read
             || self.token_of_check(&alias.row.check_id) == self.token_of_check(&other.row.check_id)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{LocalCheck, Table, is_local_alias};
+use super::{LocalCheck, Registrant, Table, is_local_alias};
 use crate::output::truncate;
 use agent_config::service_definition::Kind;
 use agent_env::bounded;
@@ -234,7 +234,10 @@ impl Table {
             Kind::Ttl(_) | Kind::Maintenance => check.critical_since.is_some(),
             _ => !check.awaits_result || check.inherits_result,
         };
-        (was_reported || !is_initial) && !is_local_alias(&check.definition, &self.node.node)
+        // A local alias stores only a denial, which must last until its token is resolved again.
+        let is_derived = is_local_alias(&check.definition, &self.node.node)
+            && self.denied_target(check).is_none();
+        (was_reported || !is_initial) && !is_derived
     }
 
     /// Gives checks the results that they had before a restart.
@@ -255,6 +258,13 @@ impl Table {
                 (Kind::Maintenance, _) => continue,
                 _ if result.is_in_catalog => {
                     check.inherits_result = !is_local_alias(&check.definition, &self.node.node);
+                    continue;
+                }
+                _ if is_local_alias(&check.definition, &self.node.node) => {
+                    if check.source.stored().is_some() {
+                        let was_denied = result.status == CheckStatus::Critical;
+                        check.registrant = Registrant::Unknown { was_denied };
+                    }
                     continue;
                 }
                 (Kind::Alias { .. }, _) => (result.status, result.output.clone()),
