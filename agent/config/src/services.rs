@@ -10,12 +10,14 @@ use super::build::{REQUEST_BYTES_MAX, at_least, invalid, within};
 use super::layer::{CheckDefinition, Layer, Number, ServiceDefinition};
 use super::places::Place;
 use super::{CheckSettings, Error};
-use crate::service_definition::Error::ReservedCheckId;
 use crate::service_definition::RawDefinition;
 use agent_state::SERF_HEALTH;
 
 /// The warning about a definition that equals an earlier one, as when a file is loaded twice.
 const REPEATED: &str = "it repeats an earlier definition, and is skipped";
+
+/// The warning about a check with the ID [`SERF_HEALTH`]. Consul starts with such a file.
+const RESERVED: &str = "the check ID \"serfHealth\" belongs to the node's gossip check, so the agent renames your check: choose another ID";
 
 /// The services, in the order of the files. Ids must be unique.
 pub(super) fn services(
@@ -34,8 +36,7 @@ pub(super) fn services(
         let own = own.map_err(|error| invalid_definition("service", raw, place, &error))?;
         for own in own {
             if own.checks.iter().any(|check| check.id == SERF_HEALTH) {
-                warnings
-                    .push(invalid_definition("service", raw, place, &ReservedCheckId).to_string());
+                warnings.push(invalid_definition("service", raw, place, &RESERVED).to_string());
             }
             ids.insert("service", own.service.id, place)?;
         }
@@ -141,7 +142,7 @@ pub(super) fn checks(
         let check = raw.to_check();
         let check = check.map_err(|error| invalid_definition("check", raw, place, &error))?;
         if check.id == SERF_HEALTH {
-            warnings.push(invalid_definition("check", raw, place, &ReservedCheckId).to_string());
+            warnings.push(invalid_definition("check", raw, place, &RESERVED).to_string());
         }
         ids.insert("check", check.id, place)?;
         checks.push(raw.clone());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::check_ids::{RENAMED, has_reserved_id, set_id, substitute_id, warn_about_new_id};
 use super::table::Table;
 use super::{Error, maintenance};
 use agent_acl::Permissions;
@@ -34,7 +35,7 @@ impl Source {
     }
 }
 
-/// Validated definitions by ID. If two have the same ID, the later one wins.
+/// Validated definitions by ID. Of two services with the same ID, the later one wins. Of two checks, the earlier one is renamed.
 #[derive(Debug, Default)]
 pub(super) struct Definitions {
     /// The services, without their embedded checks.
@@ -64,6 +65,7 @@ impl Definitions {
         for raw in checks {
             all.insert_check(raw.to_check()?, Source::File);
         }
+        all.rename_reserved_checks();
         Ok(all)
     }
 
@@ -122,11 +124,50 @@ impl Definitions {
         Ok(())
     }
 
+    /// Whether these definitions have the check with this ID, which may be its [`substitute_id`].
+    pub(super) fn has_check(&self, id: &str) -> bool {
+        let mut checks = self.checks.values();
+        self.checks.contains_key(id)
+            || (id.starts_with(RENAMED) && checks.any(|(check, _)| substitute_id(check) == id))
+    }
+
     pub(super) fn insert_check(&mut self, check: CheckDefinition, source: Source) {
-        if let Some((old, _)) = self.checks.get(&check.id).filter(|(old, _)| *old != check) {
-            warn_about_shared_id(old);
+        if self
+            .checks
+            .get(&check.id)
+            .is_some_and(|(old, _)| *old != check)
+        {
+            self.rename_check(&check.id);
         }
         self.checks.insert(check.id.clone(), (check, source));
+    }
+
+    /// Renames the checks that have a reserved ID. Refusing them would keep the agent from starting.
+    pub(super) fn rename_reserved_checks(&mut self) {
+        let reserved = self
+            .checks
+            .values()
+            .filter(|(check, _)| has_reserved_id(check));
+        for id in Vec::from_iter(reserved.map(|(check, _)| check.id.clone())) {
+            self.rename_check(&id);
+        }
+    }
+
+    /// Gives a check a numbered ID, because one service may repeat an ID several times.
+    fn rename_check(&mut self, id: &str) {
+        let Some((mut check, mut source)) = self.checks.remove(id) else {
+            return;
+        };
+        let prefix = format!("{}:", substitute_id(&check));
+        let taken = self
+            .checks
+            .range(prefix.clone()..)
+            .take_while(|(id, _)| id.starts_with(&prefix));
+        let new_id = format!("{prefix}{}", taken.count() + 1);
+
+        warn_about_new_id(&check, &new_id);
+        set_id(&mut check, &mut source, &new_id);
+        self.checks.insert(new_id, (check, source));
     }
 
     /// Assigns ports to sidecars. Each keeps its previous port, or else gets the lowest unused one.
@@ -175,11 +216,6 @@ impl Definitions {
         };
         sidecars.into_iter().map(assign).collect()
     }
-}
-
-/// Warns that a check is being replaced by another with the same ID.
-pub(super) fn warn_about_shared_id(CheckDefinition { id, service_id, .. }: &CheckDefinition) {
-    tracing::warn!(target: "agent", "A check is replaced by another one with the same ID; to keep both, give each its own ID: check={id} service={service_id:?}");
 }
 
 /// Removes the checks from a service, in the order of [`ServiceDefinition::checks`].

@@ -11,6 +11,7 @@
 
 mod alias;
 mod anti_entropy;
+mod check_ids;
 mod definitions;
 mod join;
 mod load;

@@ -68,6 +68,7 @@ impl Local {
         // Load in this order: stored services, configuration files, stored checks. A check from either source may belong to a
         // service from the other.
         let mut stored = persistence.load_definitions(table)?;
+        stored.rename_reserved_checks();
         let mut stored_checks = Definitions::default();
         std::mem::swap(&mut stored.checks, &mut stored_checks.checks);
         table.put(stored, false, now);
@@ -77,14 +78,20 @@ impl Local {
         self.apply_files(table, services, checks)?;
         table.former_ports.clear();
 
-        (stored_checks.checks).retain(|id, _| !table.checks.contains_key(id));
+        let moved_results = table.resolve_shared_ids(&mut stored_checks);
         table.put(stored_checks, false, now);
-        let damaged = persistence.load_damaged_checks(table)?;
+        let mut damaged = persistence.load_damaged_checks(table)?;
+        damaged.rename_reserved_checks();
         table.put(damaged, false, now);
         table.restore_exposed_ports(&exposed_ports);
         *self.inner.damaged.lock() = persistence.damaged();
 
         let mut results = persistence.load_results(table, now)?;
+        for (from, to) in moved_results {
+            if let Some(result) = results.remove(&from) {
+                results.insert(to, result);
+            }
+        }
         for (id, _) in table.checks.iter().filter(|(_, own)| !self.may_run(own)) {
             tracing::warn!(target: "agent", "{SCRIPT_DISABLED}: check={id}");
             let result = LastResult {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::check_ids::has_reserved_id;
 use super::definitions::Definitions;
 use super::sync::Row;
 use super::table::{LastResult, NoHeartbeat, Table};
@@ -64,6 +65,17 @@ impl LocalView<'_> {
         if all.checks.contains_key(SERF_HEALTH) {
             return Err(service_definition::Error::ReservedCheckId.into());
         }
+        if let Some((check, _)) = all
+            .checks
+            .values()
+            .find(|(check, _)| has_reserved_id(check))
+        {
+            let id = &check.id;
+            let why = format!(
+                "the ID {id:?} is reserved for the maintenance mode of another service or of the node: choose another ID"
+            );
+            return Err(service_definition::Error::Check(why).into());
+        }
         if all.runs_programs() && !self.local.inner.settings.scripts_from_api {
             return Err(Error::NoScripts);
         }
@@ -77,9 +89,12 @@ impl LocalView<'_> {
         self.local
             .on_disk_thread(move |local| {
                 let current = |id: &str| local.table().checks.get(id).map(LastResult::of);
-                let stored = persistence
-                    .as_mut()
-                    .map_or(Ok(()), |files| files.store_ahead(&all, current));
+                let (renamed, results) = local.table().renamed_by(&all);
+                // Store the renamed checks first, because the registration overwrites their files.
+                let stored = persistence.as_mut().map_or(Ok(()), |files| {
+                    files.store_ahead(&renamed, |id| results.get(id).cloned())?;
+                    files.store_ahead(&all, current)
+                });
                 let what = rows.first().map(Row::to_string).unwrap_or_default();
                 let registered = stored
                     .map_err(|source| Error::Disk { what, source })

@@ -6,6 +6,7 @@ mod catalog_values;
 mod exposed;
 mod permissions;
 mod results;
+mod shared_ids;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::definitions::{Definitions, Source, warn_about_shared_id};
+use super::definitions::{Definitions, Source};
 use agent_config::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
 use agent_state::{Check, Node, Service};
 use agent_types::Secret;
@@ -135,9 +136,9 @@ impl Table {
     }
 
     /// Adds or replaces services and checks. Other checks of these services stay, unless `replace_checks` is set.
-    pub(super) fn put(&mut self, definitions: Definitions, replace_checks: bool, now: Instant) {
+    pub(super) fn put(&mut self, mut definitions: Definitions, replace_checks: bool, now: Instant) {
         let mut moved = BTreeSet::new();
-        for (id, (definition, source)) in definitions.services {
+        for (id, (definition, source)) in std::mem::take(&mut definitions.services) {
             let new = &definition.service;
             let old = self
                 .services
@@ -150,9 +151,7 @@ impl Table {
             if replace_checks {
                 let others = self.checks_of(&id).map(|check| check.definition.clone());
                 for check in others.collect::<Vec<_>>() {
-                    if check.kind != Kind::Maintenance
-                        && !definitions.checks.contains_key(&check.id)
-                    {
+                    if check.kind != Kind::Maintenance && !definitions.has_check(&check.id) {
                         self.remove_check(&check.id);
                     }
                 }
@@ -178,8 +177,7 @@ impl Table {
             .filter(|(id, own)| own.source == Source::File && !files.services.contains_key(*id));
         let services: Vec<String> = services.map(|(id, _)| id.clone()).collect();
         let checks = self.checks.iter();
-        let checks = checks
-            .filter(|(id, own)| own.source == Source::File && !files.checks.contains_key(*id));
+        let checks = checks.filter(|(id, own)| own.source == Source::File && !files.has_check(id));
         let checks: Vec<String> = checks.map(|(id, _)| id.clone()).collect();
 
         services.iter().for_each(|id| self.remove_service(id));
@@ -326,6 +324,7 @@ impl Table {
             row.service_tags = service.row.tags.clone();
         }
 
+        self.claim_id(&definition, &source);
         let old = self.remove_check(&id);
         let old = if definition.kind == Kind::Maintenance {
             None
@@ -336,7 +335,7 @@ impl Table {
             old.is_some_and(|old| !has_same_target(&old.definition.kind, &definition.kind));
         if let Some(old) = old {
             if old.row.service_id != service {
-                warn_about_shared_id(&old.definition);
+                tracing::warn!(target: "agent", "A check has moved to another service or to the node: check={id} from={:?} to={service:?}", old.row.service_id);
             }
             let is_outdated = has_new_target && has_moved;
             if !is_outdated || old.row.status > row.status {
@@ -380,12 +379,14 @@ impl Table {
             successes,
             failures,
         };
+        self.add_check(own);
+    }
 
-        self.check_ids
-            .entry(service)
-            .or_default()
-            .insert(id.clone());
-        self.checks.insert(id, own);
+    fn add_check(&mut self, check: LocalCheck) {
+        let id = check.row.check_id.clone();
+        let ids = self.check_ids.entry(check.row.service_id.clone());
+        ids.or_default().insert(id.clone());
+        self.checks.insert(id, check);
     }
 
     fn remove_service(&mut self, id: &str) {

@@ -1,6 +1,7 @@
 //! Tests of [`Local`] with an in-memory disk that survives agent restarts.
 
 mod aliases;
+mod check_ids;
 mod restarts;
 
 use std::collections::BTreeSet;

@@ -53,7 +53,7 @@ impl Model {
                     self.checks.retain(|id, old| {
                         old.definition.service != service.id
                             || old.definition.kind == Kind::Maintenance
-                            || service.checks.iter().any(|new| new.id == *id)
+                            || service.checks.iter().any(|new| is_known_as(new, id))
                     });
                 }
                 self.services
@@ -122,7 +122,7 @@ impl Model {
         }
 
         self.checks.retain(|id, old| {
-            old.source == Source::Api || files.all_checks().any(|new| new.id == *id)
+            old.source == Source::Api || files.all_checks().any(|new| is_known_as(new, id))
         });
         let before = self.checks.clone();
         self.remove_orphans();
@@ -306,6 +306,14 @@ impl Model {
     /// Adds or replaces a check. A replaced check keeps its status. If its target changes and its instance has moved, its status
     /// is no better than the initial status. The model does not track moves, so it allows both outcomes until the first result.
     fn put_check(&mut self, check: &Check, source: Source, at: &Span) {
+        if let Some(old) = self.checks.get(&check.id)
+            && (old.source == Source::Api || source == Source::Api)
+            && displaces(check, &old.definition)
+        {
+            self.rename_check(&check.id, &substitute_id(&old.definition));
+        }
+        self.rename_check(&substitute_id(check), &check.id);
+
         let initial = Health::exactly(check.initial);
         let reset = |old: &ToldCheck| Health::worst_of([old.health(at), initial].into_iter());
         let inherited = |old: &ToldCheck| match (old.definition.kind, check.kind) {
@@ -322,6 +330,13 @@ impl Model {
             next: next(check.kind, self.is_port_open, at),
         };
         self.checks.insert(check.id.clone(), told);
+    }
+
+    fn rename_check(&mut self, from: &str, to: &str) {
+        if let Some(mut check) = self.checks.remove(from) {
+            to.clone_into(&mut check.definition.id);
+            self.checks.insert(to.to_owned(), check);
+        }
     }
 
     fn note_denials(&mut self) {
@@ -367,6 +382,22 @@ fn next(kind: Kind, is_port_open: bool, at: &Span) -> (Span, CheckStatus) {
         Kind::Tcp if is_port_open => (at.start..at.end + TCP_INTERVAL, Passing),
         _ => (at.start..at.end + TCP_INTERVAL, Critical),
     }
+}
+
+/// Whether `old` stays under its [`substitute_id`] when `new` takes its ID.
+fn displaces(new: &Check, old: &Check) -> bool {
+    let has_same_target =
+        new.kind == old.kind || matches!((new.kind, old.kind), (Kind::Ttl(_), Kind::Ttl(_)));
+    let is_of_node = new.service.is_empty() || old.service.is_empty();
+    new.service != old.service && !(is_of_node && has_same_target)
+}
+
+fn substitute_id(check: &Check) -> String {
+    format!("_renamed:{}:{}", check.service, check.id)
+}
+
+fn is_known_as(check: &Check, id: &str) -> bool {
+    check.id == id || substitute_id(check) == id
 }
 
 fn maintenance_id(service: &str) -> String {

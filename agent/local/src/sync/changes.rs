@@ -8,7 +8,7 @@ use super::{Cause, Row};
 use crate::join::outer_join;
 use crate::maintenance;
 use crate::table::{CatalogToken, LocalCheck, LocalService, Table};
-use agent_state::{Check, CheckStatus, Node, SERF_HEALTH, Service};
+use agent_state::{Check, CheckStatus, Node, Service};
 
 /// The order of writes. It ensures that no intermediate state of the catalog shows an instance as healthier than it was before or
 /// will be afterwards.
@@ -170,7 +170,7 @@ pub(super) fn changes(
     let mut failed = BTreeSet::new();
     for (_, own, theirs) in outer_join(&table.checks, &confirmed.checks) {
         let Some(own) = own else {
-            obsolete.extend(theirs.filter(|theirs| theirs.row.check_id != SERF_HEALTH));
+            obsolete.extend(theirs);
             continue;
         };
         let service = own.row.service_id.as_str();
@@ -354,10 +354,7 @@ impl Diff<'_> {
         let is_failure = self.is_failure(own) && !self.is_unproven(own);
         // A node check from a configuration file without a token belongs to the agent itself.
         let is_of_agent = own.token == Some(CatalogToken::Files);
-        if own.row.check_id == SERF_HEALTH {
-            // The leader maintains this check, so no other token may be used to overwrite it.
-            distinct([registered])
-        } else if is_failure || is_of_agent || self.is_recovery(own) {
+        if is_failure || is_of_agent || self.is_recovery(own) {
             distinct(all)
         } else if theirs.is_some_and(|theirs| !theirs.is_certain) {
             // The catalog's row is uncertain, and may hold a failure that was written with the service's token. So try that token
@@ -437,9 +434,7 @@ impl Diff<'_> {
     /// services.
     fn moved(&self, own: &LocalCheck) -> Option<Row> {
         let id = &own.row.check_id;
-        let has_moved = id != SERF_HEALTH
-            && self.confirmed.checks.contains_key(id)
-            && self.listed(own).is_none();
+        let has_moved = self.confirmed.checks.contains_key(id) && self.listed(own).is_none();
         has_moved.then(|| Row::Check(id.clone()))
     }
 

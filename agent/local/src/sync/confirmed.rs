@@ -138,10 +138,10 @@ impl Confirmed {
 
         for theirs in checks {
             let id = &theirs.check_id;
-            let own = table.checks.get(id);
-            if own.is_none() && id == SERF_HEALTH {
+            if id == SERF_HEALTH {
                 continue;
             }
+            let own = table.checks.get(id);
             let origin = before.checks.get(id).cloned().or(own.map(Entry::from));
             let row = Check {
                 node: table.node.node.clone(),

@@ -6,25 +6,25 @@ use super::*;
 use agent_env::Keep;
 use agent_state::CheckStatus::{Critical, Passing};
 
-fn with_disk() -> (TestAgent, MemoryDisk) {
+pub(super) fn with_disk() -> (TestAgent, MemoryDisk) {
     let mut agent = TestAgent::new();
     let disk = MemoryDisk::default();
     agent.env.disk = Arc::new(disk.clone());
     (agent, disk)
 }
 
-fn write(agent: &TestAgent, path: &str, text: &str) {
+pub(super) fn write(agent: &TestAgent, path: &str, text: &str) {
     let disk = &*agent.env.disk;
     let path = Path::new(path);
     disk.create_dir_all(path.parent().unwrap()).unwrap();
     agent_env::write_atomic(disk, path, text.as_bytes()).unwrap();
 }
 
-fn stored(definition: Value) -> String {
+pub(super) fn stored(definition: Value) -> String {
     json!({"Version": 1, "Definition": definition}).to_string()
 }
 
-async fn put(local: &Local, definition: Value) {
+pub(super) async fn put(local: &Local, definition: Value) {
     local
         .open_view()
         .register_service(&service(&definition), false)

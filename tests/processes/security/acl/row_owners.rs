@@ -86,20 +86,21 @@ fn concurrent_unauthorized_writes_cannot_replace_a_new_instance_or_mark_it_criti
 fn reserved_check_ids_need_permission_for_their_node_or_service() {
     let server = server_with_db1();
     let web = server.token("web", WEB).secret;
-    for (token, id, status) in [
-        (&*web, "serfHealth", 403),
-        (&web, "_node_maintenance", 403),
-        (&web, "_service_maintenance:db", 403),
-        (&web, "_service_maintenance:web", 200),
-        (ROOT, "_node_maintenance", 200),
+    for (token, id, in_catalog, on_agent) in [
+        (&*web, "serfHealth", 403, 403),
+        (&web, "_node_maintenance", 403, 403),
+        (&web, "_service_maintenance:db", 403, 403),
+        (&web, "_service_maintenance:web", 200, 200),
+        // The end of the node's maintenance would remove this check from the service.
+        (ROOT, "_node_maintenance", 200, 400),
     ] {
         let external = on_db1(
             json!({"Service": {"Service": "web"}, "Check": {"CheckID": id, "Name": "up", "ServiceID": "web"}}),
         );
         let local = json!({"Name": "web", "Check": {"CheckID": id, "TTL": "1h"}});
-        for (path, body) in [
-            ("catalog/register", external),
-            ("agent/service/register", local),
+        for (path, body, status) in [
+            ("catalog/register", external, in_catalog),
+            ("agent/service/register", local, on_agent),
         ] {
             assert_eq!(
                 server.send(token, "PUT", path, &body).status,

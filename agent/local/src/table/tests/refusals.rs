@@ -310,7 +310,8 @@ fn service_id_can_be_reused_with_a_token_that_cannot_write_the_previous_service(
         .iter()
         .map(|row| (&*row.check_id, &*row.service_name))
         .collect();
-    assert_eq!(rows, [("service:web", "shop"), ("web", "api")]);
+    let renamed = ("_renamed:web:web", "shop");
+    assert_eq!(rows, [renamed, ("service:web", "shop"), ("web", "api")]);
     assert_eq!(test.unsynced(), []);
 }
 
@@ -416,23 +417,6 @@ fn denied_catalog_read_is_retried_as_soon_as_the_agent_may_write_again() {
         assert_eq!(write_node(NODE_WRITE), is_repeated, "{cause:?}");
         assert!(!write_node(NODE_WRITE), "reads and writes would never end");
     }
-}
-
-#[test]
-fn agent_token_does_not_overwrite_the_serf_health_check() {
-    let mut test = TestTable::with_acls();
-    let serf = Check {
-        check_id: agent_state::SERF_HEALTH.into(),
-        status: Passing,
-        ..Check::default()
-    };
-    let id = serf.check_id.clone();
-    test.register(vec![], vec![serf]);
-    test.put_passing("web");
-    test.push();
-    test.check(json!({"Name": id, "ServiceID": "web", "TTL": "1h"}));
-    test.sync();
-    assert_eq!(test.in_catalog(&id).unwrap().0, Passing);
 }
 
 #[test]
