@@ -49,6 +49,9 @@ pub enum Error {
     /// A file has an invalid definition.
     #[error("cannot convert {0}: {1}; register it again without that setting, or remove the file")]
     Definition(PathBuf, #[source] service_definition::Error),
+    /// The file of a check is damaged, so the check's service would continue without it.
+    #[error("the check in {0} is damaged: {1}; register the check again, or remove the file")]
+    DamagedCheck(PathBuf, #[source] serde_json::Error),
 }
 
 /// The services, checks and results that were registered through Consul's API, converted to this agent's file format, by ID.
@@ -96,7 +99,15 @@ impl Registrations {
 
         let mut checks = Vec::new();
         let mut checked = BTreeSet::new();
-        for (path, file) in files(&directory.join(CHECKS), "Check")? {
+        // After the first conversion, this agent has its own copy of each check.
+        let is_first = !directory.join(REGISTRATIONS).exists();
+        let check_files = read_files(&directory.join(CHECKS), "Check", |path, error| {
+            if is_first {
+                return Err(Error::DamagedCheck(path, error));
+            }
+            skip(path, error)
+        })?;
+        for (path, file) in check_files {
             if file["ChkType"].is_object() {
                 checked.insert(text(&file["Check"], "ServiceID").to_owned());
             }
@@ -249,6 +260,19 @@ pub fn write_back(env: &Env, directory: &Path) -> Result<(), Error> {
 
 /// Reads the JSON files in `directory` that contain `field`. Damaged files are skipped, as in Consul.
 fn files(directory: &Path, field: &str) -> Result<BTreeMap<PathBuf, Value>, Error> {
+    read_files(directory, field, skip)
+}
+
+fn skip(path: PathBuf, error: serde_json::Error) -> Result<(), Error> {
+    tracing::warn!(target: "agent", "ignoring {}: {error}", path.display());
+    Ok(())
+}
+
+fn read_files(
+    directory: &Path,
+    field: &str,
+    on_damage: impl Fn(PathBuf, serde_json::Error) -> Result<(), Error>,
+) -> Result<BTreeMap<PathBuf, Value>, Error> {
     let mut found = BTreeMap::new();
     let failed = |error| Error::File(directory.to_owned(), error);
     if !directory.is_dir() {
@@ -265,7 +289,7 @@ fn files(directory: &Path, field: &str) -> Result<BTreeMap<PathBuf, Value>, Erro
                 drop(found.insert(path, file))
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(target: "agent", "ignoring {}: {error}", path.display()),
+            Err(error) => on_damage(path, error)?,
         }
     }
     Ok(found)

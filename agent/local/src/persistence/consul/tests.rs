@@ -186,3 +186,18 @@ fn files_written_for_consul_have_no_empty_fields() {
     let (_, file) = check_for_consul(&json!({"Definition": check})).unwrap();
     assert_eq!(file["ChkType"], json!({"name": "c", "ttl": "1h"}));
 }
+
+#[test]
+fn damaged_check_file_stops_only_the_first_conversion() {
+    let host = Host::new();
+    host.register_in_consul("web");
+    fs::create_dir(host.path(CHECKS)).unwrap();
+    fs::write(host.path("checks/up"), "{").unwrap();
+    let refused = Registrations::read(host.0.path());
+    assert!(matches!(refused, Err(Error::DamagedCheck(..))));
+
+    host.remove("checks/up");
+    assert_eq!(host.swap(), ["web"]);
+    fs::write(host.path("checks/up"), "{").unwrap();
+    assert_eq!(host.swap(), ["web"]);
+}
