@@ -14,6 +14,10 @@ mod export;
 mod get;
 mod import;
 mod put;
+mod slashes;
+
+pub(crate) use slashes::exact;
+use slashes::strip_slash;
 
 /// Maximum input size for one value, in bytes. This is enough for the largest value that an agent can accept, even in base64.
 pub(super) const VALUE_BYTES_MAX: u64 = 32 << 20;
@@ -61,16 +65,15 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
     }
 }
 
-/// Removes a leading slash, which keys do not have.
-fn strip_slash(key: &str) -> &str {
-    key.strip_prefix('/').unwrap_or(key)
+/// The only positional argument of a command, without a leading slash; empty when it is missing.
+pub(super) fn one_key(keys: &[String]) -> Result<&str, Failure> {
+    one_argument(keys).map(strip_slash)
 }
 
-/// The only positional argument of a command; empty when it is missing.
-pub(super) fn one_key(keys: &[String]) -> Result<&str, Failure> {
+fn one_argument(keys: &[String]) -> Result<&str, Failure> {
     match keys {
         [] => Ok(""),
-        [key] => Ok(strip_slash(key)),
+        [key] => Ok(key),
         more => {
             let text = format!("Too many arguments (expected 1, got {})", more.len());
             Err(Failure::Usage(text))

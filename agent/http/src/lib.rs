@@ -36,6 +36,7 @@ mod endpoints;
 mod error;
 mod json;
 mod key_names;
+mod key_slashes;
 mod list;
 mod near_sort;
 mod pages;

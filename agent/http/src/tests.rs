@@ -57,6 +57,7 @@ mod future_sizes;
 mod http_config;
 mod indexes;
 mod intentions;
+mod key_slashes;
 mod kv;
 mod local;
 mod malformed;

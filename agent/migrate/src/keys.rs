@@ -538,13 +538,14 @@ impl Keys<'_> {
             return Ok(Deletion::Rejected { reason });
         }
         let (pairs, _): (Vec<Pair>, u64) = self.new.reader().decode(&path, response)?;
-        let copy = pairs
-            .first()
-            .filter(|pair| Some(&pair.mark()) == mark && pair.session.is_none());
-        let Some(copy) = copy else {
-            return Ok(Deletion::Changed);
+        // A read of a missing `a//b` returns `a/b`.
+        let Some(copy) = pairs.first().filter(|pair| pair.key == key) else {
+            return Ok(Deletion::Gone);
         };
-        let path = format!("{path}?cas={}", copy.modify_index);
+        if Some(&copy.mark()) != mark || copy.session.is_some() {
+            return Ok(Deletion::Changed);
+        }
+        let path = pair::write_path(key, &format!("cas={}", copy.modify_index));
         let sent = self.new.send(&Request::new(Method::DELETE, path, "")).await;
         match sent {
             Ok(response) if response.body.trim_ascii() == b"true" => Ok(Deletion::Gone),

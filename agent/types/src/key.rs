@@ -1,4 +1,4 @@
-//! Extra slashes in the names of KV keys: `/a//b` means `a/b`. Pure.
+//! Extra slashes in the names of KV keys: those that make `/a//b` differ from `a/b`. Pure.
 
 use std::borrow::Cow;
 

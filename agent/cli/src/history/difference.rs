@@ -11,8 +11,9 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use similar::{ChangeTag, TextDiff};
 
+use crate::kv::exact;
 use crate::{Failure, Io, escape};
-use agent_client::{Client, Error, KvPut, api};
+use agent_client::{Client, Error, api};
 use agent_state::KvEntry;
 
 /// Exit code if the user has not confirmed a change.
@@ -106,14 +107,9 @@ impl Difference {
         let cas = self.cas();
         match (&self.before, &self.after) {
             (_, Some(Version::Key(entry))) => {
-                let put = KvPut {
-                    flags: Some(entry.meta().flags),
-                    cas: Some(cas),
-                    ..KvPut::default()
-                };
-                client
-                    .kv_put(&self.name, entry.value().to_vec(), &put)
-                    .await
+                let request = api::kv::set(&self.name, entry.value().to_vec())
+                    .param("flags", &entry.meta().flags.to_string());
+                client.send(&exact(request.cas(cas), &self.name)).await
             }
             (_, Some(entry)) => {
                 let request = api::config_entry::write(entry.text()).cas(cas);
@@ -130,7 +126,10 @@ impl Difference {
                 };
                 client.send(&request.cas(cas)).await
             }
-            (_, None) => client.kv_delete(&self.name, Some(cas)).await,
+            (_, None) => {
+                let request = api::kv::delete(&self.name).cas(cas);
+                client.send(&exact(request, &self.name)).await
+            }
         }
     }
 }
@@ -265,7 +264,7 @@ async fn write_batch<'a>(
         .collect();
     if let Some(operations) = operations
         && client
-            .execute(&api::kv::transaction(operations.to_string()))
+            .execute(&api::kv::transaction(operations.to_string()).flag("exact"))
             .await
             .is_ok()
     {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{one_key, require_key};
+use super::{one_argument, require_key, slashes, strip_slash};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line};
@@ -32,13 +32,13 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     ignored::check(line, &[Rule::STALE_WRITE], io)?;
-    let key = one_key(&flags.key)?;
+    let typed = one_argument(&flags.key)?;
     let recurse = flags.recurse == Some(true);
     let cas = flags.cas == Some(true);
     let usage = |text: &str| Err(Failure::Usage(text.into()));
     if recurse {
         require_key(&flags.key)?;
-    } else if key.is_empty() {
+    } else if strip_slash(typed).is_empty() {
         return usage("Error! Missing KEY argument");
     }
     if cas && recurse {
@@ -52,6 +52,11 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 
     let client = flags.api.client(io)?;
+    let key = if recurse {
+        slashes::prefix(&client, typed, &flags.server).await?
+    } else {
+        slashes::key(&client, typed, &flags.server).await
+    };
     let mut request = api::kv::delete(key).params(flags.server.params());
     if cas {
         request = request.cas(flags.modify_index);

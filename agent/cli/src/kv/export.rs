@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::ser::PrettyFormatter;
 
-use super::one_key;
+use super::{one_argument, slashes};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io};
@@ -34,8 +34,9 @@ struct Entry {
 
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
-    let prefix = one_key(&flags.prefix)?;
+    let typed = one_argument(&flags.prefix)?;
     let client = flags.api.client(io)?;
+    let prefix = slashes::prefix(&client, typed, &flags.server).await?;
     let request = api::kv::list(prefix).params(flags.server.params());
     let mut omissions = Omissions::default();
     let pairs = omissions.read_list(&client, &request).await;

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 
-use super::one_key;
+use super::{one_argument, slashes, strip_slash};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::omissions::Omissions;
@@ -46,13 +46,19 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     ];
     ignored::check(line, &rules, io)?;
 
-    let key = one_key(&flags.key)?;
+    let typed = one_argument(&flags.key)?;
     let on = |flag: Option<bool>| flag == Some(true);
-    if key.is_empty() && !on(flags.recurse) && !on(flags.keys) {
+    let is_prefix = on(flags.recurse) || on(flags.keys);
+    if strip_slash(typed).is_empty() && !is_prefix {
         return Err(Failure::Usage("Error! Missing KEY argument".into()));
     }
 
     let client = flags.api.client(io)?;
+    let key = if is_prefix {
+        slashes::prefix(&client, typed, &flags.server).await?
+    } else {
+        slashes::key(&client, typed, &flags.server).await
+    };
     let params = flags.server.params();
     let failed = "Error querying Consul agent";
     let mut omissions = Omissions::default();

@@ -1,5 +1,7 @@
 //! `agent kv import`.
 
+use std::collections::HashMap;
+
 use clap::Args;
 use serde::Deserialize;
 
@@ -95,6 +97,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         ));
     }
 
+    check_distinct(pairs.iter().map(|(key, ..)| key.as_str()))?;
+    // An agent refuses the first key below `a//` once `a/` has keys, so an export that has both needs this order.
+    pairs.sort_by_key(|(key, ..)| !key.contains("//"));
+
     let client = flags.api.client(io)?;
     for (key, number, value) in pairs {
         let put = KvPut {
@@ -108,6 +114,21 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         writeln!(io.out, "Imported: {}", escape::line(&key))?;
     }
     Ok(0)
+}
+
+/// Refuses two names that differ only in their leading slashes, because one value would overwrite the other.
+fn check_distinct<'a>(keys: impl Iterator<Item = &'a str>) -> Result<(), Failure> {
+    let mut spellings = HashMap::new();
+    for key in keys {
+        if let Some(other) = spellings.insert(key.trim_start_matches('/'), key)
+            && other != key
+        {
+            return Err(Failure::Message(format!(
+                "Nothing was imported, because {other:?} and {key:?} mean the same key: rename or remove one of them"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn parse(bytes: Vec<u8>) -> Result<Vec<Entry>, ParseError> {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::strip_slash;
+use super::{slashes, strip_slash};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line};
@@ -47,19 +47,20 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let (key, value) = match &flags.key_and_value[..] {
         [] => return Err(Failure::Usage("Error! Missing KEY argument".into())),
-        [key] => (strip_slash(key), Vec::new()),
-        [key, value] => (strip_slash(key), read_value(value, &flags, io)?),
+        [key] => (key, Vec::new()),
+        [key, value] => (key, read_value(value, &flags, io)?),
         more => {
             let text = format!("Too many arguments (expected 1 or 2, got {})", more.len());
             return Err(Failure::Usage(text));
         }
     };
-    if key.is_empty() {
+    if strip_slash(key).is_empty() {
         return Err(Failure::Usage("Error! Missing KEY argument".into()));
     }
     let put = conditions(&flags)?;
 
     let client = flags.api.client(io)?;
+    let key = slashes::key(&client, key, &flags.server).await;
     let written = client.kv_put(key, value, &put).await;
     let acquire = put.acquire.is_some();
     let release = put.release.is_some();

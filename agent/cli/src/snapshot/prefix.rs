@@ -82,7 +82,7 @@ async fn compare(
     prefix: &str,
 ) -> Result<(Vec<Difference>, Omissions), Failure> {
     let failed = "Error reading the current keys";
-    let request = api::kv::list(prefix)
+    let request = crate::kv::exact(api::kv::list(prefix), prefix)
         .consistent()
         .returning::<Vec<KvEntry>>();
     let mut omissions = Omissions::default();
@@ -96,7 +96,6 @@ async fn compare(
         .into_iter()
         .map(|entry| (0, entry))
         .chain(saved.kv_entries().map(|entry| (1, entry)));
-    // Filter the current keys by prefix too, because a read of `a//` that finds nothing returns the keys of `a/` instead.
     for (side, entry) in sides.filter(|(_, entry)| entry.key().starts_with(prefix)) {
         let pair = pairs.entry(entry.key().to_owned()).or_default();
         pair[side] = Some(entry);

@@ -61,6 +61,11 @@ pub fn keys(prefix: &str) -> Request<Vec<String>> {
     Request::get(path(prefix)).flag("keys")
 }
 
+/// Sets the value of a key.
+pub fn set(key: &str, value: impl Into<Bytes>) -> Request<bool> {
+    Request::put(path(key)).with_body(value)
+}
+
 /// Deletes an entry. The response is `false` if a check-and-set failed.
 pub fn delete(key: &str) -> Request<bool> {
     Request::delete(path(key))
@@ -136,8 +141,7 @@ impl Client {
             ("dc", put.datacenter.as_deref()),
         ];
         let params = params.into_iter().filter(|(_, value)| value.is_some());
-        let request = Request::put(path(key)).params(params).with_body(value);
-        self.send(&request).await
+        self.send(&set(key, value).params(params)).await
     }
 
     /// Deletes an entry. With `cas`, returns `false` and deletes nothing if the entry has a different modify index.

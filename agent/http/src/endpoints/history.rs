@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::catalog::unexpected;
 use crate::blocking::{check_scope, read};
 use crate::error::Error;
+use crate::key_slashes::{self, Action, Extent};
 use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::server::restrictions::check_path;
@@ -25,7 +26,7 @@ pub(crate) async fn history<A: Api>(
     name: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    let scope = scope(server, params, table, name)?;
+    let scope = scope(server, &request, table, name).await?;
     match request.method.as_str() {
         "DELETE" if params.is_set("deleted") => Err(Error::bad_request(
             "A purge cannot be limited by ?deleted: purge each key, or all keys with ?recurse",
@@ -52,7 +53,7 @@ pub(crate) async fn undo<A: Api>(
     name: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    let scope = scope(server, params, table, name)?;
+    let scope = scope(server, &request, table, name).await?;
     params.exclusive(&["to", "time"])?;
     if request.method == "GET" {
         let to = match (params.number("to")?, params.get("time")) {
@@ -75,16 +76,25 @@ pub(crate) async fn undo<A: Api>(
     change(server, params, &scope, RevisionCommand::Undo(undo)).await
 }
 
-fn scope<A: Api>(
+async fn scope<A: Api>(
     server: &Server<A>,
-    params: &Params,
+    request: &Request,
     table: RevisedTable,
     name: String,
 ) -> Result<Scope, Error> {
+    let params = &request.params;
     check_scope(server.settings(), params)?;
     let is_prefix = params.is_set("recurse") || params.is_set("deleted");
     let (path, name) = match table {
-        RevisedTable::Keys => (format!("/v1/kv/{name}"), name),
+        RevisedTable::Keys => {
+            let extent = Extent::prefix_if(is_prefix);
+            let action = match request.method.as_str() {
+                "GET" => Action::Read(extent),
+                _ => Action::Delete(extent),
+            };
+            let key = key_slashes::resolve(server, params, name, action).await?;
+            (format!("/v1/kv/{key}"), key)
+        }
         RevisedTable::Entries => (format!("/v1/config/{name}"), name.to_lowercase()),
     };
     check_path(server.settings(), &path)?;

@@ -1,20 +1,19 @@
 //! `/v1/kv/`
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, Either, ready, select};
+use futures::future::{BoxFuture, Either, ready};
 use hyper::StatusCode;
 use uuid::Uuid;
 
 use super::kv_pages;
 use crate::blocking::{Headers, check_scope, read};
 use crate::error::Error;
+use crate::key_slashes::{self, Action, Extent};
 use crate::render::{Shape, read_and_render};
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
-use crate::server::restrictions::check_path;
-use crate::server::route::without_extra_slashes;
 use crate::{Api, Server, key_names};
 use agent_state::{Answer, Command, KvCommand, KvEntry, KvForm, KvOp, KvWrite, Outcome, Query};
 
@@ -26,17 +25,46 @@ pub(crate) fn handle<A: Api>(
 ) -> impl Future<Output = Result<Response, Error>> + Send {
     // Box every future except GET, which blocking queries hold for a long time.
     let boxed: BoxFuture<'_, _> = match request.method.as_str() {
-        "PUT" => match key_names::problem(&key) {
-            None => Box::pin(put(server, request, key)),
-            Some(problem) => Box::pin(put_with_key_warning(server, request, key, problem)),
-        },
-        "DELETE" => Box::pin(delete(server, request, key)),
-        _ if key.starts_with('/') || key.contains("//") => {
-            Box::pin(read_with_extra_slashes(server, request, key))
+        _ if key_slashes::needs_lookup(&key, &request.params) => {
+            Box::pin(handle_extra_slashes(server, request, key))
         }
+        "PUT" => put_any(server, request, key),
+        "DELETE" => Box::pin(delete(server, request, key)),
         _ => return read_any(server, request, key),
     };
     Either::Right(boxed)
+}
+
+/// Handles a request for the key that a name with extra slashes means.
+async fn handle_extra_slashes<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    name: String,
+) -> Result<Response, Error> {
+    let params = &mut request.params;
+    match request.method.as_str() {
+        "PUT" => {
+            let key = key_slashes::resolve(server, params, name, Action::Write).await?;
+            put_any(server, request, key).await
+        }
+        "DELETE" => {
+            let action = Action::Delete(Extent::prefix_if(params.has("recurse")));
+            let key = key_slashes::resolve(server, params, name, action).await?;
+            delete(server, request, key).await
+        }
+        _ => {
+            let extent = Extent::prefix_if(params.has("keys") || params.has("recurse"));
+            let key = key_slashes::resolve_blocking(server, params, name, extent).await?;
+            read_any(server, request, key).await
+        }
+    }
+}
+
+fn put_any<A: Api>(server: &Server<A>, request: Request, key: String) -> ResponseFuture<'_> {
+    match key_names::problem(&key) {
+        None => Box::pin(put(server, request, key)),
+        Some(problem) => Box::pin(put_with_key_warning(server, request, key, problem)),
+    }
 }
 
 /// Reads a single key, or the key names or entries under a prefix.
@@ -51,55 +79,6 @@ fn read_any<A: Api>(
         Either::Right(entries(server, request.params, key))
     } else {
         Either::Left(get(server, request, key))
-    }
-}
-
-/// Reads `a/b` for `/a//b`, as Consul does after a redirect, unless data is stored under the literal name.
-async fn read_with_extra_slashes<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-    key: String,
-) -> Result<Response, Error> {
-    let cleaned = without_extra_slashes(&key);
-    let is_allowed = check_path(server.settings(), &format!("/v1/kv/{cleaned}")).is_ok();
-    if !is_allowed || exists(server, &request.params, key.clone()).await? {
-        return read_any(server, request, key).await;
-    }
-    let params = &mut request.params;
-    if params.has("index") && !exists(server, params, cleaned.clone()).await? {
-        // Neither key exists yet, so wait for either to be created.
-        let wait = |key: &String| Box::pin(read(server, params, first_level(params, key.clone())));
-        if let Either::Right((Err(_), literal)) = select(wait(&key), wait(&cleaned)).await {
-            let _ = literal.await;
-        }
-        params.put_first("index", "0");
-    }
-    let is_meant = exists(server, &request.params, cleaned.clone()).await?;
-    read_any(server, request, if is_meant { cleaned } else { key }).await
-}
-
-/// Builds the cheapest query that tells whether a read with these parameters would find any key.
-fn first_level(params: &Params, key: String) -> Query {
-    if params.has("keys") || params.has("recurse") {
-        Query::KvKeys {
-            prefix: key,
-            separator: "/".to_owned(),
-        }
-    } else {
-        Query::KvGet { key }
-    }
-}
-
-/// Whether a read with these parameters would find anything that its token may see. Does not block.
-async fn exists<A: Api>(server: &Server<A>, params: &Params, key: String) -> Result<bool, Error> {
-    let query = first_level(params, key);
-    let mut params = Params::parse(params.to_query().trim_start_matches('?'));
-    params.put_first("index", "0");
-    match read(server, &params, query).await {
-        Ok((Answer::Keys(keys), _)) => Ok(!keys.is_empty()),
-        Ok((answer, _)) => Ok(matches!(answer, Answer::Kv(Some(_)))),
-        Err(error) if error.status == StatusCode::FORBIDDEN => Ok(false),
-        Err(error) => Err(error),
     }
 }
 

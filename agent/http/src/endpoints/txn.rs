@@ -18,6 +18,7 @@ use crate::blocking::{
 };
 use crate::error::Error;
 use crate::json;
+use crate::key_slashes::{self, Action, Extent};
 use crate::request::Request;
 use crate::response::Response;
 use crate::{Api, Server, Settings, key_names};
@@ -57,6 +58,14 @@ pub(crate) async fn handle<A: Api>(
                 Answer::NodeServices(Some(found)) => found.node.node.clone(),
                 _ => node.id.clone(),
             };
+        }
+    }
+
+    for kv in ops.iter_mut().filter_map(|op| op.kv.as_mut()) {
+        if key_slashes::needs_lookup(&kv.key, &request.params) {
+            let name = std::mem::take(&mut kv.key);
+            let key = key_slashes::resolve(server, &request.params, name, kv.action());
+            kv.key = Box::pin(key).await?;
         }
     }
 
@@ -386,6 +395,16 @@ impl OpBody {
 }
 
 impl KvBody {
+    fn action(&self) -> Action {
+        match self.verb.as_str() {
+            "set" | "cas" | "lock" | "unlock" => Action::Write,
+            "delete" | "delete-cas" => Action::Delete(Extent::Key),
+            "delete-tree" => Action::Delete(Extent::Prefix),
+            "get-tree" => Action::Read(Extent::Prefix),
+            _ => Action::Read(Extent::Key),
+        }
+    }
+
     fn into_op(self) -> Result<TxnOp, OpError> {
         let Self {
             verb,

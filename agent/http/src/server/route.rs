@@ -467,13 +467,12 @@ pub(crate) fn match_path(path: &str) -> PathMatch<'_> {
 pub(crate) fn with_single_slashes(path: &str) -> Option<String> {
     let (endpoint, key) = path.split_at(path.find("/kv/").map_or(path.len(), |at| at + 1));
     let is_doubled = endpoint.starts_with("/v1/") && endpoint.contains("//");
-    is_doubled.then(|| format!("/{}{key}", without_extra_slashes(endpoint)))
-}
-
-/// Removes leading slashes and collapses repeated ones.
-pub(crate) fn without_extra_slashes(path: &str) -> String {
-    let parts = path.split_inclusive('/');
-    parts.filter(|part| *part != "/").collect()
+    is_doubled.then(|| {
+        format!(
+            "/{}{key}",
+            agent_types::key::without_extra_slashes(endpoint)
+        )
+    })
 }
 
 #[cfg(test)]

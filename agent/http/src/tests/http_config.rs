@@ -166,5 +166,8 @@ async fn block_endpoints_cannot_be_bypassed_with_extra_slashes() {
     });
     let set = r#"[{"KV": {"Verb": "set", "Key": "secret", "Value": "eA=="}}]"#;
     assert_eq!(bench.put("/v1/txn", set).await.status, 200);
-    bench.get("/v1/kv//secret?raw").await.is(404, "");
+    let blocked = "Endpoint is blocked by agent configuration";
+    bench.get("/v1/kv//secret?raw").await.is(403, blocked);
+    bench.put("/v1/kv//secret", "y").await.is(403, blocked);
+    bench.delete("/v1/kv//secret").await.is(403, blocked);
 }

@@ -421,46 +421,6 @@ async fn requests_fail_with_no_cluster_leader_when_leaderless() {
 }
 
 #[tokio::test]
-async fn kv_read_ignores_extra_slashes_unless_a_key_with_those_slashes_exists() {
-    let bench = TestServer::new();
-    bench.put("/v1/kv/app/db", "plain").await.is(200, "true");
-    for path in ["/v1/kv//app/db", "/v1/kv/app///db", "/v1//kv/app/db"] {
-        bench.get(&format!("{path}?raw")).await.is(200, "plain");
-    }
-    bench.get("/v1/kv//?keys").await.is(200, r#"["app/db"]"#);
-    assert_eq!(
-        bench.get("/v1/kv//?recurse").await.json()[0]["Key"],
-        "app/db"
-    );
-    bench.get("/v1/kv/app//none").await.is(404, "");
-    for path in ["/v1/kv//app/db", "/v1/kv/app//db"] {
-        bench.put(path, "literal").await.is(200, "true");
-        bench.get(&format!("{path}?raw")).await.is(200, "literal");
-        bench.delete(path).await.is(200, "true");
-    }
-    // An empty variable in a script must not delete everything.
-    for path in ["/v1/kv//?recurse", "/v1//kv//?recurse"] {
-        bench.delete(path).await.is(200, "true");
-    }
-    bench.get("/v1/kv/?keys").await.is(200, r#"["app/db"]"#);
-    assert_eq!(bench.get("/v1//status//leader").await.status, 200);
-}
-
-#[tokio::test]
-async fn blocking_query_with_extra_slashes_returns_when_the_key_is_created() {
-    let bench = TestServer::new();
-    let index = bench.get("/v1/kv/a//b").await.index();
-    let path = format!("/v1/kv/a//b?raw&index={index}");
-    let create = async {
-        while bench.fake.shared.waiting() == 0 {
-            tokio::task::yield_now().await;
-        }
-        bench.put("/v1/kv/a/b", "new").await.is(200, "true");
-    };
-    tokio::join!(bench.get(&path), create).0.is(200, "new");
-}
-
-#[tokio::test]
 async fn history_purge_with_deleted_parameter_is_refused() {
     let bench = TestServer::new();
     assert_eq!(bench.delete("/v1/history/kv/?deleted").await.status, 400);

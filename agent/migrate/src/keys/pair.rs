@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use agent_client::{escape_path, query};
+use agent_client::escape_path;
+use agent_types::key::has_extra_slashes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
@@ -53,8 +54,7 @@ impl Pair {
     /// The request that writes this entry alone, of any size.
     pub(crate) fn put(&self) -> Result<Request, base64::DecodeError> {
         let value = STANDARD.decode(self.text())?;
-        let flags = query([("flags", Some(self.flags.to_string().as_str()))]);
-        let path = format!("{}{flags}", path(&self.key));
+        let path = write_path(&self.key, &format!("flags={}", self.flags));
         Ok(Request::new(Method::PUT, path, value))
     }
 
@@ -82,10 +82,10 @@ pub(crate) fn deletions<'a>(keys: &'a [&'a String]) -> impl Iterator<Item = Requ
     })
 }
 
-/// Builds a transaction request from comma-separated operations.
+/// Builds a transaction request from comma-separated operations. With `?exact`, an agent keeps the leading slashes of keys.
 fn transaction(operations: &str) -> Request {
     let body = format!("[{operations}]");
-    Request::new(Method::PUT, "/v1/txn".to_owned(), body)
+    Request::new(Method::PUT, "/v1/txn?exact".to_owned(), body)
 }
 
 /// The path of a key or a prefix.
@@ -101,6 +101,12 @@ pub(crate) fn path(key: &str) -> String {
         escaped
     };
     format!("/v1/kv/{escaped}")
+}
+
+/// The path and query of a request that changes exactly this key, even if its name has extra slashes.
+pub(crate) fn write_path(key: &str, query: &str) -> String {
+    let exact = if has_extra_slashes(key) { "&exact" } else { "" };
+    format!("{}?{query}{exact}", path(key))
 }
 
 /// The part of a key before its first unusual character. Consul rejects URLs whose path has non-printable characters, such as

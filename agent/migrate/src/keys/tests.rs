@@ -39,7 +39,7 @@ async fn key_whose_name_consul_refuses_in_urls_is_copied() {
     let (tally, requests) = copy(&old, &new).await;
     assert_eq!(tally.created.first, ["a\u{1}"]);
     assert_eq!(tally.failed, []);
-    let writes = ["PUT /v1/kv/a%01?flags=7", "PUT /v1/txn"];
+    let writes = ["PUT /v1/kv/a%01?flags=7", "PUT /v1/txn?exact"];
     assert_eq!(requests[3..], writes);
 }
 

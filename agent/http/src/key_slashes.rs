@@ -1,0 +1,199 @@
+//! Finds the key that a name with extra slashes means, in the same way for reads, writes, transactions and the history.
+//!
+//! A key that is stored under the very name always wins. Otherwise leading slashes are dropped. A `//` is part of the name, but
+//! a read of a missing `a//b` returns `a/b`, because Consul redirects such a read. A write that would hide or miss the keys which
+//! those readers get is refused.
+
+use futures::future::{Either, select};
+use hyper::StatusCode;
+
+use crate::blocking::{read, read_now};
+use crate::error::Error;
+use crate::request::Params;
+use crate::server::restrictions::check_path;
+use crate::{Api, Server};
+use agent_state::{Answer, KvForm, KvPageQuery, KvStart, Query};
+use agent_types::key::{has_extra_slashes, without_extra_slashes};
+
+/// What a request does with a name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Read(Extent),
+    Write,
+    Delete(Extent),
+}
+
+/// Whether a name is that of one key, or a prefix.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    Key,
+    Prefix,
+}
+
+impl Action {
+    fn extent(self) -> Extent {
+        match self {
+            Self::Read(extent) | Self::Delete(extent) => extent,
+            Self::Write => Extent::Key,
+        }
+    }
+}
+
+impl Extent {
+    pub(super) fn prefix_if(is_prefix: bool) -> Self {
+        if is_prefix { Self::Prefix } else { Self::Key }
+    }
+
+    /// The cheapest query that tells whether a key exists.
+    fn query(self, name: &str) -> Query {
+        match self {
+            Self::Key => Query::KvGet {
+                key: name.to_owned(),
+            },
+            Self::Prefix => Query::KvPage(Box::new(KvPageQuery {
+                prefix: name.to_owned(),
+                form: KvForm::Keys {
+                    separator: "/".to_owned(),
+                },
+                start: KvStart::After(String::new()),
+                page_size: 1,
+            })),
+        }
+    }
+}
+
+/// Whether the meaning of a name depends on the stored keys. `?exact` takes every name as it is.
+pub(super) fn needs_lookup(name: &str, params: &Params) -> bool {
+    has_extra_slashes(name) && !params.is_set("exact")
+}
+
+/// Returns the key or prefix that `name` means.
+///
+/// # Errors
+/// 400 for an ambiguous write, 403 if `block_endpoints` has the key, and the errors of a read.
+pub(super) async fn resolve<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    name: String,
+    action: Action,
+) -> Result<String, Error> {
+    if !needs_lookup(&name, params) {
+        return Ok(name);
+    }
+
+    // A write must not choose its key by a stale read.
+    let leader = Params::default();
+    let params = match action {
+        Action::Read(_) => params,
+        Action::Write | Action::Delete(_) => &leader,
+    };
+    let keys = StoredKeys { server, params };
+    let key = if keys.keeps_leading_slash(&name, action.extent()).await? {
+        name
+    } else {
+        keys.resolve_inner(&name, action).await?
+    };
+    check_path(server.settings(), &format!("/v1/kv/{key}"))?;
+    Ok(key)
+}
+
+/// Like [`resolve`] for a read. A blocking query for a missing `a//b` first waits until that key or `a/b` is created.
+pub(super) async fn resolve_blocking<A: Api>(
+    server: &Server<A>,
+    params: &mut Params,
+    name: String,
+    extent: Extent,
+) -> Result<String, Error> {
+    let key = resolve(server, params, name.clone(), Action::Read(extent)).await?;
+    let keys = StoredKeys { server, params };
+    let is_decided =
+        !params.has("index") || !has_extra_slashes(&key) || keys.has(&key, extent).await?;
+    if is_decided {
+        return Ok(key);
+    }
+
+    let wait = |key: &str| Box::pin(read(server, params, extent.query(key)));
+    let both = select(wait(&key), wait(&without_extra_slashes(&key)));
+    if let Either::Right((Err(_), literal)) = both.await {
+        // The token may read only the literal name. The read that follows reports an error of this wait.
+        let _ = literal.await;
+    }
+    params.put_first("index", "0");
+    resolve(server, params, name, Action::Read(extent)).await
+}
+
+/// The keys that the token of a request can see.
+struct StoredKeys<'a, A: Api> {
+    server: &'a Server<A>,
+    params: &'a Params,
+}
+
+impl<A: Api> StoredKeys<'_, A> {
+    /// Whether `name` is stored with its leading slash. A new key follows the other keys of its top folder, so that a program
+    /// finds all its keys in one listing.
+    async fn keeps_leading_slash(&self, name: &str, extent: Extent) -> Result<bool, Error> {
+        if !name.starts_with('/') {
+            return Ok(false);
+        }
+        if self.has(name, extent).await? {
+            return Ok(true);
+        }
+        Ok(extent == Extent::Key
+            && self.has(top_folder(name), Extent::Prefix).await?
+            && !self.has(&without_extra_slashes(name), extent).await?)
+    }
+
+    /// Drops the leading slashes of `name`, and decides what a `//` in the rest means.
+    async fn resolve_inner(&self, name: &str, action: Action) -> Result<String, Error> {
+        let key = name.trim_start_matches('/');
+        if key.is_empty() && action == Action::Delete(Extent::Prefix) {
+            // An empty variable in a script must not delete everything.
+            return Err(Error::bad_request(format!(
+                "No key starts with {name:?}: to delete all keys, leave the prefix empty"
+            )));
+        }
+        let Some(at) = key.find("//") else {
+            return Ok(key.to_owned());
+        };
+        if self.has(key, action.extent()).await? {
+            return Ok(key.to_owned());
+        }
+
+        let plain = without_extra_slashes(key);
+        let is_plain_stored = self.has(&plain, action.extent()).await?;
+        let is_ambiguous = match action {
+            Action::Read(_) if is_plain_stored => return Ok(plain.into_owned()),
+            Action::Read(_) => false,
+            Action::Delete(_) => is_plain_stored,
+            // The first key below `app//` would hide the keys of `app/` from those who list `app//`.
+            Action::Write => {
+                is_plain_stored
+                    || (!self.has(&key[..at + 2], Extent::Prefix).await?
+                        && self.has(&key[..=at], Extent::Prefix).await?)
+            }
+        };
+        if is_ambiguous {
+            return Err(Error::bad_request(format!(
+                "The name {name:?} has a double slash, but the stored keys have none there: use {plain:?}, or add ?exact to mean another key"
+            )));
+        }
+        Ok(key.to_owned())
+    }
+
+    async fn has(&self, name: &str, extent: Extent) -> Result<bool, Error> {
+        match read_now(self.server, self.params, extent.query(name)).await {
+            Ok(Answer::KvPage(page)) => Ok(!page.keys.is_empty()),
+            Ok(answer) => Ok(matches!(answer, Answer::Kv(Some(_)))),
+            // The request itself is authorized for the key that it ends up with.
+            Err(error) if error.status == StatusCode::FORBIDDEN => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The leading slashes of a name with its first folder, if it has one: `/app/` for `/app/db/port`, and `/` for `/port`.
+fn top_folder(name: &str) -> &str {
+    let slashes = name.len() - name.trim_start_matches('/').len();
+    let folder = name[slashes..].find('/').map_or(0, |at| at + 1);
+    &name[..slashes + folder]
+}
