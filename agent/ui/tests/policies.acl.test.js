@@ -94,3 +94,24 @@ variant("built-in policies are shown and not offered for changes", async (contex
   await page.getByText('acl = "write"').waitFor();
   assert.equal(await page.getByRole("button", { name: /Save|Delete/ }).count(), 0);
 });
+
+test("a misspelt rule is refused if it denies, and is warned of otherwise", async (context) => {
+  const name = `policies-${randomUUID()}`;
+  const page = await openLoggedIn(context, "dc1/acls/policies/create");
+  const rules = page.getByLabel("Rules");
+  const create = page.getByRole("button", { name: "Create policy" });
+  await page.getByLabel("Name").fill(name);
+  await rules.fill('key_prefx "secret/" { policy = "deny" }');
+  await create.click();
+  await page.locator("#policy-rules-error").getByText("key_prefx").waitFor();
+
+  await rules.fill('key_prefx "public/" { policy = "read" }');
+  await create.click();
+  await page.getByRole("heading", { level: 1, name }).waitFor();
+  const warning = page.locator(".warnings").getByText("key_prefx");
+  await warning.waitFor();
+  await rules.fill('key_prefix "public/" { policy = "read" }');
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByText("Saved the policy.").waitFor();
+  assert.equal(await warning.count(), 0);
+});

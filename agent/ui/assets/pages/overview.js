@@ -87,15 +87,16 @@ function elsewhere(context) {
  */
 function show(context, cluster, parts, error) {
   const isStale = error !== undefined;
+  // An outdated diagnosis may advise a recovery that is no longer needed.
+  const problems = isStale ? [] : cluster.Problems;
   const catalog = cluster.Catalog && { ...cluster.Catalog, Stale: cluster.Catalog.Stale || isStale };
   return [
     error && error.status >= 500
       ? notice("critical", `Stale data: this page cannot be updated (${error.message}).`)
       : null,
     cluster.Problems.length === 0 && !error ? verdict(cluster) : null,
-    problemList(context, cluster.Problems),
-    context.dc !== config.LocalDatacenter &&
-    cluster.Problems.some((problem) => problem.Steps.length > 0 && !problem.CausedBy)
+    problemList(context, problems),
+    context.dc !== config.LocalDatacenter && problems.some((problem) => problem.Steps.length > 0 && !problem.CausedBy)
       ? notice("info", `Run these commands with an agent of ${context.dc}.`)
       : null,
     h("div", { class: "cards", key: "cards" }, raftCard(cluster, isStale), catalogCards(context, catalog)),
