@@ -47,6 +47,11 @@ fn unknown_body_fields_are_refused_unless_they_are_empty() {
         assert_eq!(send(request, body, "[]"), (200, false), "{request} {body}");
     }
 
+    // A policy for a datacenter with a stray space would deny nothing.
+    let policy = |datacenter| format!(r#"{{"Name": "d", "Datacenters": ["{datacenter}"]}}"#);
+    assert_eq!(send("PUT acl/policy", &policy("dc1 "), "").0, 400);
+    assert_eq!(send("PUT acl/policy", &policy("dc1"), "").0, 200);
+
     let autopilot = "PUT operator/autopilot/configuration";
     assert_eq!(send(autopilot, "{@}", "false"), (400, true));
     assert_eq!(send(autopilot, "{@}", "null"), (200, false));

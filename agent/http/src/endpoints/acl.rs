@@ -21,6 +21,7 @@ use agent_state::{
     AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery, AclRole, Answer, Command, NodeIdentity,
     Outcome, Query, Refusal, ServiceIdentity, TemplatedPolicy,
 };
+use agent_types::name::{StraySpace, check_trimmed};
 use objects::Names;
 
 mod auth_methods;
@@ -150,7 +151,26 @@ async fn decode_body<A: Api, T: DeserializeOwned>(
     request: &mut Request,
 ) -> Result<T, Error> {
     let body = request.json_body(server.settings()).await?;
-    json::decode_strict(&body, IGNORED_FIELDS)
+    let decoded = json::decode_strict(&body, IGNORED_FIELDS)?;
+    let fields = json::value(&body).map_err(json::undecodable)?;
+    check_datacenters("", &fields).map_err(|error| Error::bad_request(error.to_string()))?;
+    Ok(decoded)
+}
+
+/// Refuses stray spaces around the datacenters of a policy or an identity, which would then apply nowhere.
+fn check_datacenters(field: &str, value: &serde_json::Value) -> Result<(), StraySpace> {
+    use serde_json::Value::{Array, Object, String};
+
+    match value {
+        String(name) if matches!(field, "datacenter" | "datacenters") => {
+            check_trimmed("datacenter", name)
+        }
+        Array(items) => items.iter().try_for_each(|item| check_datacenters(field, item)),
+        Object(fields) => fields
+            .iter()
+            .try_for_each(|(key, value)| check_datacenters(&key.to_lowercase(), value)),
+        _ => Ok(()),
+    }
 }
 
 fn parse_id(text: &str, what: &str) -> Result<Uuid, Error> {
