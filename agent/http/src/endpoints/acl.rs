@@ -165,7 +165,9 @@ fn check_datacenters(field: &str, value: &serde_json::Value) -> Result<(), Stray
         String(name) if matches!(field, "datacenter" | "datacenters") => {
             check_trimmed("datacenter", name)
         }
-        Array(items) => items.iter().try_for_each(|item| check_datacenters(field, item)),
+        Array(items) => items
+            .iter()
+            .try_for_each(|item| check_datacenters(field, item)),
         Object(fields) => fields
             .iter()
             .try_for_each(|(key, value)| check_datacenters(&key.to_lowercase(), value)),
