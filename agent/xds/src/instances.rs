@@ -22,6 +22,8 @@ pub struct Selection {
     pub filter: String,
     /// Whether transparent proxies may dial each instance by its own address.
     pub is_dialed_directly: bool,
+    /// Whether the instances are reached through mesh gateways, whose cluster then depends on their health.
+    pub is_behind_gateways: bool,
 }
 
 /// How instances are found.
@@ -46,6 +48,7 @@ impl Selection {
             datacenter: datacenter.to_owned(),
             filter: String::new(),
             is_dialed_directly: false,
+            is_behind_gateways: false,
         }
     }
 }
@@ -68,6 +71,8 @@ pub(crate) struct Shape {
     /// All instances if any of them has a host name, otherwise empty. They must then be listed in the cluster itself, because
     /// Envoy does not resolve host names from EDS.
     pub(crate) with_host_names: Vec<Instance>,
+    /// For instances behind mesh gateways, the best status of one that may receive traffic.
+    pub(crate) best_status: Option<CheckStatus>,
     /// ClusterIPs on Kubernetes.
     pub(crate) virtual_ips: BTreeSet<IpAddr>,
     /// Addresses of the instances that may be dialed directly, with the index of their registration.
@@ -134,6 +139,10 @@ impl Instances {
             |instance: &Instance| !instance.has_ip(Network::Lan) || !instance.has_ip(Network::Wan);
         if all.iter().any(has_name) {
             shape.with_host_names.clone_from(&all);
+        }
+        if selection.is_behind_gateways {
+            let healthy = all.iter().filter(|instance| instance.is_healthy(CheckStatus::Warning));
+            shape.best_status = healthy.map(|instance| instance.status).min();
         }
         Self {
             all,

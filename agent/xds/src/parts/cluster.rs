@@ -183,12 +183,17 @@ impl Builder<'_> {
     fn with_host_names(&self, assignment: &Assignment) -> Option<Vec<Value>> {
         let network = assignment.network;
         let mut instances = Vec::new();
+        let mut is_service_up = true;
         for need in assignment.needs() {
             let Need::Instances(selection) = need else {
                 continue;
             };
             let found = self.view.instances(selection);
-            if assignment.behind.as_deref() != Some(need) {
+            if assignment.behind.as_deref() == Some(need) {
+                // As with EDS, a service whose instances are unknown counts as healthy.
+                let best = found.map(|found| found.shape.best_status);
+                is_service_up = best.is_none_or(|best| best.is_some_and(|best| best <= assignment.worst));
+            } else {
                 instances.extend(
                     found
                         .into_iter()
@@ -206,7 +211,7 @@ impl Builder<'_> {
         };
         let healthy = instances
             .into_iter()
-            .filter(|instance| instance.is_healthy(worst));
+            .filter(|instance| is_service_up && instance.is_healthy(worst));
         let endpoints = healthy.map(|instance| {
             let (host, port) = instance.address(network);
             let address = socket_address(host, port.into());

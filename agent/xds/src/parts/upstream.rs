@@ -176,13 +176,19 @@ impl<'a> Builder<'a> {
     /// The instances of a target, or the mesh gateways that lead to them.
     fn endpoints_of(&self, target: &Target) -> Assignment {
         let datacenter = target.datacenter.as_str();
-        let all = Selection::new(Source::Mesh, &target.service, datacenter);
-        let direct = cluster::of_subset(all, &target.subset, self.network(datacenter));
         let gateways = match target.mesh_gateway.mode.as_deref() {
-            _ if datacenter == self.datacenter() => return direct,
-            Some("local") => self.mesh_gateways(self.datacenter()),
-            Some("remote") => self.mesh_gateways(datacenter),
-            _ => return direct,
+            _ if datacenter == self.datacenter() => None,
+            Some("local") => Some(self.mesh_gateways(self.datacenter())),
+            Some("remote") => Some(self.mesh_gateways(datacenter)),
+            _ => None,
+        };
+        let all = Selection {
+            is_behind_gateways: gateways.is_some(),
+            ..Selection::new(Source::Mesh, &target.service, datacenter)
+        };
+        let direct = cluster::of_subset(all, &target.subset, self.network(datacenter));
+        let Some(gateways) = gateways else {
+            return direct;
         };
         Assignment {
             behind: direct.needs().next().cloned().map(Box::new),

@@ -148,6 +148,27 @@ fn host_names_are_resolved_by_envoy() {
 }
 
 #[test]
+fn a_mesh_gateway_with_a_host_name_gets_no_traffic_while_the_service_behind_it_is_down() {
+    let need = Need::Instances(Selection {
+        is_behind_gateways: true,
+        ..Selection::new(Source::Mesh, "api", "dc2")
+    });
+    let [up, down] = [Passing, Critical].map(|status| {
+        let mut world = World::default();
+        let border = gateway("mesh-gateway", "border", json!({}));
+        world.instance("dc2", "lb.example", border, Passing);
+        world.instance("dc2", "10.0.0.1", sidecar("api", json!({})), status);
+
+        let served = web(&world, "dc2", "remote");
+        let mut resources = served.resources.values();
+        let is_used = resources.any(|resource| resource.to_string().contains("lb.example"));
+        assert_eq!(is_used, status == Passing);
+        world.answer(&need)
+    });
+    assert!(up.changes_config(&down));
+}
+
+#[test]
 fn a_failing_instance_updates_the_shared_endpoints_without_rebuilding_the_config() {
     let selection = Selection::new(Source::Mesh, "api", "dc1");
     let need = Need::Instances(selection.clone());
