@@ -143,7 +143,7 @@ fn check_rules(request: &Request, policy: &AclPolicy) -> Result<(), Error> {
     }
     // The servers report syntax errors.
     match Rules::parse(&policy.rules).unwrap_or_default().refusal() {
-        Some(refusal) => Err(Error::bad_request(format!("Invalid Policy: {refusal}"))),
+        Some(refusal) => Err(Error::bad_request(format!("Invalid rules: {refusal}"))),
         None => Ok(()),
     }
 }
