@@ -178,6 +178,15 @@ pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
     Ok(aside)
 }
 
+/// Like [`undo`], for a directory that is known to belong to a client. A client that never joined a cluster has no files to
+/// restore, and must still return to Consul.
+pub fn undo_client(env: &Env, directory: &Path) -> Result<(), Error> {
+    match undo(env, directory) {
+        Ok(_) | Err(Error::NotTakenOver(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
 /// Whether the log of a stopped server may contain an entry from an elected leader. If the new cluster has acknowledged any
 /// write, this is true on a majority of the servers.
 pub async fn may_have_writes(env: &Env, directory: &Path) -> bool {

@@ -308,9 +308,10 @@ pub(super) fn snapshot_path(host: &Host<'_>, report: &Report) -> PathBuf {
 /// Restores Consul's files in the data directory of the stopped agent.
 pub(super) fn give_directory_back(host: &Host<'_>) -> Result<(), Failure> {
     let _lock = data_dir::lock(&host.record.directory, "stop it first")?;
-    match takeover::undo(&host.env, &host.record.directory) {
-        // A client that never joined with either product has no files to restore, and must still start Consul again.
-        Err(takeover::Error::NotTakenOver(_)) if !host.config.server => Ok(()),
-        undone => Ok(undone.map(drop)?),
+    if host.config.server {
+        takeover::undo(&host.env, &host.record.directory)?;
+    } else {
+        takeover::undo_client(&host.env, &host.record.directory)?;
     }
+    Ok(())
 }

@@ -392,3 +392,11 @@ fn recovery_token_stored_by_consul_before_1_11_is_read() {
     let tokens: agent_config::Tokens = serde_json::from_str(r#"{"agent_master": "t"}"#).unwrap();
     assert_eq!(tokens.agent_recovery.0, "t");
 }
+
+#[test]
+fn client_that_never_joined_can_return_to_consul() {
+    let directory = tempfile::tempdir().unwrap();
+    let refused = undo(&Env::real(), directory.path());
+    assert!(matches!(refused, Err(Error::NotTakenOver(_))));
+    undo_client(&Env::real(), directory.path()).unwrap();
+}
