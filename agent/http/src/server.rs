@@ -315,7 +315,7 @@ impl<A: Api> Server<A> {
             response
         };
 
-        let request = restrictions::check_origin(self.settings(), &head)
+        let request = restrictions::check_origin(self.settings(), &head, &http1)
             .and_then(|()| Request::new(head, http1));
         match request.map(|request| self.route(request, started, from)) {
             Ok(Either::Left(of_key)) => Box::pin(of_key.map(finish)),

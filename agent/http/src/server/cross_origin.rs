@@ -11,14 +11,14 @@ use httparse::Header;
 use hyper::Method;
 
 /// Why a request may come from a page of another site.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Suspicion {
     /// A cross-origin `POST` that passed no preflight.
     Forged,
     /// Another site loads the URL as a script, an image or a frame. It learns whether the request succeeded.
     Embedded,
-    /// A browser sent this `Host`, and no certificate has proved that the name belongs to the agent or its proxy.
-    UnverifiedHost(String),
+    /// A browser sent the request, and no certificate has proved that the name in `Host` belongs to the agent or its proxy.
+    UnverifiedHost,
 }
 
 /// Headers that a page can only set after a preflight.
@@ -48,8 +48,7 @@ pub(crate) fn inspect(method: &Method, headers: &[Header<'_>]) -> Option<Suspici
         }
         // A browser sends both headers or neither, so this is a program that uses the `fetch` of Node.js.
         None if field("sec-fetch-mode").is_some() => None,
-        None if is_browser(headers) => Some(Suspicion::UnverifiedHost(field("host")?.to_owned())),
-        None => None,
+        None => is_browser(headers).then_some(Suspicion::UnverifiedHost),
     }
 }
 
@@ -173,8 +172,7 @@ mod tests {
                 false,
             ),
         ] {
-            let wanted =
-                is_suspected.then(|| Suspicion::UnverifiedHost("consul.example:8500".into()));
+            let wanted = is_suspected.then_some(Suspicion::UnverifiedHost);
             assert_eq!(inspected(&Method::GET, headers), wanted, "{headers}");
         }
     }

@@ -21,6 +21,7 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tokio_util::io::poll_read_buf;
 
+use super::cross_origin::Suspicion;
 use agent_env::BoxStream;
 use agent_rpc::traffic::Sample;
 
@@ -85,7 +86,7 @@ struct Inner {
     pending_continue: &'static [u8],
     /// Whether the current request may be a blocking query.
     may_block: bool,
-    /// The current request's headers for the audit log, if they are kept.
+    /// The current request's `Host` and `User-Agent`, if they are kept.
     client_headers: Option<Box<ClientHeaders>>,
     /// The current request's traffic sample, if it is sampled.
     sample: Option<Box<Sample>>,
@@ -127,11 +128,10 @@ impl Http1Stream {
         self.0.lock().client_headers = Some(Box::default());
     }
 
-    /// Takes the current request's headers for the audit log.
+    /// The current request's headers. They are kept for the audit log, and if the request's host is unverified.
     pub(crate) fn client_headers(&self) -> ClientHeaders {
-        let mut inner = self.0.lock();
-        let kept = inner.client_headers.as_deref_mut();
-        kept.map(std::mem::take).unwrap_or_default()
+        let inner = self.0.lock();
+        inner.client_headers.as_deref().cloned().unwrap_or_default()
     }
 
     /// Attaches a traffic sample to the connection until [`Http1Stream::end_request`]. The bytes of the current request and its
@@ -300,6 +300,9 @@ impl Inner {
             if !self.buffer.is_empty() {
                 match request_head::parse(&self.buffer) {
                     Ok(Some((head, used))) => {
+                        if head.suspicion == Some(Suspicion::UnverifiedHost) {
+                            self.client_headers.get_or_insert_default();
+                        }
                         if let Some(kept) = &mut self.client_headers {
                             **kept = ClientHeaders::parse(&self.buffer[..used]);
                         }

@@ -8,7 +8,7 @@ use hyper::{Method, StatusCode};
 
 use super::cross_origin::Suspicion;
 use super::host_names;
-use super::http1::RequestHead;
+use super::http1::{Http1Stream, RequestHead};
 use crate::Settings;
 use crate::error::Error;
 use agent_types::cidr;
@@ -17,8 +17,12 @@ use agent_types::cidr;
 ///
 /// # Errors
 /// 403.
-pub(crate) fn check_origin(settings: &Settings, head: &RequestHead) -> Result<(), Error> {
-    match head.suspicion.as_deref() {
+pub(crate) fn check_origin(
+    settings: &Settings,
+    head: &RequestHead,
+    http1: &Http1Stream,
+) -> Result<(), Error> {
+    match head.suspicion {
         None => Ok(()),
         Some(Suspicion::Forged) => Err(forbidden(
             "Cross-origin write request rejected: a web page that is allowed to use this API must set the header X-Requested-With",
@@ -28,8 +32,9 @@ pub(crate) fn check_origin(settings: &Settings, head: &RequestHead) -> Result<()
         Some(Suspicion::Embedded) => Err(forbidden(
             "Cross-origin request rejected: another site cannot embed this URL, so link to it or use CORS",
         )),
-        Some(Suspicion::UnverifiedHost(host)) => {
-            let name = host_names::name_of(host);
+        Some(Suspicion::UnverifiedHost) => {
+            let host = http1.client_headers().host;
+            let name = host_names::name_of(&host);
             if host_names::is_trusted(settings, name) {
                 return Ok(());
             }

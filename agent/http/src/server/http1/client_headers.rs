@@ -1,9 +1,9 @@
-//! The headers of a request that only the audit log needs. Pure.
+//! The headers of a request that only the audit log and the check of browsers need. Pure.
 
 use super::request_head::FIELDS_MAX;
 
 /// `Host` and `User-Agent`; empty if they are missing.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ClientHeaders {
     pub(crate) host: String,
     pub(crate) user_agent: String,

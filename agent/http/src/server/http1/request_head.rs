@@ -37,8 +37,8 @@ pub(crate) struct RequestHead {
     pub(crate) cache_control: CacheControl,
     /// The first header of Consul Enterprise that is set and not empty.
     pub(crate) enterprise: Option<EnterpriseHeader>,
-    /// Why a page of another site may have sent this request. Boxed, because every connection holds a head.
-    pub(crate) suspicion: Option<Box<Suspicion>>,
+    /// Why a page of another site may have sent this request.
+    pub(crate) suspicion: Option<Suspicion>,
     /// `X-Consul-Token`, else the token of `Authorization: Bearer`.
     pub(crate) token: Option<Secret>,
 }
@@ -157,7 +157,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Status
     }
 
     if may_be_browser {
-        head.suspicion = cross_origin::inspect(&head.method, request.headers).map(Box::new);
+        head.suspicion = cross_origin::inspect(&head.method, request.headers);
     }
 
     match (lengths, head.length) {
