@@ -178,7 +178,7 @@ mod tests {
                 "a:3:5: service: check: invalid config key intervall",
             ),
             (
-                "service {\n  name = \"web\"\n  proxy {\n    upstrems = []\n  }\n}",
+                "service {\n  name = \"web\"\n  proxy {\n    upstrems = [{ destination_name = \"db\" }]\n  }\n}",
                 "a:4:5: service: invalid config key proxy.upstrems",
             ),
             (
