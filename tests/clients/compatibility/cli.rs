@@ -53,8 +53,8 @@ const ROWS: &[(&str, Status, &str)] = &[
     ("keygen", Same, ""),
     (
         "kv",
-        Same,
-        "`history` and `undo` are [ours](../operate/accidents.md)",
+        Differs,
+        "`delete -recurse` needs the prefix `/` to delete all keys; `history` and `undo` are [ours](../operate/accidents.md)",
     ),
     (
         "leave",
@@ -64,7 +64,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "lock",
         Differs,
-        "also stops the child command on SIGHUP and SIGQUIT, and after 15 s without a session renewal. A lost lock exits with 1, and `-child-exit-code` also applies after a signal",
+        "also stops the child command on SIGHUP and SIGQUIT, and after 15 s without a session renewal. `-child-exit-code` is on by default. A lost lock, or a command that a signal has killed, exits with 1",
     ),
     ("maint", Same, ""),
     (
@@ -90,7 +90,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     ),
     ("reload", Same, "also names the changes that need a restart"),
     ("rtt", Same, ""),
-    ("services", Same, ""),
+    ("services", Differs, "`register` refuses checks outside a service block, and service flags together with files"),
     (
         "snapshot",
         Differs,
@@ -129,7 +129,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "connect",
         Differs,
-        "no built-in `proxy`; `ca rotate` and `proxy-status` are ours; `envoy` and `redirect-traffic` have [small differences](../mesh/envoy.md#differences-from-consul)",
+        "no built-in `proxy`; `expose` refuses to replace an intention that denies; `ca rotate` and `proxy-status` are ours; `envoy` and `redirect-traffic` have [small differences](../mesh/envoy.md#differences-from-consul)",
     ),
     (
         "debug",
@@ -172,7 +172,7 @@ pub(super) fn missing() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn table(page: &mut String) {
-    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. `-h` prints the help, except where it is the value of a flag or of `kv put`, or an argument of a child command. A command finishes its work even if its standard output is closed. Child commands run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps every slash of a key. `consul` may be a symbolic link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
+    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag after the arguments is refused, and so is an empty value for a flag that limits a write. A harmless flag without an effect gets a warning. `-h` prints the help, except where it is the value of a flag or of `kv put`, or an argument of a child command. A command finishes its work even if its standard output is closed. Child commands run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps a `//` in a key. `consul` may be a symbolic link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
     page.push_str("| verb | status | note |\n| --- | --- | --- |\n");
     for (verb, status, note) in ROWS {
         let _ = writeln!(page, "| `{verb}` | {} | {note} |", label(*status));
