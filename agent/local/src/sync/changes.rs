@@ -103,6 +103,14 @@ impl Change {
         }
     }
 
+    /// The ID of the service whose checks this change writes, which is empty for the node.
+    fn owner(&self) -> Option<&str> {
+        match &self.content {
+            Content::Rows { checks, .. } => Some(checks.first()?.row.service_id.as_str()),
+            Content::Node(_) | Content::Removal => None,
+        }
+    }
+
     /// Number of rows that this change writes.
     pub(super) fn rows(&self) -> usize {
         match &self.content {
@@ -218,6 +226,16 @@ pub(super) fn changes(
         let outdated = change.outdates.iter().cloned();
         removals.extend(outdated.filter(|row| !has_bad_news || matches!(row, Row::Service(_))));
     }
+
+    // For the same reason, a change takes over a check only after the failures of its former owner are written. Failures that
+    // take over a check themselves are not awaited, or two services could wait for each other.
+    let failing: BTreeSet<String> = all
+        .iter()
+        .filter(|change| change.is_bad_news && refused(change).is_none())
+        .filter(|change| diff.former_owners(change).next().is_none())
+        .filter_map(|change| change.owner().map(str::to_owned))
+        .collect();
+    all.retain(|change| !diff.former_owners(change).any(|id| failing.contains(id)));
 
     // While a critical check is refused, hold back changes that could put the affected instances into service.
     all.retain(|change| match (&change.row, &change.content) {
@@ -436,6 +454,14 @@ impl Diff<'_> {
         let id = &own.row.check_id;
         let has_moved = self.confirmed.checks.contains_key(id) && self.listed(own).is_none();
         has_moved.then(|| Row::Check(id.clone()))
+    }
+
+    /// The IDs of the services from which a change takes a check in the catalog.
+    fn former_owners<'a>(&'a self, change: &'a Change) -> impl Iterator<Item = &'a str> {
+        change.outdates.iter().filter_map(|row| match row {
+            Row::Check(id) => Some(self.confirmed.checks.get(id)?.row.service_id.as_str()),
+            Row::Node | Row::Service(_) => None,
+        })
     }
 
     /// Whether a service has checks locally, but none of them is in the catalog.

@@ -316,6 +316,29 @@ fn service_id_can_be_reused_with_a_token_that_cannot_write_the_previous_service(
 }
 
 #[test]
+fn failed_instance_never_passes_while_another_service_takes_the_id_of_its_check() {
+    let mut test = TestTable::new();
+    let with_check = |name: &str, port: u16, id: &str| json!({"Name": name, "Port": port, "Check": {"CheckID": id, "TTL": "1h"}});
+    test.put(with_check("web", 1, "up"));
+    test.put(with_check("api", 1, "other"));
+    test.sync();
+
+    test.put(with_check("api", 2, "up"));
+    let writes = test.next_writes();
+    test.send(writes);
+    let rows = test.rows();
+    let of_web = rows.iter().filter(|row| row.service_id == "web");
+    assert!(
+        of_web
+            .map(|row| &*row.check_id)
+            .eq(["_renamed:web:up", "up"])
+    );
+
+    test.push();
+    assert_eq!((test.passing("web"), test.rows().len()), (0, 3));
+}
+
+#[test]
 fn deregistered_service_that_acls_hide_is_removed_from_the_catalog_after_a_restart() {
     let mut test = TestTable::with_acls();
     test.put_passing("web");
