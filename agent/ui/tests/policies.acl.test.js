@@ -105,12 +105,12 @@ test("a misspelt rule is refused if it denies, and is warned of otherwise", asyn
   await create.click();
   await page.locator("#policy-rules-error").getByText("key_prefx").waitFor();
 
-  await rules.fill('key_prefx "public/" { policy = "read" }');
+  await rules.fill('key_prefx "public/" { policy = "write" }');
   await create.click();
   await page.getByRole("heading", { level: 1, name }).waitFor();
   const warning = page.locator(".warnings").getByText("key_prefx");
   await warning.waitFor();
-  await rules.fill('key_prefix "public/" { policy = "read" }');
+  await rules.fill('key_prefix "public/" { policy = "write" }');
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByText("Saved the policy.").waitFor();
   assert.equal(await warning.count(), 0);

@@ -74,7 +74,8 @@ function policyForm(context, label, save) {
   const form = new DraftForm(context.update, {
     label,
     fields,
-    place: (message) => (message.startsWith("Invalid Policy") ? "policy-name" : "policy-rules"),
+    place: (message) =>
+      /^Invalid Policy: (no|invalid|A Policy with) Name/.test(message) ? "policy-name" : "policy-rules",
     save: (data) =>
       save({
         Name: data.get("name"),
