@@ -75,8 +75,9 @@ test("during an outage nobody leads, and the missing servers are down", () => {
 });
 
 test("a leader that outlasts an outage leads again after it", () => {
-  const [lane] = lanesOf(withOutagesInOrder(eventsOf(`${THREE}, outage a & running b 1.0`)), []);
-  assert.equal(lane?.spans.map(({ state }) => state).join(" "), "voter leader voter leader");
+  const recorded = eventsOf(`${THREE}, outage a & running b 1.0, outage a & running a 1.0`);
+  const [lane] = lanesOf(withOutagesInOrder(recorded), []);
+  assert.equal(lane?.spans.map(({ state }) => state).join(" "), "voter leader voter leader down leader");
 });
 
 test("only a restart without an announced stop is marked as a crash", () => {

@@ -8,7 +8,7 @@
 /** @typedef {import("./lanes.js").ServerEvent} ServerEvent */
 
 /** A new leader learns from gossip within this time which servers have restarted or failed. */
-const REPORT_MS_MAX = 10_000;
+const REPORT_MS_MAX = 5_000;
 
 /**
  * The events, with each outage before everything that was recorded at its end.
@@ -35,7 +35,9 @@ export function withOutagesInOrder(events) {
  * @param {ServerEvent[]} after
  */
 function awayUntil(end, after) {
-  const reports = after.filter((event) => event.Release !== null && event.UnixMilliseconds - end <= REPORT_MS_MAX);
+  const next = after.find(({ Event, UnixMilliseconds }) => Event === "outage" && UnixMilliseconds !== end);
+  const limit = Math.min(end + REPORT_MS_MAX, next?.UnixMilliseconds ?? Number.POSITIVE_INFINITY);
+  const reports = after.filter(({ Release, UnixMilliseconds }) => Release !== null && UnixMilliseconds < limit);
   return reports
     .filter((report) => report === reports.find(({ Node }) => Node === report.Node) && report.Event !== "stopped")
     .map(({ Node }) => Node);
