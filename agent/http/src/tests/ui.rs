@@ -369,6 +369,7 @@ async fn cluster_overview_shows_problems_and_history_even_without_a_leader() {
         "Release": agent_types::version::AGENT_VERSION,
         "Catalog": null,
         "State": null,
+        "Access": null,
         "Survivor": null,
         "Leader": "s1",
         "Voters": 2,
