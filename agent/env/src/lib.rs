@@ -28,7 +28,8 @@ mod unfinished_file;
 
 pub use agent_io::{
     BoxStream, Datagrams, DescriptorPermit, DescriptorUse, Descriptors, Listener, Net, OsRandom,
-    Random, SeededRandom, Stream, bounded, connect_to_host, raise_descriptor_limit, text_file,
+    Random, ReturnPath, SeededRandom, Stream, bounded, connect_to_host, raise_descriptor_limit,
+    text_file,
 };
 pub use backoff::{Backoff, doubled, with_jitter};
 pub use clock::{Clock, SystemClock};

@@ -10,9 +10,12 @@ use std::os::fd::OwnedFd;
 
 use futures::future::{BoxFuture, FutureExt as _};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, listen, socket_with, sockopt};
+use tokio::io::Interest;
 use tokio::net::{TcpListener, UdpSocket};
 
-use super::Datagrams;
+use super::{Datagrams, ReturnPath};
+
+mod packet_info;
 
 /// Maximum number of connections that wait to be accepted, as in Go on a default Linux. With the standard library's backlog of
 /// 128, clients that connect at the same time would wait one more second for every 128 connections.
@@ -37,6 +40,8 @@ pub async fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
 pub(crate) struct KernelDatagrams {
     socket: UdpSocket,
     is_ipv6: bool,
+    /// Whether the socket is bound to all addresses of the machine.
+    is_wildcard: bool,
 }
 
 impl KernelDatagrams {
@@ -47,7 +52,15 @@ impl KernelDatagrams {
             None => UdpSocket::bind(address).await?,
         };
         let is_ipv6 = socket.local_addr()?.is_ipv6();
-        Ok(Self { socket, is_ipv6 })
+        let is_wildcard = address.ip().is_unspecified();
+        if is_wildcard {
+            packet_info::enable(&socket)?;
+        }
+        Ok(Self {
+            socket,
+            is_ipv6,
+            is_wildcard,
+        })
     }
 }
 
@@ -71,13 +84,59 @@ impl Datagrams for KernelDatagrams {
         self.socket.connect(mapped(peer, self.is_ipv6)).boxed()
     }
 
-    fn try_send_to(&self, data: &[u8], to: SocketAddr) -> io::Result<usize> {
-        self.socket.try_send_to(data, mapped(to, self.is_ipv6))
+    fn recv_request<'a>(
+        &'a self,
+        buffer: &'a mut [u8],
+    ) -> BoxFuture<'a, io::Result<(usize, ReturnPath)>> {
+        async move {
+            loop {
+                self.socket.readable().await?;
+                match self.try_recv_request(buffer) {
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                    received => return received,
+                }
+            }
+        }
+        .boxed()
     }
 
-    fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        let (length, from) = self.socket.try_recv_from(buffer)?;
-        Ok((length, unmapped(from)))
+    fn respond<'a>(&'a self, data: &'a [u8], path: ReturnPath) -> BoxFuture<'a, io::Result<usize>> {
+        async move {
+            loop {
+                self.socket.writable().await?;
+                match self.try_respond(data, path) {
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                    sent => return sent,
+                }
+            }
+        }
+        .boxed()
+    }
+
+    fn try_respond(&self, data: &[u8], path: ReturnPath) -> io::Result<usize> {
+        let socket = &self.socket;
+        let to = mapped(path.remote, self.is_ipv6);
+        let Some(from) = path.local else {
+            return socket.try_send_to(data, to);
+        };
+        let send = || packet_info::send(socket, data, from, to);
+        match socket.try_io(Interest::WRITABLE, send) {
+            // A broadcast address cannot be a source, and the machine may have lost the address since the request.
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => socket.try_send_to(data, to),
+            sent => sent,
+        }
+    }
+
+    fn try_recv_request(&self, buffer: &mut [u8]) -> io::Result<(usize, ReturnPath)> {
+        let socket = &self.socket;
+        let (length, remote, local) = if self.is_wildcard {
+            socket.try_io(Interest::READABLE, || packet_info::receive(socket, buffer))?
+        } else {
+            let (length, remote) = socket.try_recv_from(buffer)?;
+            (length, remote, None)
+        };
+        let remote = unmapped(remote);
+        Ok((length, ReturnPath { remote, local }))
     }
 }
 
@@ -176,6 +235,22 @@ mod tests {
     #[tokio::test]
     async fn wildcard_sockets_serve_ipv4() {
         assert_served_on_any_address(Ipv4Addr::LOCALHOST.into()).await;
+    }
+
+    #[tokio::test]
+    async fn wildcard_socket_responds_from_the_address_that_was_asked() {
+        let own = KernelDatagrams::bind(ANY).await.unwrap();
+        let port = own.socket.local_addr().unwrap().port();
+        let client = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let mut buffer = [0; 9];
+        for host in [51, 1] {
+            let asked = SocketAddr::from(([127, 0, 0, host], port));
+            client.send_to(b"question", asked).await.unwrap();
+            let (_, path) = own.recv_request(&mut buffer).await.unwrap();
+            assert_eq!(path.remote, client.local_addr().unwrap());
+            own.respond(b"answer", path).await.unwrap();
+            assert_eq!(client.recv_from(&mut buffer).await.unwrap(), (6, asked));
+        }
     }
 
     /// Needs IPv6, which many containers lack.

@@ -11,6 +11,6 @@ mod random;
 pub mod text_file;
 
 pub use descriptors::{DescriptorPermit, DescriptorUse, Descriptors, raise_descriptor_limit};
-pub use net::{BoxStream, Datagrams, Listener, Net, Stream, connect_to_host};
+pub use net::{BoxStream, Datagrams, Listener, Net, ReturnPath, Stream, connect_to_host};
 pub use outgoing::{OutgoingNet, set_tcp_options};
 pub use random::{OsRandom, Random, SeededRandom, bounded};

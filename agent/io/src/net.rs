@@ -93,6 +93,15 @@ pub trait Listener: Send {
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
+/// The addresses for the response to a datagram.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReturnPath {
+    /// The sender of the datagram.
+    pub remote: SocketAddr,
+    /// The address that the datagram was sent to, in the socket's address family. `None` if the socket has only one address.
+    pub local: Option<IpAddr>,
+}
+
 /// A bound datagram socket.
 pub trait Datagrams: Send + Sync {
     /// Sends one datagram.
@@ -107,14 +116,30 @@ pub trait Datagrams: Send + Sync {
         let _ = peer;
         std::future::ready(Ok(())).boxed()
     }
-    /// As [`Datagrams::send_to`], but never waits. Returns `WouldBlock` if it would have to, or if this socket does not
+    /// As [`Datagrams::recv_from`], for a datagram that needs a response.
+    fn recv_request<'a>(
+        &'a self,
+        buffer: &'a mut [u8],
+    ) -> BoxFuture<'a, io::Result<(usize, ReturnPath)>> {
+        async move {
+            let (length, remote) = self.recv_from(buffer).await?;
+            let local = None;
+            Ok((length, ReturnPath { remote, local }))
+        }
+        .boxed()
+    }
+    /// Sends a response from the address that the request was sent to.
+    fn respond<'a>(&'a self, data: &'a [u8], path: ReturnPath) -> BoxFuture<'a, io::Result<usize>> {
+        self.send_to(data, path.remote)
+    }
+    /// As [`Datagrams::respond`], but never waits. Returns `WouldBlock` if it would have to, or if this socket does not
     /// support it.
-    fn try_send_to(&self, data: &[u8], to: SocketAddr) -> io::Result<usize> {
-        let _ = (data, to);
+    fn try_respond(&self, data: &[u8], path: ReturnPath) -> io::Result<usize> {
+        let _ = (data, path);
         Err(io::ErrorKind::WouldBlock.into())
     }
-    /// As [`Datagrams::recv_from`], but never waits. Returns `WouldBlock` like [`Datagrams::try_send_to`].
-    fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+    /// As [`Datagrams::recv_request`], but never waits. Returns `WouldBlock` like [`Datagrams::try_respond`].
+    fn try_recv_request(&self, buffer: &mut [u8]) -> io::Result<(usize, ReturnPath)> {
         let _ = buffer;
         Err(io::ErrorKind::WouldBlock.into())
     }

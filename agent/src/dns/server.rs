@@ -28,7 +28,7 @@ use super::{Api, Reader};
 use crate::config::{Config, Dns};
 use crate::metrics::{Metrics, Timer};
 use agent_env::connection_limit::{LimitedListener, Protocol};
-use agent_env::{BoxStream, Datagrams, Env, Listener, Net};
+use agent_env::{BoxStream, Datagrams, Env, Listener, Net, ReturnPath};
 use agent_rpc::traffic::{Sample, Subject};
 use agent_types::Secret;
 
@@ -242,15 +242,15 @@ impl<A: Api> Server<A> {
 
             // Yield to other tasks on this thread, even if there is always another query.
             tokio::task::coop::consume_budget().await;
-            let received = match socket.try_recv_from(&mut buffer) {
+            let received = match socket.try_recv_request(&mut buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => tokio::select! {
                     biased;
-                    received = socket.recv_from(&mut buffer) => received,
+                    received = socket.recv_request(&mut buffer) => received,
                     () = &mut shutdown => return,
                 },
                 received => received,
             };
-            let (len, from) = match received {
+            let (len, path) = match received {
                 Ok(received) => received,
                 Err(error) => {
                     // This includes ICMP errors caused by earlier responses.
@@ -262,18 +262,19 @@ impl<A: Api> Server<A> {
                 }
             };
 
-            if self.respond_from_cache(&buffer[..len], from.ip(), &mut ready) {
-                send(&*socket, &ready, from).await;
+            let from = path.remote.ip();
+            if self.respond_from_cache(&buffer[..len], from, &mut ready) {
+                send(&*socket, &ready, path).await;
                 continue;
             }
 
             let server = self.clone();
             let question = buffer[..len].to_vec();
             let mut answered = threads
-                .pooled(async move { server.respond(&question, Transport::Udp, from.ip()).await });
+                .pooled(async move { server.respond(&question, Transport::Udp, from).await });
             // Nearly every answer is available immediately, and needs no separate task.
             match (&mut answered).now_or_never() {
-                Some(Some(answer)) => send(&*socket, &answer, from).await,
+                Some(Some(answer)) => send(&*socket, &answer, path).await,
                 Some(None) => {}
                 None => {
                     let Ok(permit) = self.pending.clone().try_acquire_owned() else {
@@ -289,7 +290,7 @@ impl<A: Api> Server<A> {
                             answer = answered => answer,
                         };
                         if let Some(answer) = answer {
-                            send(&*socket, &answer, from).await;
+                            send(&*socket, &answer, path).await;
                         }
                     });
                 }
@@ -610,11 +611,11 @@ fn count(sample: Option<Box<Sample>>, answer: &[u8]) {
 }
 
 /// Sends a response. Errors are ignored, because clients retry.
-async fn send(socket: &dyn Datagrams, answer: &[u8], to: SocketAddr) {
-    if let Err(error) = socket.try_send_to(answer, to)
+async fn send(socket: &dyn Datagrams, answer: &[u8], path: ReturnPath) {
+    if let Err(error) = socket.try_respond(answer, path)
         && error.kind() == io::ErrorKind::WouldBlock
     {
-        drop(socket.send_to(answer, to).await);
+        drop(socket.respond(answer, path).await);
     }
 }
 
