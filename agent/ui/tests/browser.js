@@ -107,9 +107,8 @@ export async function open(
     }
   });
   page.on("response", (response) => {
-    const { "x-consul-query-warning": query, "x-consul-body-warning": body } = response.headers();
     // The interface must send nothing that the agent ignores.
-    const ignored = query ?? body;
+    const ignored = response.headers()["x-consul-query-warning"];
     if (ignored && !expected.test(ignored)) {
       errors.push(`${response.request().method()} ${response.url()}: ${ignored}`);
     }

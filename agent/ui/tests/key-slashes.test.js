@@ -27,12 +27,17 @@ async function deleteFolder(page, name) {
   await page.getByText("with 1 key.").waitFor();
 }
 
-test("a typed name loses its extra slashes, and the form says so", async (context) => {
+test("a typed name loses its leading slash, and a double slash that would hide keys is refused", async (context) => {
   const page = await open(context, "dc1/kv/create");
-  await page.getByLabel("Name", { exact: true }).fill(`/${ROOT}/typed//a`);
+  await page.getByLabel("Name", { exact: true }).fill(`/${ROOT}typed/a`);
   await page.getByText(`the name will be ${ROOT}typed/a.`).waitFor();
   await page.getByRole("button", { name: "Create key" }).click();
   await page.getByText(`Created ${ROOT}typed/a.`).waitFor();
+
+  const second = await open(context, "dc1/kv/create", { expected: /status of 40[04]/ });
+  await second.getByLabel("Name", { exact: true }).fill(`${ROOT}typed//b`);
+  await second.getByRole("button", { name: "Create key" }).click();
+  await second.getByText("has a double slash, but the stored keys have none there").waitFor();
   assert.deepEqual(await keys(`${ROOT}typed`), [`${ROOT}typed/a`]);
 });
 
@@ -79,7 +84,7 @@ test("the folder / holds only the keys that start with a slash", async (context)
   assert.equal(await page.getByRole("button", { name: "Delete folder" }).count(), 0);
 });
 
-variant("an import drops extra slashes, unless two names would become one", async (context) => {
+variant("an import drops leading slashes, unless two names would become one", async (context) => {
   const page = await open(context, `dc1/kv/${ROOT}import/`);
   const dialog = page.getByRole("dialog");
   const choose = async (/** @type {string[]} */ names) => {
@@ -88,14 +93,14 @@ variant("an import drops extra slashes, unless two names would become one", asyn
     const buffer = Buffer.from(JSON.stringify(names.map((key) => ({ key }))));
     await chooser.setFiles({ name: "keys.json", mimeType: "application/json", buffer });
   };
-  await choose(["a/b", "/a//b"]);
-  await dialog.getByText(`The keys a/b and /a//b would both become ${ROOT}import/a/b.`).waitFor();
+  await choose(["a/b", "/a/b"]);
+  await dialog.getByText(`The keys a/b and /a/b would both become ${ROOT}import/a/b.`).waitFor();
   assert.equal(await dialog.getByRole("button", { name: "Import keys" }).isDisabled(), true);
   await dialog.getByRole("button", { name: "Cancel" }).click();
   await dialog.waitFor({ state: "detached" });
-  await choose(["/a//b"]);
-  await dialog.getByText(`/a//b → ${ROOT}import/a/b`).waitFor();
+  await choose(["a/b", "/a//b"]);
+  await dialog.getByText(`/a//b → ${ROOT}import/a//b`).waitFor();
   await dialog.getByRole("button", { name: "Import keys" }).click();
-  await page.getByText("Imported 1 key.").waitFor();
-  assert.deepEqual(await keys(`${ROOT}import/`), [`${ROOT}import/a/b`]);
+  await page.getByText("Imported 2 keys.").waitFor();
+  assert.deepEqual(await keys(`${ROOT}import/`), [`${ROOT}import/a//b`, `${ROOT}import/a/b`]);
 });

@@ -1,11 +1,11 @@
-/** Extra slashes in key names: `/a//b` means `a/b`, but a key that is stored under such a name keeps it. */
+/** Extra slashes in key names: `/a` means `a`, but a key that is stored under such a name keeps it. */
 
 /**
  * The name that a typed or imported name stands for.
  * @param {string} name
  */
-export function withoutExtraSlashes(name) {
-  return name.replace(/\/{2,}/g, "/").replace(/^\//, "");
+export function withoutLeadingSlashes(name) {
+  return name.replace(/^\/+/, "");
 }
 
 /**
@@ -14,5 +14,5 @@ export function withoutExtraSlashes(name) {
  * @returns {{exact: boolean}}
  */
 export function exactly(...names) {
-  return { exact: names.some((name) => name !== withoutExtraSlashes(name)) };
+  return { exact: names.some((name) => name.startsWith("/") || name.includes("//")) };
 }

@@ -2,7 +2,7 @@
 
 import { field, heading, notice } from "../../components/parts.js";
 import { path } from "../../lib/http.js";
-import { withoutExtraSlashes } from "../../lib/key-names.js";
+import { withoutLeadingSlashes } from "../../lib/key-names.js";
 import { h } from "../../lib/render.js";
 import { may } from "../../lib/rights.js";
 import { Draft } from "./draft.js";
@@ -23,7 +23,7 @@ export function create(context, folder) {
   const fields = editor(draft, context);
   const proposed = context.option("name");
   let name = proposed;
-  const fullName = () => withoutExtraSlashes(folder + name);
+  const fullName = () => withoutLeadingSlashes(folder + name);
   draft.rename(fullName());
   /** What is wrong with the name. */
   let problem = "";
@@ -92,7 +92,7 @@ export function create(context, folder) {
           "div",
           { key: "renamed", "aria-live": "polite" },
           name !== "" && fullName() !== "" && fullName() !== folder + name
-            ? notice("info", "Extra slashes are dropped, so the name will be ", h("code", null, fullName()), ".")
+            ? notice("info", "Leading slashes are dropped, so the name will be ", h("code", null, fullName()), ".")
             : null,
         ),
         name.endsWith("/") ? null : fields(false),

@@ -53,7 +53,9 @@ export function readKey({ dc, signal }, key) {
  */
 export async function writeKey({ dc }, key, { value, flags }, modified) {
   try {
-    const query = { dc, cas: modified, flags, ...exactly(key) };
+    // Without `exact`, the agent refuses a new `a//b` that would hide the keys of `a/`.
+    const isNewName = modified === 0 && !key.startsWith("/");
+    const query = { dc, cas: modified, flags, ...(isNewName ? {} : exactly(key)) };
     return (await request("PUT", path`/v1/kv/${key}`, { query, body: new Blob([value]) })).data;
   } catch (error) {
     const limit = error instanceof ApiError && error.status === 413 && /max size: (\d+)/.exec(error.message)?.[1];

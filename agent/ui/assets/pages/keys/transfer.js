@@ -5,7 +5,7 @@ import { isPartial } from "../../components/hidden.js";
 import { chooseFile, saveFile } from "../../lib/files.js";
 import { number, plural, size } from "../../lib/format.js";
 import { ApiError, get, path } from "../../lib/http.js";
-import { exactly, withoutExtraSlashes } from "../../lib/key-names.js";
+import { exactly, withoutLeadingSlashes } from "../../lib/key-names.js";
 import { h } from "../../lib/render.js";
 import { parseExact, readArchive, writeArchive } from "./archive.js";
 import { isSame } from "./draft.js";
@@ -74,7 +74,7 @@ export function importFolder(context, question, folder) {
         planned && [
           planned.prefix ? h("p", null, "The keys get the prefix ", h("code", null, planned.prefix), ".") : null,
           planned.renamed.length > 0
-            ? preview(`Extra slashes are dropped from ${plural(planned.renamed.length, "name")}`, planned.renamed)
+            ? preview(`Leading slashes are dropped from ${plural(planned.renamed.length, "name")}`, planned.renamed)
             : null,
           preview(plural(planned.added.length, "new key"), planned.added.map(keyOf)),
           preview(
@@ -132,9 +132,9 @@ async function plan(context, folder, file) {
     throw new Error(`The file is larger than ${size(FILE_BYTES_MAX)}. Import it with: agent kv import @FILE`);
   }
   const items = readArchive(await file.text());
-  const target = withoutExtraSlashes(folder);
-  const prefix = items.every(({ key }) => withoutExtraSlashes(key).startsWith(target)) ? "" : target;
-  const nameOf = (/** @type {string} */ key) => withoutExtraSlashes(prefix + key);
+  const target = withoutLeadingSlashes(folder);
+  const prefix = items.every(({ key }) => withoutLeadingSlashes(key).startsWith(target)) ? "" : target;
+  const nameOf = (/** @type {string} */ key) => prefix + withoutLeadingSlashes(key);
   checkNames(items.map(keyOf), nameOf);
   const stored = new Map((await readFolder(context, target)).rows.map((row) => [row.Key, row]));
   const writes = items.flatMap((item) => {
@@ -143,9 +143,11 @@ async function plan(context, folder, file) {
     const isUnchanged = row && isSame(item, { flags: row.Flags, value: fromBase64(row.Value ?? "") });
     return isUnchanged ? [] : [{ ...item, key, modified: Number(row?.ModifyIndex ?? 0) }];
   });
+  // The agent refuses the first key below `a//` once `a/` has keys, so an export that has both needs this order.
+  writes.sort((a, b) => Number(b.key.includes("//")) - Number(a.key.includes("//")));
   return {
     prefix,
-    renamed: items.map(keyOf).flatMap((key) => (key === withoutExtraSlashes(key) ? [] : `${key} → ${nameOf(key)}`)),
+    renamed: items.map(keyOf).flatMap((key) => (key === withoutLeadingSlashes(key) ? [] : `${key} → ${nameOf(key)}`)),
     added: writes.filter(({ modified }) => modified === 0),
     changed: writes.filter(({ modified }) => modified > 0),
     unchanged: items.length - writes.length,
@@ -163,7 +165,7 @@ function checkNames(keys, nameOf) {
   for (const key of keys) {
     const name = nameOf(key);
     if (name === "") {
-      throw new Error(`The key ${key} has no name without its extra slashes. Rename or remove it in the file.`);
+      throw new Error(`The key ${key} has no name without its leading slashes. Rename or remove it in the file.`);
     }
     if (byName.has(name)) {
       throw new Error(`The keys ${byName.get(name)} and ${key} would both become ${name}. Rename one in the file.`);
