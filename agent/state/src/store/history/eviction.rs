@@ -6,12 +6,16 @@ use std::sync::Arc;
 
 use super::{HistoryEntry, HistoryEvent, RunStage};
 
+/// Servers with up to this many entries of a kind lose them by age alone. An ordinary server joins, becomes a voter and leaves.
+const ORDINARY_ENTRIES: usize = 3;
+
 /// The rule by which a full history makes room.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::store) enum Eviction {
     /// Drops the oldest entry, as servers up to release 0.7.0 do.
     Oldest,
-    /// Drops the oldest entry of the most frequent [`Kind`], so that restarts evict neither joins nor outages.
+    /// Takes the most frequent [`Kind`], and drops the oldest entry of the server that has the most entries of that kind. So one
+    /// server's restarts evict neither outages nor the joins of other servers, even if it is removed and rejoins each time.
     ByKind,
 }
 
@@ -73,18 +77,41 @@ fn oldest_of_most_frequent_kind(
         kinds[stop] = Kind::Restart;
         kinds[start] = Kind::Restart;
     }
-    let mut counts = BTreeMap::<Kind, usize>::new();
-    for kind in &kinds {
-        *counts.entry(*kind).or_default() += 1;
+    let group = |at: usize| (kinds[at], entries[at].node.as_str());
+    let mut of_kind = BTreeMap::<Kind, usize>::new();
+    let mut of_group = BTreeMap::<(Kind, &str), usize>::new();
+    for (at, kind) in kinds.iter().enumerate() {
+        *of_kind.entry(*kind).or_default() += 1;
+        *of_group.entry(group(at)).or_default() += 1;
     }
 
     let is_evictable = |at: &usize| match restarts.get(at) {
         Some(&start) => !is_needed(entries, start),
-        None => kinds[*at] != Kind::Restart && !is_needed(entries, *at),
+        None => {
+            kinds[*at] != Kind::Restart
+                && !is_needed(entries, *at)
+                && !ends_earlier_entries(entries, *at)
+        }
     };
-    (0..entries.len())
-        .filter(is_evictable)
-        .max_by_key(|at| (counts[&kinds[*at]], Reverse(*at)))
+    (0..entries.len()).filter(is_evictable).max_by_key(|at| {
+        (
+            of_kind[&kinds[*at]],
+            of_group[&group(*at)].max(ORDINARY_ENTRIES),
+            Reverse(*at),
+        )
+    })
+}
+
+/// Whether an entry records the final departure of a server that earlier entries show as present. Without it, the leader would
+/// record the departure again.
+fn ends_earlier_entries(entries: &[Arc<HistoryEntry>], at: usize) -> bool {
+    let entry = &entries[at];
+    let shows_server = |other: &Arc<HistoryEntry>| {
+        other.raft_id == entry.raft_id && other.event.belongs_after() == Some(true)
+    };
+    entry.event.belongs_after() == Some(false)
+        && entries[..at].iter().any(shows_server)
+        && !entries[at..].iter().any(shows_server)
 }
 
 /// The kind of an entry that is not part of a planned restart.

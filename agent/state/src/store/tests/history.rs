@@ -130,6 +130,36 @@ fn restarts_evict_neither_joins_nor_outages_and_crashes_evict_no_joins() {
 }
 
 #[test]
+fn server_that_keeps_rejoining_evicts_no_entries_of_other_servers() {
+    let mut f = Fixture::new();
+    f.store.tables.writes.era = Some(1);
+    let first = f.begin_history();
+    for _ in 0..100 {
+        for event in [
+            HistoryEvent::Joined,
+            HistoryEvent::Voter,
+            HistoryEvent::Removed,
+        ] {
+            f.happened(event, 3);
+        }
+    }
+    assert_eq!(f.store.history()[..4], first);
+}
+
+#[test]
+fn departure_is_kept_while_earlier_entries_show_its_server() {
+    let mut f = Fixture::new();
+    f.store.tables.writes.era = Some(1);
+    f.begin_history();
+    f.happened(HistoryEvent::Removed, 2);
+    for id in 100..300 {
+        f.happened(HistoryEvent::Joined, id);
+        f.happened(HistoryEvent::Removed, id);
+    }
+    assert!(f.events().contains(&(HistoryEvent::Removed, 2)));
+}
+
+#[test]
 fn oldest_entry_is_evicted_while_a_server_of_0_7_0_may_apply_the_log() {
     let mut f = Fixture::new();
     let first = f.begin_history();
