@@ -283,11 +283,12 @@ impl Names {
         let mut normalized = Self::default();
         for (spelt, is_prefix, grant) in self.all() {
             let name = without_extra_slashes(spelt);
-            // Beside a rule for "", a denial of "/" is about the keys that start with a slash. It must not deny all keys.
-            let is_root_denial =
-                is_prefix && name.is_empty() && !spelt.is_empty() && grant.is_none();
-            if !(is_root_denial && self.prefixes.contains_key("")) {
-                normalized.add(&name, is_prefix, grant);
+            // A rule for "/" is about the keys that start with a slash. Only a denial without a rule for "" must mean all keys.
+            let is_root = is_prefix && name.is_empty() && !spelt.is_empty();
+            match grant {
+                Some(_) if is_root => normalized.add("", true, Some(Access::Write)),
+                None if is_root && self.prefixes.contains_key("") => {}
+                _ => normalized.add(&name, is_prefix, grant),
             }
         }
         Some(normalized)
@@ -454,6 +455,9 @@ mod tests {
         );
         assert!(both.allows(Resource::Key, "a", Write));
         assert!(!both.allows(Resource::Key, "/a", Read));
+
+        let read = r#"key_prefix "/" { policy = "read" }"#;
+        assert!(by(&[read], DefaultPolicy::Allow).allows(Resource::Key, "a", Write));
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub struct Rules {
     mistake: Option<Invalid>,
     /// The ignored rules for Consul Enterprise's default namespace and partition.
     scoped: Vec<(Position, Rule)>,
+    /// Exact rules that deny the empty name or a folder. Before Consul 1.4, they denied a prefix.
+    prefix_like: Vec<(Position, Rule)>,
 }
 
 /// An error in a policy, with its position.

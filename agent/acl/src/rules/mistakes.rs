@@ -20,15 +20,41 @@ impl Rules {
     /// Why these rules must not be stored in a new or changed policy: a part of them has no effect, and would have restricted
     /// access. Stored policies are enforced without that part.
     pub fn refusal(&self) -> Option<Invalid> {
-        self.mistake.clone().or_else(|| {
-            let (at, rule) = self.scoped.iter().find(|(_, rule)| self.is_narrowed_by(rule))?;
-            let text = format!(
-                "namespaces and partitions need Consul Enterprise, so the rule for {} {:?} would restrict nothing: move it out of its block",
-                rule.resource.name(),
-                rule.name
-            );
-            Some(Invalid::at(*at, text))
-        })
+        self.mistake
+            .clone()
+            .or_else(|| self.scoped_restriction())
+            .or_else(|| self.denial_meant_as_prefix())
+    }
+
+    fn scoped_restriction(&self) -> Option<Invalid> {
+        let (at, rule) = self
+            .scoped
+            .iter()
+            .find(|(_, rule)| self.is_narrowed_by(rule))?;
+        let text = format!(
+            "namespaces and partitions need Consul Enterprise, so the rule for {} {:?} would restrict nothing: move it out of its block",
+            rule.resource.name(),
+            rule.name
+        );
+        Some(Invalid::at(*at, text))
+    }
+
+    fn denial_meant_as_prefix(&self) -> Option<Invalid> {
+        let has_prefix_rule = |rule: &Rule| {
+            let mut prefixes = self.rules.iter().filter(|own| own.is_prefix);
+            prefixes.any(|own| own.resource == rule.resource && own.name == rule.name)
+        };
+        let (at, rule) = self
+            .prefix_like
+            .iter()
+            .find(|(_, rule)| !has_prefix_rule(rule))?;
+        let resource = rule.resource.name();
+        let text = format!(
+            "the rule for {resource} {:?} denies only this very name: write {resource}_prefix {:?}",
+            rule.name,
+            key::without_extra_slashes(&rule.name)
+        );
+        Some(Invalid::at(*at, text))
     }
 
     /// Whether `rule` denies, or allows less than a wider rule of this policy. Policies for both editions often have other
@@ -117,19 +143,33 @@ pub(super) fn check_name(rule: &Rule, block: &Node, rules: &mut Rules) {
         name.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}'));
     // For intentions, the service `*` stands for all services.
     let is_any_service = rule.resource == Resource::Service && !rule.is_prefix && name == "*";
-    let has_wildcard = name.ends_with('*') && !is_any_service;
+    // A key may well contain `*`, as in `certs/*.example.com`.
+    let has_wildcard = if is_key {
+        name.ends_with('*') || name.split('/').any(|part| part == "*")
+    } else {
+        name.contains('*') && !is_any_service
+    };
+    let is_restriction = allows_less(block, Some(Access::Write));
+    if is_denial && !rule.is_prefix && (name.is_empty() || (is_key && name.ends_with('/'))) {
+        rules.prefix_like.push((block.at, rule.clone()));
+    }
 
     let (problem, is_refused) = if trimmed != name {
         let problem = format!("does not apply to {trimmed:?}: remove the spaces around the name");
-        (problem, allows_less(block, Some(Access::Write)))
-    } else if is_denial && has_wildcard {
-        let prefix = name.trim_end_matches('*');
-        (
-            format!(
-                "has no wildcard, because * is an ordinary character: write {resource}_prefix {prefix:?}"
+        (problem, is_restriction)
+    } else if is_restriction && has_wildcard {
+        let remedy = match name
+            .strip_suffix('*')
+            .filter(|prefix| !prefix.contains('*'))
+        {
+            Some(prefix) => format!(
+                "write {resource}_prefix {:?}",
+                key::without_extra_slashes(prefix)
             ),
-            true,
-        )
+            None => "write one rule for each name".to_owned(),
+        };
+        let problem = format!("has no wildcard, because * is an ordinary character: {remedy}");
+        (problem, true)
     } else if is_key && key::has_extra_slashes(name) {
         let meant = key::without_extra_slashes(name);
         match (is_denial, meant.is_empty() && rule.is_prefix) {
@@ -138,8 +178,14 @@ pub(super) fn check_name(rule: &Rule, block: &Node, rules: &mut Rules) {
                 true,
             ),
             (true, false) => return,
-            (false, _) => (
-                format!("grants nothing on {meant:?}: remove the extra slashes"),
+            (false, true) => (
+                "applies only to keys that start with a slash: write \"\" for all keys".to_owned(),
+                false,
+            ),
+            (false, false) => (
+                format!(
+                    "can only restrict access to {meant:?}, not grant it: remove the extra slashes"
+                ),
                 false,
             ),
         }
@@ -240,6 +286,11 @@ mod tests {
             (r#"key_prefix "a/ " { policy = "deny" }"#, "remove the spaces"),
             (r#"service " a" { policy = "write" intentions = "deny" }"#, "remove the spaces"),
             (r#"key "a/*" { policy = "deny" }"#, r#"write key_prefix "a/""#),
+            (r#"key_prefix "a/*" { policy = "read" }"#, r#"write key_prefix "a/""#),
+            (r#"key_prefix "a/*/b" { policy = "deny" }"#, "one rule for each name"),
+            (r#"service_prefix "*-db" { policy = "deny" }"#, "one rule for each name"),
+            (r#"key "a/" { policy = "deny" }"#, r#"write key_prefix "a/""#),
+            (r#"service "" { policy = "deny" }"#, r#"write service_prefix """#),
             (r#"key_prefix "/" { policy = "deny" }"#, r#"write """#),
             (r#"namespace "default" { key "a" { policy = "deny" } }"#, "move it out"),
             (r#"partition "default" { namespace_prefix "" { kye "a" { policy = "deny" } } }"#, "kye"),
@@ -271,8 +322,11 @@ mod tests {
                 "{text}"
             );
         }
-        let effective =
-            parse(r#"key_prefix "/a b" { policy = "deny" } service "*" { policy = "deny" }"#);
+        let effective = parse(
+            r#"key_prefix "/a b" { policy = "deny" } service "*" { policy = "deny" }
+               key "certs/*.example.com" { policy = "deny" }
+               key "a/" { policy = "deny" } key_prefix "a/" { policy = "deny" }"#,
+        );
         assert_eq!((effective.refusal(), effective.warnings().len()), (None, 0));
     }
 }
