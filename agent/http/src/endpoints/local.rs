@@ -30,7 +30,7 @@ use views::{AgentService, HealthOfService};
 
 /// Fields of a service that clients send and that have no effect. Most come from a service that the client has read.
 const IGNORED_IN_SERVICE: &[&str] = &["AI", "ContentHash", "Service"];
-/// Fields of a check that clients send and that have no effect.
+/// Fields of a check with a `ServiceID` that clients send and that have no effect.
 const IGNORED_IN_CHECK: &[&str] = &["ServiceName", "ServiceTags"];
 /// Fields that have no effect in either. Old Java and Python clients send `Output` and `WriteRequest`.
 const IGNORED: &[&str] = &["CreateIndex", "ModifyIndex", "Output", "WriteRequest"];
@@ -210,9 +210,14 @@ pub(crate) async fn register_check<A: Api>(
     check_scope(server.settings(), &request.params)?;
     let body = read_json(server, &mut request).await?;
     let (raw, unknown) = RawDefinition::check(body).map_err(local::Error::from)?;
-    refuse_unknown(unknown, IGNORED_IN_CHECK)?;
     let raw = raw.with_default_token(&request.token);
-    let check = raw.to_check().map_err(local::Error::from)?;
+    let check = raw.to_check();
+    // With only a `ServiceName`, the check would belong to the node, and its failure would take out every service.
+    let is_of_node = check
+        .as_ref()
+        .is_ok_and(|check| check.service_id.is_empty());
+    refuse_unknown(unknown, if is_of_node { &[] } else { IGNORED_IN_CHECK })?;
+    let check = check.map_err(local::Error::from)?;
     let registrant = registrant(server, &request, &raw).await?;
     let local = registrant.as_ref().unwrap_or(server).local();
     // The registration reports a service that is missing or hidden.

@@ -54,6 +54,13 @@ pub(crate) async fn create<A: Api>(
         json::decode_strict(&body, IGNORED_FIELDS)?
     };
 
+    if !body.datacenter.is_empty() && !body.datacenter.eq_ignore_ascii_case(server.datacenter()) {
+        return Err(Error::bad_request(format!(
+            "The field Datacenter does not select a datacenter: send the request with ?dc={}",
+            body.datacenter
+        )));
+    }
+
     let session = body.into_session(settings, server.random().uuid())?;
     let session = Command::SessionCreate(Box::new(session));
     let id = match server.propose(session).await? {
@@ -149,6 +156,8 @@ async fn list_of<A: Api>(
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Creation {
+    /// Selects nothing, but must not contradict the request's datacenter.
+    datacenter: String,
     name: String,
     node: String,
     lockdelay: Option<Value>,

@@ -22,8 +22,8 @@ const BLOCKING: [&str; 2] = ["index", "wait"];
 /// Consistency parameters. They count as used even on routes without a cache or stale mode, whose results also satisfy them.
 const CONSISTENCY: [&str; 5] = ["stale", "consistent", "cached", "max_stale", "leader"];
 
-/// Parameters that clients also put on writes, where they restrict nothing. `_` defeats caches.
-const HARMLESS: [&str; 4] = ["near", "raw", "relay-factor", "_"];
+/// Parameters that clients also put on writes, where they restrict nothing. `_` and `_dc` defeat caches.
+const HARMLESS: [&str; 5] = ["near", "raw", "relay-factor", "_", "_dc"];
 /// Parameters without which a read returns unhealthy or unwanted instances, or those of another datacenter.
 const SELECTING: [&str; 6] = ["passing", "tag", "filter", "node-meta", "dc", "datacenter"];
 
@@ -50,7 +50,7 @@ pub(super) fn check(
     let mut has_flag_off = false;
     for (name, value) in params.pairs() {
         if !is_used(route, method, name) {
-            check_unused(route, method, name)?;
+            check_unused(route, method, name, value)?;
             if ignored.len() < NAMES_MAX {
                 ignored.insert(quoted(name));
             }
@@ -70,10 +70,12 @@ pub(super) fn check(
     Ok(Some(format!("Ignored parameters: {names}").into()))
 }
 
-fn check_unused(route: Route, method: &str, name: &str) -> Result<(), Error> {
+fn check_unused(route: Route, method: &str, name: &str, value: &str) -> Result<(), Error> {
     let is_harmless = HARMLESS.contains(&name)
         || BLOCKING.contains(&name)
         || CONSISTENCY.contains(&name)
+        || is_flag_off(name, value)
+        || (value.is_empty() && SELECTING.contains(&name))
         // Java clients repeat the name of an event.
         || (route == Route::Event(Event::Fire) && name == "name");
     if is_harmless {

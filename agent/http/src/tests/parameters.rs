@@ -136,6 +136,21 @@ async fn misspelt_nested_fields_are_refused() {
             "datacentre",
         ),
         (
+            "PUT catalog/register",
+            json!({"Node": "n", "Address": "a", "Service": {"Service": "p", "ServiceTags": ["a"]}}),
+            "ServiceTags",
+        ),
+        (
+            "PUT agent/check/register",
+            json!({"Name": "c", "TTL": "1s", "ServiceName": "web"}),
+            "ServiceName",
+        ),
+        (
+            "PUT session/create",
+            json!({"Datacenter": "dc2"}),
+            "?dc=dc2",
+        ),
+        (
             "PUT agent/service/register",
             json!({"Name": "a", "Check": {"TTL": "1s", "Stauts": "passing"}}),
             "Stauts",

@@ -18,6 +18,10 @@ use agent_types::name;
 /// Fields of Consul's nodes, services and checks that have no effect in a registration.
 pub(crate) const IGNORED_FIELDS: &[&str] = &[
     "address",
+    "check.servicename",
+    "check.servicetags",
+    "checks.servicename",
+    "checks.servicetags",
     "contenthash",
     "locality",
     "locallyregisteredassidecar",
@@ -25,8 +29,6 @@ pub(crate) const IGNORED_FIELDS: &[&str] = &[
     "node.datacenter",
     "service.ai",
     "service.datacenter",
-    "servicename",
-    "servicetags",
     "token",
     // py-consul repeats its token in this field.
     "writerequest",
