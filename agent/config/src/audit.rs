@@ -118,6 +118,11 @@ fn entries_of(node: Node, name: &str) -> Result<Vec<Entry>, TreeError> {
 
 /// The sinks; none if the audit log is disabled.
 pub(super) fn check(layer: &Layer) -> Result<Vec<AuditSink>, Error> {
+    if layer.audit.enabled.is_none() && !layer.audit.sink.is_empty() {
+        return invalid(
+            "audit has a sink, but would record nothing: set audit.enabled to true or false",
+        );
+    }
     if layer.audit.enabled != Some(true) {
         return Ok(Vec::new());
     }
@@ -303,6 +308,10 @@ mod tests {
             sinks.collect::<String>()
         );
         for (block, wanted) in [
+            (
+                "audit { sink \"a\" { path = \"/a\" } }",
+                "set audit.enabled",
+            ),
             ("audit = true", "audit must be a block"),
             ("audit { sink = 1 }", "audit.sink must be a block"),
             ("audit { enabled = \"true\" }", "true or false"),
