@@ -77,7 +77,13 @@ impl Selection for Keys {
     const REMEDY: &'static str = "To restore keys that are not in the history, use a snapshot: agent snapshot restore -prefix=PREFIX FILE";
 
     fn name(&self) -> Result<(String, bool), Failure> {
-        match (super::kv::one_key(&self.key)?, flags::on(self.recurse)) {
+        // The agent decides whether a leading slash belongs to the name. `/` means all keys, and `//a` the stored `/a`.
+        let typed = super::kv::one_argument(&self.key)?;
+        let name = match typed.strip_prefix('/') {
+            Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,
+            _ => typed,
+        };
+        match (name, flags::on(self.recurse)) {
             ("", false) => Err(Failure::Usage("Error! Missing KEY argument".into())),
             (key, is_prefix) => Ok((key.to_owned(), is_prefix)),
         }

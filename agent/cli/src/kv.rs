@@ -65,12 +65,8 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
     }
 }
 
-/// The only positional argument of a command, without a leading slash; empty when it is missing.
-pub(super) fn one_key(keys: &[String]) -> Result<&str, Failure> {
-    one_argument(keys).map(strip_slash)
-}
-
-fn one_argument(keys: &[String]) -> Result<&str, Failure> {
+/// The only positional argument of a command; empty when it is missing.
+pub(super) fn one_argument(keys: &[String]) -> Result<&str, Failure> {
     match keys {
         [] => Ok(""),
         [key] => Ok(key),

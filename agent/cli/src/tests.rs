@@ -307,7 +307,7 @@ const PAIRS: &str = r#"[
 
 #[test]
 fn kv_get_prints_values_keys_and_details() {
-    let (out, sent) = good("kv get /p/a", &[(200, PAIRS), (200, PAIRS)]);
+    let (out, sent) = good("kv get /p/a", &[(404, ""), (200, PAIRS)]);
     assert_eq!((out.as_str(), &sent[1][..]), ("hi\n", "GET /v1/kv/p/a"));
     assert_eq!(good("kv get -base64 p/a", &[(200, PAIRS)]).0, "aGk=\n");
     let (out, sent) = good("kv get -recurse -datacenter=dc2 p", &[(200, PAIRS)]);

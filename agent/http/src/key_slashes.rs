@@ -13,7 +13,7 @@ use crate::request::Params;
 use crate::server::restrictions::check_path;
 use crate::{Api, Server};
 use agent_state::{Answer, KvForm, KvPageQuery, KvStart, Query};
-use agent_types::key::{has_extra_slashes, without_extra_slashes};
+use agent_types::key::{has_extra_slashes, top_folder, without_extra_slashes};
 
 /// What a request does with a name.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -93,6 +93,9 @@ pub(super) async fn resolve<A: Api>(
     } else {
         keys.resolve_inner(&name, action).await?
     };
+    if action == Action::Delete(Extent::Prefix) && has_extra_slashes(&key) {
+        keys.check_one_spelling(&key).await?;
+    }
     check_path(server.settings(), &format!("/v1/kv/{key}"))?;
     Ok(key)
 }
@@ -174,10 +177,23 @@ impl<A: Api> StoredKeys<'_, A> {
         };
         if is_ambiguous {
             return Err(Error::bad_request(format!(
-                "The name {name:?} has a double slash, but the stored keys have none there: use {plain:?}, or add ?exact to mean another key"
+                "The name {name:?} has a double slash, but the stored keys have none there: use {plain:?}, or add ?exact to the URL to mean another key"
             )));
         }
         Ok(key.to_owned())
+    }
+
+    /// Refuses to delete a prefix if its plain spelling has other keys, because a repeat of the request would delete those.
+    async fn check_one_spelling(&self, prefix: &str) -> Result<(), Error> {
+        let plain = without_extra_slashes(prefix);
+        // A repeat is refused anyway for a double slash, and for a prefix that has only slashes.
+        let is_repeatable = prefix.trim_start_matches('/') == plain && !plain.is_empty();
+        if is_repeatable && self.has(&plain, Extent::Prefix).await? {
+            return Err(Error::bad_request(format!(
+                "Keys start with both {prefix:?} and {plain:?}: delete {plain:?}, or add ?exact to delete {prefix:?}"
+            )));
+        }
+        Ok(())
     }
 
     async fn has(&self, name: &str, extent: Extent) -> Result<bool, Error> {
@@ -189,11 +205,4 @@ impl<A: Api> StoredKeys<'_, A> {
             Err(error) => Err(error),
         }
     }
-}
-
-/// The leading slashes of a name with its first folder, if it has one: `/app/` for `/app/db/port`, and `/` for `/port`.
-fn top_folder(name: &str) -> &str {
-    let slashes = name.len() - name.trim_start_matches('/').len();
-    let folder = name[slashes..].find('/').map_or(0, |at| at + 1);
-    &name[..slashes + folder]
 }

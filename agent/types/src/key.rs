@@ -18,6 +18,13 @@ pub fn without_extra_slashes(key: &str) -> Cow<'_, str> {
     Cow::Owned(parts.filter(|part| *part != "/").collect())
 }
 
+/// The leading slashes of a key with its first folder, if it has one: `/app/` for `/app/db/port`, and `/` for `/port`.
+pub fn top_folder(key: &str) -> &str {
+    let slashes = key.len() - key.trim_start_matches('/').len();
+    let folder = key[slashes..].find('/').map_or(0, |at| at + 1);
+    &key[..slashes + folder]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

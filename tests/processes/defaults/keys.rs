@@ -5,7 +5,7 @@ use tests::{Agent, Cluster};
 
 fn start() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].start(&["-server", "-bootstrap", "-hcl=history { enabled = true }"]);
     cluster["A"].wait_for_leader();
     cluster
 }
@@ -27,14 +27,25 @@ fn command_line_and_api_agree_on_names_with_a_leading_slash() {
     agent.put("/v1/kv//app/db?exact", "stored");
     assert_eq!(kv(&["get", "/app/db"]).success(), "stored\n");
     let refusal = kv(&["delete", "-recurse", "/app/"]).failure();
-    assert!(refusal.contains(r#"write "//app/""#), "{refusal}");
+    assert!(refusal.contains(r#""//app/" for those"#), "{refusal}");
     let export = kv(&["export", "/"]).success();
     assert_eq!(export.matches("app/db").count(), 2, "{export}");
 
-    let refusal = kv(&["import", &export]).failure();
-    assert!(refusal.contains("mean the same key"), "{refusal}");
+    kv(&["put", "/app/new", "x"]).success();
     kv(&["delete", "/app/db"]).success();
+    assert_keys(agent, &["/app/new", "app/db"]);
+    kv(&["delete", "-recurse", "//app/"]).success();
     assert_keys(agent, &["app/db"]);
+
+    let history = kv(&["history", "/app/db"]).success();
+    assert!(
+        history.contains("stored") && !history.contains("second"),
+        "{history}"
+    );
+    kv(&["import", &export]).success();
+    assert_eq!(kv(&["export"]).success(), export);
+    kv(&["import", r#"[{"key": "/other"}]"#]).success();
+    assert_keys(agent, &["/app/db", "app/db", "other"]);
 }
 
 #[test]

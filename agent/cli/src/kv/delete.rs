@@ -63,6 +63,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
     if recurse {
         request = request.flag("recurse");
+        // `slashes::prefix` has left a leading slash only where the user has asked for the keys that are stored with one.
+        if key.starts_with('/') {
+            request = request.flag("exact");
+        }
     }
     let deleted = client.send(&request).await;
     let prefix = if recurse {

@@ -1,15 +1,16 @@
 //! `agent kv import`.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 
 use clap::Args;
 use serde::Deserialize;
 
+use super::slashes;
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, Line, escape};
-use agent_client::KvPut;
+use agent_client::api;
 use agent_env::text_file;
 use agent_types::go_base64;
 
@@ -97,38 +98,29 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         ));
     }
 
-    check_distinct(pairs.iter().map(|(key, ..)| key.as_str()))?;
-    // An agent refuses the first key below `a//` once `a/` has keys, so an export that has both needs this order.
-    pairs.sort_by_key(|(key, ..)| !key.contains("//"));
-
     let client = flags.api.client(io)?;
-    for (key, number, value) in pairs {
-        let put = KvPut {
-            flags: Some(number),
-            datacenter: flags.server.datacenter().map(str::to_owned),
-            ..KvPut::default()
+    let names: HashSet<String> = pairs.iter().map(|(key, ..)| key.clone()).collect();
+    for (name, number, value) in pairs {
+        // An export lists keys as they are stored. Only a leading slash is dropped, unless two keys would then become one.
+        let is_exact = names.contains(name.trim_start_matches('/'));
+        let key = if is_exact {
+            &name
+        } else {
+            slashes::key(&client, &name, &flags.server).await
         };
+        let mut request = api::kv::set(key, value).param("flags", &number.to_string());
+        if let Some(datacenter) = flags.server.datacenter() {
+            request = request.datacenter(datacenter);
+        }
+        if is_exact {
+            request = slashes::exact(request, key);
+        }
         let failed = format!("Error! Failed writing data for key {key}");
-        let written = client.kv_put(&key, value, &put).await;
+        let written = client.send(&request).await;
         written.map_err(Failure::because(&failed))?;
-        writeln!(io.out, "Imported: {}", escape::line(&key))?;
+        writeln!(io.out, "Imported: {}", escape::line(key))?;
     }
     Ok(0)
-}
-
-/// Refuses two names that differ only in their leading slashes, because one value would overwrite the other.
-fn check_distinct<'a>(keys: impl Iterator<Item = &'a str>) -> Result<(), Failure> {
-    let mut spellings = HashMap::new();
-    for key in keys {
-        if let Some(other) = spellings.insert(key.trim_start_matches('/'), key)
-            && other != key
-        {
-            return Err(Failure::Message(format!(
-                "Nothing was imported, because {other:?} and {key:?} mean the same key: rename or remove one of them"
-            )));
-        }
-    }
-    Ok(())
 }
 
 fn parse(bytes: Vec<u8>) -> Result<Vec<Entry>, ParseError> {

@@ -4,7 +4,7 @@ use crate::Failure;
 use crate::api::ServerFlags;
 use agent_client::Client;
 use agent_client::api::Request;
-use agent_types::key::has_extra_slashes;
+use agent_types::key::{has_extra_slashes, top_folder};
 
 /// Removes a leading slash.
 pub(super) fn strip_slash(key: &str) -> &str {
@@ -20,15 +20,13 @@ pub(crate) fn exact<T>(request: Request<T>, key: &str) -> Request<T> {
     }
 }
 
-/// The key that an argument means: as in the API, a leading slash is dropped unless the key is stored with it.
+/// The name to send for an argument. A leading slash is dropped, unless keys of that folder are stored with one: the agent then
+/// decides which key is meant.
 pub(super) async fn key<'a>(client: &Client, typed: &'a str, server: &ServerFlags) -> &'a str {
-    if !typed.starts_with('/') {
-        return typed;
-    }
-    // If this read fails, the command's own request reports the cause.
-    match client.kv_get(typed, &server.params()).await {
-        Ok(Some(pair)) if pair.key == typed => typed,
-        _ => strip_slash(typed),
+    if typed.starts_with('/') && has_keys(client, top_folder(typed), server).await {
+        typed
+    } else {
+        strip_slash(typed)
     }
 }
 
@@ -46,11 +44,18 @@ pub(super) async fn prefix<'a>(
         return Ok(prefix);
     }
 
-    let listed = client.kv_keys(typed, "/", &server.params()).await;
-    if listed.is_ok_and(|keys| keys.iter().any(|key| key.starts_with(typed))) {
+    if has_keys(client, typed, server).await {
         return Err(Failure::Message(format!(
-            "Some keys are stored with the leading slash of {typed:?}: write \"/{typed}\" for those keys, or {prefix:?} for the others"
+            "Some keys are stored with the leading slash of {typed:?}: write {prefix:?} for the others, or \"/{typed}\" for those keys"
         )));
     }
     Ok(prefix)
+}
+
+/// Whether a stored key starts with exactly this prefix. If the read fails, the command's own request reports the cause.
+async fn has_keys(client: &Client, prefix: &str, server: &ServerFlags) -> bool {
+    let mut params = server.params();
+    params.push(("exact", None));
+    let listed = client.kv_keys(prefix, "/", &params).await;
+    listed.is_ok_and(|keys| keys.iter().any(|key| key.starts_with(prefix)))
 }

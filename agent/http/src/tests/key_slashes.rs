@@ -77,7 +77,7 @@ async fn write_that_would_hide_or_miss_the_keys_that_a_read_gets_is_refused() {
         .is(200, r#"["app/db"]"#);
     bench.get("/v1/kv/app//none").await.is(404, "");
 
-    let text = r#"The name "app//db" has a double slash, but the stored keys have none there: use "app/db", or add ?exact to mean another key"#;
+    let text = r#"The name "app//db" has a double slash, but the stored keys have none there: use "app/db", or add ?exact to the URL to mean another key"#;
     bench.put("/v1/kv/app//db", "x").await.is(400, text);
     bench.delete("/v1/kv/app//db").await.is(400, text);
     assert_eq!(bench.put("/v1/kv/app//new", "x").await.status, 400);
@@ -126,13 +126,21 @@ async fn key_that_is_stored_with_extra_slashes_stays_reachable() {
             .is(200, "app/other");
 
         bench
-            .delete(&format!("{folder}?recurse"))
+            .delete(&format!("{folder}?recurse&exact"))
             .await
             .is(200, "true");
         assert_keys(&bench, &["app/db", "app/other"]).await;
         bench.get("/v1/kv/app/db?raw").await.is(200, "app/db");
         bench.get(&format!("{path}?exact")).await.is(404, "");
     }
+}
+
+#[tokio::test]
+async fn prefix_that_has_keys_in_both_spellings_is_deleted_only_exactly() {
+    let bench = with_keys(&["/app/x", "/only/x", "app/x"]).await;
+    assert_eq!(bench.delete("/v1/kv//app/?recurse").await.status, 400);
+    bench.delete("/v1/kv//only/?recurse").await.is(200, "true");
+    assert_keys(&bench, &["/app/x", "app/x"]).await;
 }
 
 #[tokio::test]
