@@ -242,6 +242,7 @@ impl Driver<'_> {
 
         let now = Instant::now();
         let random = &*self.local.inner.env.random;
+        let gossip_indexes = self.local.table().gossip_indexes.clone();
         // After a failed or filtered read, rewrite the rows that could not be read. Do that only once per full sync.
         if failure.is_none() || self.full_sync_at <= started {
             let inventory = inventory.map_err(|error| Refusal::from(&error).cause);
@@ -274,7 +275,8 @@ impl Driver<'_> {
             .local
             .table()
             .drop_kept_results(|own, service| sync.contradicts(own, service), now);
-        if has_inherited || has_dropped {
+        let has_new_index = self.local.table().gossip_indexes != gossip_indexes;
+        if has_inherited || has_dropped || has_new_index {
             self.local.changed();
         }
     }

@@ -74,6 +74,7 @@ impl Local {
         table.put(stored, false, now);
 
         let [sidecar_ports, exposed_ports] = persistence.load_ports()?;
+        table.gossip_indexes = persistence.load_gossip_indexes()?;
         table.former_ports = sidecar_ports;
         self.apply_files(table, services, checks)?;
         table.former_ports.clear();

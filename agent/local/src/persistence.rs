@@ -38,6 +38,8 @@ pub(super) struct Persistence {
     /// sidecars have their port in their stored definition.
     sidecar_ports: Directory<u16>,
     exposed_ports: Directory<u16>,
+    /// See [`Table::gossip_indexes`]. After a restart, a higher index shows that the node has failed in between.
+    gossip_indexes: Directory<u64>,
 }
 
 /// The differences between the table and the data directory.
@@ -48,6 +50,7 @@ pub(super) struct Unstored {
     owners: Changes<String>,
     sidecar_ports: Changes<u16>,
     exposed_ports: Changes<u16>,
+    gossip_indexes: Changes<u64>,
 }
 
 impl Unstored {
@@ -58,6 +61,7 @@ impl Unstored {
             && self.owners.is_empty()
             && self.sidecar_ports.is_empty()
             && self.exposed_ports.is_empty()
+            && self.gossip_indexes.is_empty()
     }
 }
 
@@ -96,6 +100,7 @@ impl Persistence {
             owners: Directory::new(env.disk.clone(), data_dir.join("checks/.owners")),
             exposed_ports: Directory::new(env.disk.clone(), data_dir.join("checks/.ports")),
             sidecar_ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
+            gossip_indexes: Directory::new(env.disk.clone(), data_dir.join("checks/.gossip")),
             env: env.clone(),
         }
     }
@@ -141,6 +146,11 @@ impl Persistence {
             self.sidecar_ports.load_notes()?,
             self.exposed_ports.load_notes()?,
         ])
+    }
+
+    /// Reads [`Table::gossip_indexes`].
+    pub(super) fn load_gossip_indexes(&mut self) -> Result<BTreeMap<String, u64>, Error> {
+        self.gossip_indexes.load_notes()
     }
 
     /// Returns critical placeholder checks for those whose files are damaged. The file of a maintenance check may also be empty
@@ -254,6 +264,9 @@ impl Persistence {
             exposed_ports: self
                 .exposed_ports
                 .unstored_notes(&table.checks, LocalCheck::assigned_port),
+            gossip_indexes: self
+                .gossip_indexes
+                .unstored_notes(&table.gossip_indexes, |index| Some(*index)),
             services,
             checks,
             results,
@@ -269,6 +282,7 @@ impl Persistence {
             owners,
             sidecar_ports,
             exposed_ports,
+            gossip_indexes,
         } = unstored;
         let deleted = self.services.delete(services);
         let written = self.write_definitions(services, checks);
@@ -288,6 +302,7 @@ impl Persistence {
             .and(self.owners.store_notes(owners))
             .and(self.sidecar_ports.store_notes(sidecar_ports))
             .and(self.exposed_ports.store_notes(exposed_ports))
+            .and(self.gossip_indexes.store_notes(gossip_indexes))
     }
 
     fn write_definitions(

@@ -109,6 +109,7 @@ impl SyncState {
     }
 
     /// Whether the catalog is known to lack a check, or to list it with a worse status or for another instance than `service`.
+    /// A failure of the node has taken the instance out of service too.
     pub(super) fn contradicts(&self, own: &LocalCheck, service: Option<&Service>) -> bool {
         let instances = service.zip(self.confirmed.services.get(&own.row.service_id));
         let has_moved =
@@ -116,7 +117,7 @@ impl SyncState {
         let is_listed = self
             .listed(own)
             .is_some_and(|theirs| theirs.status <= own.row.status);
-        has_moved || (self.unread.is_none() && !is_listed)
+        self.confirmed.has_node_failed || has_moved || (self.unread.is_none() && !is_listed)
     }
 
     /// The row that the catalog is known to have for a check.

@@ -119,6 +119,8 @@ pub(super) struct Table {
     pub(super) checks: BTreeMap<String, LocalCheck>,
     /// While the agent starts: the ports that the sidecars from files had before, by ID.
     pub(super) former_ports: BTreeMap<String, u16>,
+    /// The index at which the leader had last changed the node's gossip check, by that check's ID, as of the last read.
+    pub(super) gossip_indexes: BTreeMap<String, u64>,
     /// The IDs of the checks by service ID, which is empty for the node.
     check_ids: BTreeMap<String, BTreeSet<String>>,
 }
@@ -131,6 +133,7 @@ impl Table {
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
             former_ports: BTreeMap::new(),
+            gossip_indexes: BTreeMap::new(),
             check_ids: BTreeMap::new(),
         }
     }

@@ -454,6 +454,34 @@ impl TestServers {
         self.error.lock().clone()
     }
 
+    /// Writes the node's gossip check, as the leader does.
+    fn set_gossip_check(&self, status: CheckStatus) {
+        let check = agent_state::Check {
+            node: "n".to_owned(),
+            check_id: agent_state::SERF_HEALTH.to_owned(),
+            status,
+            ..agent_state::Check::default()
+        };
+        let command = Command::Register(Box::new(agent_state::Register {
+            node: Node {
+                node: "n".to_owned(),
+                ..Node::default()
+            },
+            skip_node_update: true,
+            services: Vec::new(),
+            checks: vec![check],
+        }));
+        let mut store = self.store.lock();
+        let index = store.last_index() + 1;
+        store.apply(
+            index,
+            &Stamped {
+                unix_ms: 0,
+                command,
+            },
+        );
+    }
+
     /// Services of the node in the catalog.
     fn services(&self) -> Vec<String> {
         let node = "n".to_owned();

@@ -1,4 +1,5 @@
-//! Small values stored next to the definitions: assigned ports, and the service that each check belongs to.
+//! Small values stored next to the definitions: assigned ports, the service that each check belongs to, and the index of the
+//! node's gossip check.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;

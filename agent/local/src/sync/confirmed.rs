@@ -88,6 +88,8 @@ pub(super) struct Confirmed {
     pub(super) node: Option<Arc<Node>>,
     pub(super) services: BTreeMap<String, Entry<Service>>,
     pub(super) checks: BTreeMap<String, Entry<Check>>,
+    /// Whether the node is failed, or has been since the agent last saw its gossip check.
+    pub(super) has_node_failed: bool,
 }
 
 impl Confirmed {
@@ -139,6 +141,10 @@ impl Confirmed {
         for theirs in checks {
             let id = &theirs.check_id;
             if id == SERF_HEALTH {
+                // The leader may already have marked the node alive again, so the status alone does not tell.
+                let seen = table.gossip_indexes.insert(id.clone(), theirs.modify_index);
+                self.has_node_failed = theirs.status != CheckStatus::Passing
+                    || seen.is_some_and(|seen| theirs.modify_index > seen.max(theirs.create_index));
                 continue;
             }
             let own = table.checks.get(id);

@@ -352,6 +352,34 @@ async fn check_keeps_its_catalog_status_after_a_restart_until_its_first_result_i
     }
 }
 
+#[tokio::test]
+async fn check_loses_its_status_only_in_the_restart_during_which_its_node_failed() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let files = [json!({"name": "web", "check": {"http": url, "interval": "1h", "timeout": "1h"}})];
+    let agent = TestAgent::new();
+    let servers = TestServers::new(None);
+    for (gossip, wanted) in [
+        (&[][..], Critical),
+        (&[Passing], Passing),
+        (&[Critical, Passing], Critical),
+        (&[], Passing),
+    ] {
+        gossip
+            .iter()
+            .for_each(|status| servers.set_gossip_check(*status));
+        let local = agent.restart(&files).await;
+        local.start(servers.clone());
+        local.wait_for_catalog().await;
+        assert_eq!(status(&local, "service:web"), wanted, "{gossip:?}");
+
+        local.report(&local.check("service:web").unwrap().definition, Passing, "");
+        local.wait_for_catalog().await;
+        local.store().await;
+        local.stop().await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn repeated_restarts_do_not_keep_a_hanging_check_passing() {
     struct At(u64);
