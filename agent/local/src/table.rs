@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::check_ids::RENAMED;
 use super::definitions::{Definitions, Source};
 use agent_config::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
 use agent_state::{Check, Node, Service};
@@ -151,12 +152,21 @@ impl Table {
                 moved.insert(id.clone());
             }
             self.insert_service(&definition, source);
-            if replace_checks {
-                let others = self.checks_of(&id).map(|check| check.definition.clone());
-                for check in others.collect::<Vec<_>>() {
-                    if check.kind != Kind::Maintenance && !definitions.has_check(&check.id) {
-                        self.remove_check(&check.id);
-                    }
+
+            // A caller that states the checks of its service anew does not know those that the agent has renamed.
+            let mut checks = definitions.checks.values();
+            let restates_checks =
+                definitions.registrant.is_some() && checks.any(|(check, _)| check.service_id == id);
+            let is_replaced = |check: &CheckDefinition| {
+                replace_checks || (restates_checks && check.id.starts_with(RENAMED))
+            };
+            let others = self.checks_of(&id).map(|check| check.definition.clone());
+            for check in others.collect::<Vec<_>>() {
+                if is_replaced(&check)
+                    && check.kind != Kind::Maintenance
+                    && !definitions.has_check(&check.id)
+                {
+                    self.remove_check(&check.id);
                 }
             }
         }

@@ -49,13 +49,14 @@ impl Model {
         let lacks = |id: Id| !id.is_empty() && !self.services.contains_key(id);
         match call {
             Call::Register(service) | Call::Replace(service) => {
-                if matches!(call, Call::Replace(_)) {
-                    self.checks.retain(|id, old| {
-                        old.definition.service != service.id
-                            || old.definition.kind == Kind::Maintenance
-                            || service.checks.iter().any(|new| is_known_as(new, id))
-                    });
-                }
+                self.checks.retain(|id, old| {
+                    let is_replaced = matches!(call, Call::Replace(_))
+                        || (!service.checks.is_empty() && id.starts_with("_renamed:"));
+                    !is_replaced
+                        || old.definition.service != service.id
+                        || old.definition.kind == Kind::Maintenance
+                        || service.checks.iter().any(|new| is_known_as(new, id))
+                });
                 self.services
                     .insert(service.id, (service.clone(), Source::Api));
                 for check in &service.checks {

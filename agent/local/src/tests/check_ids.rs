@@ -52,6 +52,20 @@ async fn check_with_a_reserved_id_is_renamed_if_it_is_in_a_file_and_refused_by_t
 }
 
 #[tokio::test]
+async fn renamed_check_ends_when_its_service_is_registered_with_another_id() {
+    let local = TestAgent::new().restart(&[]).await;
+    for (name, id) in [("a", "ttl"), ("b", "ttl"), ("a", "own")] {
+        let registration = service(&with_check(name, id));
+        local
+            .open_view()
+            .register_service(&registration, false)
+            .await
+            .unwrap();
+    }
+    assert_eq!(ids(&local).1, ["own", "ttl"]);
+}
+
+#[tokio::test]
 async fn service_may_be_registered_in_maintenance_mode() {
     let local = TestAgent::new().restart(&[]).await;
     put(&local, with_check("a", "_service_maintenance:a")).await;
