@@ -66,7 +66,7 @@ pub(super) async fn run(
     }
 }
 
-/// Hides the credentials of a connection string that was given instead of `HOST:PORT`, such as `redis://:password@host:6379`.
+/// Hides the credentials and the query of a connection string that was given instead of `HOST:PORT`, such as `redis://:password@host:6379`.
 fn without_credentials(output: String, kind: &Kind) -> String {
     let (Kind::Tcp { address, .. }
     | Kind::Udp { address }
@@ -75,10 +75,15 @@ fn without_credentials(output: String, kind: &Kind) -> String {
     else {
         return output;
     };
-    match address.rfind('@') {
-        Some(at) => output.replace(&address[..=at], "<hidden>@"),
-        None => output,
-    }
+    // Hide the credentials first, because a password may contain `?`.
+    let (credentials, rest) = address.split_at(address.rfind('@').map_or(0, |at| at + 1));
+    let query = rest.find(['?', '#']).map_or("", |at| &rest[at..]);
+    [(credentials, "<hidden>@"), (query, "?<hidden>")]
+        .into_iter()
+        .filter(|(secret, _)| !secret.is_empty())
+        .fold(output, |output, (secret, shown)| {
+            output.replace(secret, shown)
+        })
 }
 
 /// Reads a response's body to its end, and keeps at most `max` bytes.

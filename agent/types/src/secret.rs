@@ -13,10 +13,10 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The program of a command, for messages. Arguments may be secrets, also if they were written into one string with the program.
+/// The program of a command, for messages. Arguments may be secrets, also if they were written into one string with the program, or before it as `NAME=VALUE`.
 pub fn program_name(args: &[String]) -> String {
     let program = args.first().map_or("", String::as_str);
-    match program.split_once(char::is_whitespace) {
+    match program.split_once(|c: char| c.is_whitespace() || c == '=') {
         Some((start, _)) => format!("{start} ..."),
         None => program.to_owned(),
     }

@@ -80,7 +80,7 @@ fn configuration(files: &Path, mock: SocketAddr) -> String {
             http_check("answered", format!("http://me:zq7SECRETcheckUser@{mock}/health?key=zq7SECRETcheckQuery")),
             http_check("refused", format!("http://me:zq7SECRETcheckUser@{closed}/?zq7SECRETcheckQuery")),
             http_check("invalid", "http://no host/?key=zq7SECRETinvalidUrl".to_owned()),
-            {"name": "tcp", "tcp": "redis://:zq7SECRETaddress@localhost", "interval": "1s"},
+            {"name": "tcp", "tcp": "redis://:zq7SECRETaddress@localhost?key=zq7SECRETtcpquery", "interval": "1s"},
             {"name": "script", "args": ["sh", "-c", "echo ran", "zq7SECRETscript"], "interval": "1s"},
             {"name": "missing", "args": ["/missing", "zq7SECRETscript"], "interval": "1s"},
             {"name": "unsplit", "args": ["/missing zq7SECRETunsplit"], "interval": "1s"},
