@@ -28,7 +28,7 @@ pub(crate) fn check_origin(
             "Cross-origin write request rejected: a web page that is allowed to use this API must set the header X-Requested-With",
         )),
         // Dashboards show the icon of the web interface, whose files reveal nothing.
-        Some(Suspicion::Embedded) if head.target.starts_with(&settings.ui.content_path) => Ok(()),
+        Some(Suspicion::Embedded) if leads_to_web_interface(settings, &head.target) => Ok(()),
         Some(Suspicion::Embedded) => Err(forbidden(
             "Cross-origin request rejected: another site cannot embed this URL, so link to it or use CORS",
         )),
@@ -43,6 +43,12 @@ pub(crate) fn check_origin(
             )))
         }
     }
+}
+
+/// Whether a target is a file of the web interface, or redirects there.
+fn leads_to_web_interface(settings: &Settings, target: &str) -> bool {
+    let base = &settings.ui.content_path;
+    target.starts_with(base) || target == "/" || base.strip_suffix('/') == Some(target)
 }
 
 /// Refuses paths with a prefix from `block_endpoints`.
