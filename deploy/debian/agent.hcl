@@ -3,7 +3,8 @@
 #
 #   1. Once for the cluster:  agent keygen; agent tls ca create
 #   2. For each server:       agent tls cert create -server
-#   3. Fill in retry_join and encrypt. Copy the three files that tls names, and let the group consulcluster-agent read them.
+#   3. Fill in retry_join and encrypt. Copy the CA's certificate and this server's two files to the names in tls, and let the
+#      group consulcluster-agent read them.
 #   4. On each server:        agent validate /etc/consulcluster-agent && systemctl enable --now consulcluster-agent
 #   5. On one server:         export CONSUL_HTTP_ADDR=https://127.0.0.1:8501 CONSUL_CACERT=/etc/consulcluster-agent/consul-agent-ca.pem
 #                             agent acl bootstrap

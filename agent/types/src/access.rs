@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The remedies for an agent that is refused because of its public address.
-pub const STRANGER_REMEDY: &str = "give all agents a gossip key (encrypt) or verified TLS, or list the networks of all agents in serf_lan_allowed_cidrs, and those of other datacenters in serf_wan_allowed_cidrs";
+pub const STRANGER_REMEDY: &str = "give all agents a gossip key (encrypt, with encrypt_verify_outgoing) or verified TLS with a certificate each, or list the networks of all agents in serf_lan_allowed_cidrs, and those of other datacenters in serf_wan_allowed_cidrs";
 
 /// The settings of an agent that decide who can join it and who can write.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +20,9 @@ pub struct Access {
     pub allowed_cidrs: Vec<String>,
     /// The networks that count as private although their addresses are public.
     pub trusted_networks: Vec<String>,
+    /// The networks from which servers of other datacenters may join without a gossip key.
+    #[serde(rename = "OpenWANCIDRs")]
+    pub open_wan_cidrs: Vec<String>,
     /// The default policy of ACLs.
     #[serde(rename = "ACLs")]
     pub acls: Acls,
@@ -78,7 +81,15 @@ impl fmt::Display for Access {
             Acls::Allow => "anyone who reaches an agent (ACLs allow by default)",
             Acls::Deny => "only as ACLs allow",
         };
-        write!(f, "join: {}; write: {writers}", self.joiners())
+        write!(f, "join: {}", self.joiners())?;
+        if !self.open_wan_cidrs.is_empty() {
+            write!(
+                f,
+                ", and any datacenter in {}",
+                self.open_wan_cidrs.join(", ")
+            )?;
+        }
+        write!(f, "; write: {writers}")
     }
 }
 
@@ -104,6 +115,10 @@ mod tests {
             (
                 r#"{"Certificates": true, "AllowedCIDRs": ["0.0.0.0/0"], "ACLs": "allow"}"#,
                 "join: any agent in 0.0.0.0/0; write: anyone who reaches an agent (ACLs allow by default)",
+            ),
+            (
+                r#"{"OpenWANCIDRs": ["0.0.0.0/0"], "ACLs": "deny"}"#,
+                "join: any agent in a private network, and any datacenter in 0.0.0.0/0; write: only as ACLs allow",
             ),
         ] {
             let access: Access = serde_json::from_str(json).expect("valid");

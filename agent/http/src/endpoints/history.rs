@@ -122,7 +122,8 @@ async fn key<A: Api>(
         is_prefix,
     });
     match read_now(server, params, Query::Revisions(Box::new(edits))).await {
-        Ok(Answer::Revisions(answer)) if matches!(&*answer, RevisionAnswer::Edits(edits) if !edits.is_empty()) => {
+        Ok(Answer::Revisions(answer)) if matches!(&*answer, RevisionAnswer::Edits(edits) if !edits.is_empty()) =>
+        {
             return Ok(name);
         }
         Err(error) if error.status != StatusCode::FORBIDDEN => return Err(error),

@@ -16,7 +16,7 @@ use agent_gossip::{Certificates, Gossip};
 use agent_leader::peers::server_addr;
 use agent_tls::{Peer, Tls};
 use agent_types::ReportedErrors;
-use agent_types::access::{Access, Acls, STRANGER_REMEDY};
+use agent_types::access::{Access, Acls, KeyUse, STRANGER_REMEDY};
 
 /// Delay before a refusal is logged. An agent that has a secret proves it within this time, so its refusal is not logged.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
@@ -146,11 +146,17 @@ impl Node {
         let settings = lan.settings();
         let allowed = settings.allowed_cidrs.iter();
         let trusted = settings.trusted_networks.iter();
+        let wan = self.membership().wan.as_ref().map(|wan| &wan.gossip);
+        let open_wan = wan.filter(|wan| wan.key_use() != KeyUse::Required);
+        let open_wan = open_wan
+            .into_iter()
+            .flat_map(|wan| &wan.settings().allowed_cidrs);
         Access {
             gossip_key: lan.key_use(),
             certificates: self.tls().verifies_agents(),
             allowed_cidrs: allowed.map(ToString::to_string).collect(),
             trusted_networks: trusted.map(ToString::to_string).collect(),
+            open_wan_cidrs: open_wan.map(ToString::to_string).collect(),
             acls: match self.inner.resolver.policy.get() {
                 None => Acls::Disabled,
                 Some(DefaultPolicy::Allow) => Acls::Allow,
