@@ -23,7 +23,7 @@ const BLOCKING: [&str; 2] = ["index", "wait"];
 const CONSISTENCY: [&str; 5] = ["stale", "consistent", "cached", "max_stale", "leader"];
 
 /// Parameters that clients also put on writes, where they restrict nothing. `_` and `_dc` defeat caches.
-const HARMLESS: [&str; 5] = ["near", "raw", "relay-factor", "_", "_dc"];
+const HARMLESS: [&str; 6] = ["expanded", "near", "raw", "relay-factor", "_", "_dc"];
 /// Parameters without which a read returns unhealthy or unwanted instances, or those of another datacenter.
 const SELECTING: [&str; 6] = ["passing", "tag", "filter", "node-meta", "dc", "datacenter"];
 
