@@ -11,7 +11,7 @@ use super::table::Table;
 use super::{Error, maintenance};
 use agent_acl::Permissions;
 use agent_config::service_definition::{
-    CheckDefinition, RawDefinition, ServiceDefinition, Sidecar, choose_port,
+    CheckDefinition, Kind, RawDefinition, ServiceDefinition, Sidecar, choose_port,
 };
 
 /// The origin of a definition.
@@ -43,6 +43,12 @@ pub(super) struct Definitions {
     pub(super) checks: BTreeMap<String, (CheckDefinition, Source)>,
     /// The permissions of the request that registered the definitions; `None` if they were loaded from disk.
     pub(super) registrant: Option<Permissions>,
+}
+
+/// Whether two checks with one ID are TTL checks of one service. Every update is meant for both, so one of them is enough.
+fn is_same_ttl_check(old: &CheckDefinition, new: &CheckDefinition) -> bool {
+    old.service_id == new.service_id
+        && matches!((&old.kind, &new.kind), (Kind::Ttl(_), Kind::Ttl(_)))
 }
 
 impl Definitions {
@@ -135,7 +141,7 @@ impl Definitions {
         if self
             .checks
             .get(&check.id)
-            .is_some_and(|(old, _)| *old != check)
+            .is_some_and(|(old, _)| *old != check && !is_same_ttl_check(old, &check))
         {
             self.rename_check(&check.id);
         }

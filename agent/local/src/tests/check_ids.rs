@@ -66,6 +66,14 @@ async fn renamed_check_ends_when_its_service_is_registered_with_another_id() {
 }
 
 #[tokio::test]
+async fn ttl_check_that_one_service_repeats_stays_one_check() {
+    let local = TestAgent::new().restart(&[]).await;
+    let checks = ["1h", "2h"].map(|ttl| json!({"checkid": "ttl", "ttl": ttl}));
+    put(&local, json!({"name": "a", "checks": checks})).await;
+    assert_eq!(ids(&local).1, ["ttl"]);
+}
+
+#[tokio::test]
 async fn service_may_be_registered_in_maintenance_mode() {
     let local = TestAgent::new().restart(&[]).await;
     put(&local, with_check("a", "_service_maintenance:a")).await;
@@ -79,7 +87,10 @@ async fn service_may_be_registered_in_maintenance_mode() {
 
 #[tokio::test]
 async fn checks_in_files_that_share_an_id_all_stay() {
-    let checks = ["1h", "2h"].map(|ttl| json!({"checkid": "up", "ttl": ttl}));
+    let checks = [
+        json!({"checkid": "up", "ttl": "1h"}),
+        json!({"checkid": "up", "aliasservice": "missing"}),
+    ];
     let files = [
         json!({"name": "a", "checks": checks}),
         with_check("b", "up"),
